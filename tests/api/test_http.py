@@ -36,6 +36,9 @@ class Member:
     version: str = "3.7.0"
     identity = SimpleNamespace(require_admin=lambda meta: None, caller=lambda meta: None)  # no authentication
 
+    def damage(self) -> None:
+        return None
+
     def alarm_names(self) -> Sequence[str]:
         return self.alarms
 

@@ -51,6 +51,9 @@ class _Bound:
     measured_bytes: int = 0
     admitted_bytes: int = 0
 
+    def forbids(self, growth: int) -> bool:
+        return self.measured_bytes + self.admitted_bytes + growth > self.limit_bytes
+
 
 class Gate:
     """Judges the writes of one member's clients. `admit` needs the `chores` to run."""
@@ -103,7 +106,8 @@ class Gate:
         # Both branches of a transaction may put the same key.
         writes = sorted(self._write(put) for put in puts if put.key.startswith(bound.prefix))
         growth = sum({write.key: write.growth_bytes for write in writes}.values())
-        if growth and bound.measured_bytes + bound.admitted_bytes + growth > bound.limit_bytes:
+        if growth and bound.forbids(growth):
+            self._logbook.refusals.note("prefix-quota", _shown(bound.prefix), lambda: bound.forbids(growth))
             self._logbook.note_lasting(
                 Action.REFUSE,
                 f"refusing growth under the prefix {_shown(bound.prefix)}, because it would exceed its "
@@ -148,10 +152,14 @@ class Gate:
                 if decisions.is_throttled(level, self._written[put.key]):
                     sentence = "throttling keys that are rewritten faster than their history is compacted"
                     self._logbook.note_lasting(Action.THROTTLE, sentence)
+                    self._logbook.refusals.note("history", "", self._is_crowded)
                     raise errors.TOO_MANY_REQUESTS
             for put in puts:
                 self._written[put.key] += put_cost(put)
         self._recent_bytes[1] += sum(map(put_cost, puts))
+
+    def _is_crowded(self) -> bool:
+        return self._level() >= decisions.CROWDED_LEVEL
 
     def _level(self) -> float:
         now, backend = self._clock(), self._backend
@@ -169,6 +177,7 @@ class Gate:
             why = f"growth under the prefix {_shown(prefix)}, because it is filling the database"
         cure = "delete keys, or raise --quota-backend-bytes" if is_packed else "defragmenting may make room"
         self._logbook.note_lasting(Action.REFUSE, f"refusing {why}; {cure}")
+        self._logbook.refusals.note("space", _shown(prefix) if prefix else "", self._is_crowded)
         raise errors.NO_SPACE
 
     async def _survey_for_ever(self) -> None:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from enum import Enum
 
 from pyetcd import logs
+from pyetcd.autopilot.refusals import Refusals
 from pyetcd.metrics import Registry
 
 KEPT_PER_ACTION = 20  # so that frequent actions do not displace rare ones
@@ -45,6 +46,7 @@ class Logbook:
         self, unix: Callable[[], float], clock: Callable[[], float], noted: Collection[Action] = tuple(Action)
     ) -> None:
         self.noted = noted  # other actions are ignored
+        self.refusals = Refusals(unix)
         self._unix = unix
         self._clock = clock
         self._counts: Counter[Action] = Counter()
@@ -80,3 +82,4 @@ class Logbook:
             "pyetcd_autopilot_actions_total", "counter", "What the autopilot has done.", ("action",)
         )
         family.rows = lambda: [((action.value,), self._counts[action]) for action in actions]
+        self.refusals.export(registry)

@@ -68,6 +68,7 @@ class Autopilot:
     def stop(self) -> None:
         """Let go of the member, so that no plea reaches it during the next start."""
         self._gate = self._replacing = None
+        self.logbook.refusals.known.clear()
 
     def admit(self, request: Request) -> None:
         """Raise EtcdError if the gate refuses this write. Pass this method to `Member`."""

@@ -43,6 +43,7 @@ from pyetcd.net.listen import Entrance
 from pyetcd.peer.calls import AUTOPILOT, Calls, ClusterInfo
 from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import PeerWire
+from pyetcd.proto.errors import AWAITS_HEALING
 from pyetcd.storage.bolt import DatabaseCorrupt, NotADatabase
 from pyetcd.storage.files import Files
 from pyetcd.storage.threads import in_thread
@@ -259,7 +260,7 @@ class Rejoining:
 
     async def _tell(self, request: HttpRequest, meta: Meta) -> Response:
         status = pleas.EMPTY if request.target == AUTOPILOT and self._trouble is None else 503
-        return pleas.text(status, "the member is waiting to be healed")
+        return pleas.text(status, AWAITS_HEALING)
 
     async def confirm(self, request: HttpRequest, meta: Meta) -> Response:
         """Handle `pleas.CONFIRM`."""
@@ -289,7 +290,7 @@ class Rejoining:
     def is_troubled(self) -> bool:
         return self._trouble is not None
 
-    def damaged(self, error: BaseException) -> None:
+    def damaged(self, error: BaseException | None) -> None:
         """Note damage with which the member can go on."""
         if self._trouble is None and isinstance(error, _DAMAGE) and self._knows_peers():
             self._trouble = error
@@ -303,6 +304,7 @@ class Rejoining:
     async def _plead_while_running(self, member: Member) -> None:
         cluster, has_claim = member.cluster, True
         while not self._goes_on:
+            self.damaged(member.damage())  # background work may have met it
             if self._trouble is not None:
                 data = member.incarnation_guard.identity
                 voters = await self._voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)

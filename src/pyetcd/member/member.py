@@ -435,6 +435,9 @@ class Member:
             continue
         return lease_id
 
+    def damage(self) -> Exception | None:
+        return self.backend.database.pages.damage
+
     def alarm_names(self) -> Sequence[str]:
         return [name_of(alarm) for alarm in self.alarms.active()]
 

@@ -78,6 +78,8 @@ def _known(name: str, code: int, message: str) -> type[KnownError]:
 
 # Among the errors in a member's status. etcd lacks it.
 DOES_NOT_VOTE = "pyetcd: the member does not vote, because its log has lost entries"
+DAMAGED = "pyetcd: the member has read a damaged page of its database"
+AWAITS_HEALING = "the member is waiting to be healed"  # on its peer port
 
 # Requests.
 EMPTY_KEY = _known("EMPTY_KEY", INVALID_ARGUMENT, "etcdserver: key is not provided")

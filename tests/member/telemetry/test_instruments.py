@@ -194,7 +194,7 @@ def test_the_memory_of_the_process_is_read_where_the_system_tells_it() -> None:
     assert (value(registry, "go_memstats_heap_sys_bytes") > 1 << 20) == Path("/proc/self/status").exists()
 
 
-def test_what_cannot_be_measured_has_no_value() -> None:
+def test_what_cannot_be_measured_is_0_so_that_sums_over_members_work() -> None:
     class WithoutProc(OsFiles):
         def exists(self, path: str) -> bool:
             return False
@@ -202,4 +202,5 @@ def test_what_cannot_be_measured_has_no_value() -> None:
     registry = Registry()
     ProcessMetrics(registry, WithoutProc(), float, float).close()
     for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads"):
-        assert f"\n{name} NaN\n" in registry.expose().decode()
+        assert f"\n{name} 0\n" in registry.expose().decode()
+    assert b"NaN" not in registry.expose()

@@ -54,6 +54,16 @@ EtcdLoopStalls:
   for: 10m
   severity: warning
   summary: The event loop stalls, which delays every request.
+EtcdDatabaseDamaged:
+  expr: pyetcd_database_damaged{} == 1
+  for: 1m
+  severity: critical
+  summary: The member has read a damaged page of its database. Replace the member.
+EtcdWritesRefused:
+  expr: pyetcd_writes_refused_since_timestamp_seconds{} > 0
+  for: 1m
+  severity: warning
+  summary: The member refuses some writes. etcdctl doctor names the prefix.
 EtcdArchiveUnhealthy:
   expr: pyetcd_archive_healthy{} == 0
   for: 5m

@@ -18,7 +18,7 @@ from pyetcd.api.plain_http.reply import TEXT, Reply
 from pyetcd.logs import quote
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.metrics import Counter, Registry
-from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.errors import DAMAGED, EtcdError
 
 _log = logs.get("etcdhttp")
 _OK: Final = ""
@@ -36,6 +36,9 @@ class HealthSource(Protocol):
 
     @property
     def is_learner(self) -> bool: ...
+
+    def damage(self) -> Exception | None:
+        """What any read has found in the present database file."""
 
     def alarm_names(self) -> Sequence[str]:
         """`NOSPACE`, `CORRUPT`, …: one for every active alarm."""
@@ -142,6 +145,8 @@ class HealthChecks:
             if alarm not in excluded:
                 _log.warn("serving /health false due to an alarm", {"alarm": alarm})
                 return f"ALARM {alarm}" if alarm in ("NOSPACE", "CORRUPT") else "ALARM UNKNOWN"
+        if self._member.damage() and not serializable and "CORRUPT" not in excluded:
+            return DAMAGED  # the serializable form is a common liveness probe, and a restart does not help
         if not serializable and self._member.leader == 0:
             _log.warn("serving /health false; no leader")
             return "RAFT NO LEADER"
@@ -170,7 +175,9 @@ class HealthChecks:
         return Reply(200, TEXT, ((reason if verbose else "") + "ok\n").encode())
 
     async def _data(self) -> str:
-        return "alarm activated: CORRUPT" if "CORRUPT" in self._member.alarm_names() else _OK
+        if "CORRUPT" in self._member.alarm_names():
+            return "alarm activated: CORRUPT"
+        return DAMAGED if self._member.damage() else _OK
 
     async def _votes(self) -> str:
         return "not supported for learner" if self._member.is_learner else _OK

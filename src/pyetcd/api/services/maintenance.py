@@ -87,6 +87,8 @@ class Maintenance:
             response.errors.append(errors.NO_LEADER.message)
         if member.peers.is_accused:
             response.errors.append(errors.DOES_NOT_VOTE)
+        if member.damage():
+            response.errors.append(errors.DAMAGED)
         response.errors.extend(map(alarm_text, member.alarms.active()))
         return [member.header(member.store.revision), response.SerializeToString()]
 

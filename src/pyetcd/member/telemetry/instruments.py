@@ -75,6 +75,7 @@ class Instruments:
                 "etcd_server_proposals_failed_total": lambda: member.failed_proposals,
                 "etcd_server_proposals_pending": lambda: member.pending_proposals,
                 "etcd_server_quota_backend_bytes": lambda: quota,
+                "pyetcd_database_damaged": lambda: int(member.damage() is not None),
                 "etcd_server_slow_apply_total": lambda: times.slow,
                 "etcd_server_slow_read_indexes_total": lambda: member.reads.slow,
                 "etcd_server_read_indexes_failed_total": lambda: member.reads.failed,

@@ -2,16 +2,15 @@
 
 The names are those of Prometheus' process collector and of Go's runtime, because etcd's dashboards use both.
 Go's metrics report Python's equivalent, as their HELP texts explain: goroutines are asyncio tasks, the heap
-is anonymous memory, and the collector is Python's cycle collector. A metric without an equivalent is NaN,
-which Prometheus takes for no value. It is not left out, because etcd's own tests ask for every family.
-/proc is read at each scrape, which takes about 200 us. Without it (macOS, a chroot), its figures are NaN too.
+is anonymous memory, and the collector is Python's cycle collector. A metric without an equivalent is 0, since
+NaN would spoil every sum over members. It is not left out, because etcd's own tests ask for every family.
+/proc is read at each scrape, which takes about 200 us. Without it (macOS, a chroot), its figures are 0 too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
-import math
 import os
 import resource
 import sys
@@ -139,7 +138,7 @@ class ProcessMetrics:
     def _memory(self) -> dict[str, tuple[str, Callable[[], Number]]]:
         anonymous = self._anonymous
         return {
-            **dict.fromkeys(_ONLY_IN_GO, ("No value: only Go has this.", lambda: math.nan)),
+            **dict.fromkeys(_ONLY_IN_GO, ("Always 0: only Go has this.", lambda: 0)),
             "go_memstats_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
             "go_memstats_heap_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
             "go_memstats_heap_idle_bytes": ("Data segment that is not in RAM.", self._idle),
@@ -175,13 +174,13 @@ class ProcessMetrics:
             self._files.close(fd)
 
     def _of_stat(self, field: int) -> Number:
-        return int(self._stat[field + 1 - 3]) if self._stat else math.nan
+        return int(self._stat[field + 1 - 3]) if self._stat else 0
 
     def _of_status(self, name: bytes) -> Number:
-        return self._status.get(name, math.nan)
+        return self._status.get(name, 0)
 
     def _bytes(self, column: int) -> Number:
-        return sum(int(numbers[column]) for numbers in self._network) if self._stat else math.nan
+        return sum(int(numbers[column]) for numbers in self._network)
 
     def _descriptors(self) -> int:
         directory = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
@@ -195,8 +194,7 @@ class ProcessMetrics:
         return self._of_status(b"RssAnon")
 
     def _idle(self) -> Number:
-        idle = self._of_status(b"VmData") - self._anonymous()
-        return 0 if idle < 0 else idle
+        return max(0, self._of_status(b"VmData") - self._anonymous())
 
     def _last_collection(self) -> float:
         return self.pauses.last_at

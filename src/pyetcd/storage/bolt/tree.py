@@ -63,13 +63,14 @@ class Pages:
     `sums` holds the CRC-32C of every page in use, or is None if the checksums are unknown.
     """
 
-    __slots__ = ("_branches", "map", "page_size", "path", "sums")
+    __slots__ = ("_branches", "damage", "map", "page_size", "path", "sums")
 
     def __init__(self, path: str, page_size: int, view: Map) -> None:
         self.path = path
         self.page_size = page_size
         self.map = view
         self.sums: array[int] | None = None
+        self.damage: DatabaseCorrupt | None = None  # the latest; never raised, so it keeps no frames alive
         self._branches: dict[int, tuple[list[bytes], Sequence[int]]] = {}
 
     @property
@@ -112,6 +113,7 @@ class Pages:
             raise self.corrupt(page_id, CHANGED)
 
     def corrupt(self, page_id: int, reason: str) -> DatabaseCorrupt:
+        self.damage = DatabaseCorrupt(self.path, page_id, self.page_size, reason)
         return DatabaseCorrupt(self.path, page_id, self.page_size, reason)
 
     def _is_branch(self, page_id: int) -> bool:
