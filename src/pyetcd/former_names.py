@@ -105,6 +105,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cli.etcdctl.differences": ("pyetcd.decoding.differences", {}),
     "pyetcd.cli.etcdctl.elect": ("pyetcd.cli.etcdctl.commands.elect", {}),
     "pyetcd.cli.etcdctl.exploring": ("pyetcd.cli.etcdctl.extensions.exploring", {}),
+    "pyetcd.cli.etcdctl.extensions.top_connections": ("pyetcd.explore.connections", {}),
     "pyetcd.cli.etcdctl.history": ("pyetcd.cli.etcdctl.extensions.history", {}),
     "pyetcd.cli.etcdctl.hot_prefixes": ("pyetcd.cli.etcdctl.extensions.hot_prefixes", {}),
     "pyetcd.cli.etcdctl.keeper": ("pyetcd.cli.etcdctl.connection.keeper", {}),
@@ -151,6 +152,8 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cold_dataclass": ("dataclasses", {"cold_dataclass": "dataclass"}),
     "pyetcd.compiler_hints": ("pyetcd.runtime.compiler_hints", {}),
     "pyetcd.daemon_pool": ("pyetcd.embed.daemon_pool", {}),
+    "pyetcd.doctor.facts": ("pyetcd.explore.facts", {}),
+    "pyetcd.doctor.scrapes": ("pyetcd.explore.metrics", {}),
     "pyetcd.forks": ("pyetcd.embed.forks", {}),
     "pyetcd.histogram": ("pyetcd.metrics.histogram", {}),
     "pyetcd.launching": ("pyetcd.server.launching", {}),
@@ -236,6 +239,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.mvcc.watch_seams": ("pyetcd.mvcc.watch.seams", {}),
     "pyetcd.mvcc.watch_send": ("pyetcd.mvcc.watch.send", {}),
     "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
+    "pyetcd.ui.connections": ("pyetcd.explore.connections", {}),
     "pyetcd.version": ("pyetcd.runtime.version", {}),
 }
 """For each former module: the module that replaces it, and the names that changed or went elsewhere."""

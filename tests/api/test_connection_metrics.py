@@ -11,8 +11,7 @@ import pyetcd
 from pyetcd._native import Meta
 from pyetcd.api.telemetry.connection_metrics import HEAVIEST, ConnectionMetrics
 from pyetcd.auth.caller import Caller
-from pyetcd.doctor.scrapes import Scrape
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.metrics import Scrape, fetch
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.metrics import Registry
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse

@@ -18,16 +18,21 @@ FOUND_SECONDS = 60.0
 
 def report_on(cluster: Cluster, user: str | None = None) -> Report:
     """Examine the cluster through one endpoint."""
-    with pyetcd.connect(cluster.answering[0].client_url, user=user) as client:
-        return examine(client, seconds=0.5)
+    with pyetcd.connect(cluster.answering[0].client_url, user=user, timeout=FOUND_SECONDS) as client:
+        return examine(client, seconds=0.1)
 
 
 def found(cluster: Cluster, *checks: str, user: str | None = None) -> dict[str, Finding]:
-    """Wait until exactly these checks find a problem. Return the problems and the notes by check."""
+    """Wait until these checks find a problem. Return the problems and the notes by check.
+
+    Any other problem fails at once, except that a new shadow may still have to catch up.
+    """
     deadline = time.monotonic() + FOUND_SECONDS
     while True:
         report = report_on(cluster, user)
-        if {each.check for each in report.findings} == set(checks):
+        fired = {each.check for each in report.findings}
+        assert fired <= {*checks, "trial"}, report
+        if fired == set(checks):
             return {each.check: each for each in (*report.notes, *report.findings)}
         assert time.monotonic() < deadline, report
 

@@ -3,31 +3,34 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import subprocess
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 import pyetcd
 from pyetcd.archive.layout import Timeline, timeline_name, timelines
 from pyetcd.archive.objects import open_objects
 from pyetcd.doctor import Effort, examine, observing
+from pyetcd.explore.metrics import fetch
+from pyetcd.proto.errors import DAMAGED
 from tests.clusters.cluster import Cluster, until
+from tests.clusters.conditions import PRECIOUS, damage_page, metrics_of
 from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, FOUND_SECONDS, found, report_on, shell
 from tests.clusters.members import Member
-from tests.clusters.programs import GO, GO35, GO36, OURS
-from tests.clusters.proxies import State
+from tests.clusters.programs import GO, GO35, OURS
 from tests.clusters.test_corruption import changed_behind_its_back, with_history
 from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 
@@ -68,19 +71,9 @@ def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> Non
         assert re.fullmatch(r"under /app/busy/: 100 kB in 1 key, and [4-8]\.\d MB of history", under)
         assert most.startswith("most history: /app/busy/key, ")
         assert shell(cluster, "etcdctl doctor").returncode == 2
-        compact, *rest = findings["alarms"].cure
-        assert shell(cluster, compact).returncode == 0
-        for member in cluster.members:  # Go counts the freed pages only after its next commits
-            until(lambda member=member: _compacted(member.client_url), "the compaction")
-        assert shell(cluster, *rest).returncode == 0
+        assert shell(cluster, *findings["alarms"].cure, *findings["size"].cure).returncode == 0
         found(cluster)
         client.put("/app/busy/key", VALUE)
-
-
-def _compacted(url: str) -> bool:
-    with pyetcd.connect(url) as client:
-        client.maintenance.defragment()
-        return client.maintenance.status().db_size < 1_000_000
 
 
 def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,57 +86,37 @@ def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pyt
     cluster.restart(victim)
     hashes = found(cluster, "hashes")["hashes"]
     assert hashes.summary == "The data of m2 differs from the majority's."
-    assert hashes.cure[-1] == "etcdctl member replace m2"
+    assert " etcdctl member replace m2 " in hashes.cure[-1]
 
     monkeypatch.setattr(observing, "HASH_BYTES_MAX", 1000)
     bounded = report_on(cluster)
-    assert not bounded.findings
+    assert (bounded.state, bounded.verdict) == ("warning", "1 problem found. The hashes were not compared.")
     assert "--full" in bounded.unchecked[0]
-    with pyetcd.connect(victim.client_url) as client:
+    with pyetcd.connect(victim.client_url, timeout=FOUND_SECONDS) as client:
         assert [each.check for each in examine(client, Effort.FULL, seconds=0).findings] == ["hashes"]
 
     for member in cluster.members[1:]:
         member.kill()
+    until(lambda: not cluster.members[0].client.status().leader, "the leader is lost")
     assert "no quorum" in found(cluster, "quorum")["quorum"].summary
     cluster.members[0].kill()
     done = shell(cluster, "etcdctl doctor")
     assert (done.returncode, done.stdout.splitlines()[0]) == (2, "CRITICAL quorum: No member responds.")
 
 
-def test_versions_a_slow_network_and_lag_are_found(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, [GO, OURS, GO36], proxied=True, unsafe_no_fsync=True)
-    assert cluster.network is not None
-    cluster.network.delay_probes("m3", 0.3)
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_the_leader_tells_whether_a_member_out_of_reach_keeps_up(tmp_path: Path, kind: str) -> None:
+    cluster = Cluster(tmp_path, [kind, GO, GO], unsafe_no_fsync=True)
+    leader, _, hidden = cluster.members
+    hidden.flags["advertise-client-urls"] = f"http://127.0.0.1:{free_port()}"
     with cluster:
-        assert found(cluster, "versions", "network")["versions"].evidence[2].startswith("m3 runs 3.6.")
-
-        def named() -> set[str]:
-            return {line.split(",")[0] for line in found(cluster, "versions", "network")["network"].evidence}
-
-        until(lambda: named() >= {"from m1 to m3", "from m2 to m3"}, "both delayed links", FOUND_SECONDS)
-        # A busy machine can delay the first probe of any link, and the metrics show that for minutes.
-        assert named() <= _links_with_a_slow_probe(cluster)
-
-        cluster.move_leader(cluster.members[0])
-        cluster.network.set(["m1"], ["m3"], State.OPEN, delay=0.2)
-        for _ in range(30):
-            cluster.members[0].client.put(b"k", VALUE * 10)
-        assert found(cluster, "versions", "network", "lag")["lag"].summary.startswith("m3 is at least")
-
-
-def _links_with_a_slow_probe(cluster: Cluster) -> set[str]:
-    names = {f"{cluster.id_of(member):x}": member.name for member in cluster.members}
-    links = set()
-    for member in cluster.members:
-        within = {
-            (sample.labels["To"], sample.labels["le"]): sample.value
-            for family in text_string_to_metric_families(_metrics(member))
-            for sample in family.samples
-            if sample.name == "etcd_network_peer_round_trip_time_seconds_bucket"
-        }
-        slow = {peer for peer, _ in within if within[peer, "0.1024"] < within[peer, "+Inf"]}
-        links |= {f"from {member.name} to {names[peer]}" for peer in slow}
-    return links
+        cluster.move_leader(leader)
+        cluster.same_hashes()
+        assert report_on(cluster).verdict == "No problem found. m3 was seen only through its peers."
+        hidden.freeze()
+        leader.client.put(b"k", b"v")
+        [finding] = report_on(cluster).findings
+        assert finding.check in ("lag", "quorum")  # the leader drops a silent connection after five seconds
 
 
 def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
@@ -165,7 +138,7 @@ def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
         leader = cluster.leader()
         slow = [each for each in report_on(cluster).findings if each.check == "disk"]
     [finding] = [each for each in slow if each.summary == f"The disk of the leader {leader.name} is slow."]
-    assert shell(cluster, *finding.cure).returncode == 0
+    assert shell(cluster, *finding.cure, *finding.cure).returncode == 0
     assert cluster.leader() is not leader
 
 
@@ -203,6 +176,42 @@ def test_a_member_that_demands_client_certificates_is_examined_in_full(tmp_path:
         assert report(5) == (["The certificate CN=admin expires in 4 days."], [])
 
 
+def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "an authority", days=100)
+    cert, key = authority.issue("server", ["127.0.0.1"], days=(-1, 100))
+    flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "bcrypt_cost": 4}
+    flags |= {"unsafe_no_fsync": "true", "quota_backend_bytes": 1_000_000}
+    with closing(TlsServer(go_program("etcd"), tmp_path / "member", **flags)) as server:
+        tls = {
+            "endpoints": server.client_url,
+            "cacert": str(authority.ca),
+            "cert": str(cert),
+            "key": str(key),
+        }
+        with pyetcd.connect(**tls, user="root:secret", timeout=FOUND_SECONDS) as client:
+            client.auth.add_user("root", "secret")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+            with suppress(pyetcd.NoSpace):
+                while True:
+                    client.put("busy", VALUE[:20_000])
+            given = [f"--{name}={value}" for name, value in tls.items()]
+            command = [
+                BIN / "etcdctl",
+                "doctor",
+                "-wjson",
+                "--user=root:secret",
+                "--command-timeout=1m",
+                *given,
+            ]
+            told = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False).stdout
+            assert "secret" not in told
+            cure = "\n".join(json.loads(told)["findings"][0]["cure"])
+            variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "PASSWORD": "secret"}
+            subprocess.run(["bash", "-ec", cure], env=variables, check=True)
+            assert examine(client, seconds=0).state == "healthy"
+
+
 def test_a_prefix_quota_is_not_taken_for_an_autopilot_that_compacts(start: Start) -> None:
     cluster = start([OURS], 1, quota_backend_bytes=8_000_000, prefix_quota="/a/=1MB", unsafe_no_fsync=True)
     for _ in range(42):
@@ -210,14 +219,29 @@ def test_a_prefix_quota_is_not_taken_for_an_autopilot_that_compacts(start: Start
     assert "--autopilot" in found(cluster, "compaction")["compaction"].cure[-1]
 
 
-def test_an_archive_that_fails_is_found(start: Start, tmp_path: Path) -> None:
-    place = tmp_path / "archive"
-    cluster = start([OURS], 1, archive=place, archive_interval="100ms", unsafe_no_fsync=True)
-    assert found(cluster)["quorum"].severity == "note"
-    place.rename(tmp_path / "gone")
-    place.touch()
-    cluster.members[0].client.put(b"a", b"b")
-    assert found(cluster, "archive")["archive"].cure[-1] == "etcdctl archive status --cluster"
+def test_a_damaged_member_says_so_until_its_database_is_replaced(start: Start) -> None:
+    cluster = start([OURS], 1, unsafe_no_fsync=True)
+    [member] = cluster.members
+    database = member.data / "member/snap/db"
+
+    def failing() -> list[str]:
+        paths = "/readyz", "/health", "/livez", "/health?serializable=true", "/readyz?exclude=data_corruption"
+        texts = {path: fetch(member.client_url + path, None, FOUND_SECONDS) for path in paths}
+        return [path for path, text in texts.items() if text != "ok\n" and '"true"' not in text]
+
+    with pyetcd.connect(member.client_url, timeout=FOUND_SECONDS) as client:
+        client.put("a", PRECIOUS + bytes(2000))
+        client.maintenance.defragment()
+        damage_page(member)
+        assert [each.check for each in report_on(cluster).findings] == ["damage"]
+        assert (failing(), client.maintenance.status().errors) == (["/readyz", "/health"], [DAMAGED])
+        assert metrics_of(member).value("pyetcd_database_damaged") == 1
+        with database.open("r+b") as file:  # the fault was a passing one
+            file.seek(file.read().index(b"THE precious"))
+            file.write(PRECIOUS)
+        client.maintenance.defragment()
+        assert (failing(), report_on(cluster).state) == ([], "healthy")
+        assert metrics_of(member).value("pyetcd_database_damaged") == 0
 
 
 def test_a_second_timeline_of_the_archive_is_found(start: Start, tmp_path: Path) -> None:
@@ -226,7 +250,7 @@ def test_a_second_timeline_of_the_archive_is_found(start: Start, tmp_path: Path)
     until(lambda: "\npyetcd_archive_healthy 1" in _metrics(cluster.members[0]), "the archive is healthy")
     [first] = timelines(objects := open_objects(str(place)))
     Timeline(objects, timeline_name(first.cluster_id, 2)).write_segment(first.header(1), ())
-    found(cluster, "archive")
+    assert found(cluster, "archive")["quorum"].severity == "note"
     status = shell(cluster, "etcdctl archive status")
     assert (status.returncode, "has two timelines" in status.stdout) == (1, True)
 
@@ -250,6 +274,7 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
         "The hashes were not compared: etcdserver: permission denied "
         "(user 'guest' lacks a permission for HashKV).",
     )
+    assert "root role" in shell(cluster, "etcdctl member replace m3 --user guest:secret").stderr
     assert shell(cluster, "etcdctl doctor --user root:wrong").returncode == 3
     for member in cluster.members[1:]:
         member.kill()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, environment, found, shell
 from tests.clusters.programs import GO, OURS
+from tests.ports import free_port
 
 
 def interrupted(cluster: Cluster, at: str, *arguments: str) -> str:
@@ -42,6 +44,11 @@ def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -
     repeated = f"m2 --peer-urls {three.peer_url} --peer-urls {victim.peer_url}"
     assert "belongs to the member m3" in refusal(cluster, repeated)
     assert "a running member uses" in refusal(cluster, f"m2 --data-dir {three.data}")
+    copy = shutil.copytree(three.data, cluster.directory / "copy", ignore=shutil.ignore_patterns("*.tmp"))
+    assert "belongs to the member m3" in refusal(cluster, f"m2 --data-dir {copy}")
+    steps = shell(cluster, f"etcdctl member replace m2 --dry-run --data-dir {victim.data}").stdout
+    assert [line[:3] for line in steps.splitlines()[1:]] == ["1/5", "2/5", "3/5", "4/5", "5/5"]
+    assert (victim.data / "member").exists()
     assert {each.ID for each in one.client.members().members} == ids
 
     interrupted(cluster, "2/5", "--data-dir", str(victim.data))
@@ -92,3 +99,16 @@ def test_a_learner_stays_one_and_its_log_is_moved_aside_too(start: Start, tmp_pa
     [new] = [each for each in voter.client.members().members if each.name == "m2"]
     assert (new.isLearner, old_id == new.ID) == (True, False)
     assert [kept.read_bytes() == old_log for kept in log.glob("*.wal.aside-*")] == [True]
+
+
+def test_nobody_is_removed_unless_the_learner_can_be_added(start: Start) -> None:
+    cluster = start([GO], 3, unsafe_no_fsync=True, max_learners=2, strict_reconfig_check=False)
+    one, victim, _ = cluster.members
+    cluster.move_leader(one)
+    victim.kill()
+    one.client.member_add(f"http://127.0.0.1:{free_port()}", learner=True)
+    assert shell(cluster, "etcdctl member replace m2 --dry-run").returncode == 0
+    one.client.member_add(f"http://127.0.0.1:{free_port()}", learner=True)
+    assert "no room for a learner" in refusal(cluster, "m2")
+    assert "adds no member without m2" in refusal(cluster, f"m9 --peer-urls http://127.0.0.1:{free_port()}")
+    assert len(one.client.members().members) == 5

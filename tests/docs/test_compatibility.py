@@ -28,7 +28,12 @@ REAL_FLAGS = set(names_of_etcd("flags"))  # the flags that Go etcd accepts
 REAL_FAMILIES = pairs_of_etcd("families")
 # A single member does not export these.
 OF_CLUSTERS = {name for name in REAL_FAMILIES if name.startswith("etcd_network_")}
-OF_REFUSALS = {"pyetcd_wire_refusals_total", "pyetcd_flow_control_total"}  # appear with their first row
+OF_REFUSALS = {
+    "pyetcd_prefix_refused_since_timestamp_seconds",
+    "pyetcd_writes_refused_since_timestamp_seconds",
+    "pyetcd_wire_refusals_total",
+    "pyetcd_flow_control_total",
+}  # appear with their first row
 OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds"}  # appears with TLS
 NOT_THIS_METHOD = 501  # the gateway's status for a GET of a known path
 WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warning

@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from pyetcd.client.admin_results import KvHash, Member, Status
 from pyetcd.doctor import Finding, Observed, judge
-from pyetcd.doctor.facts import Certificate, Sample, Seen
-from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
-from pyetcd.proto.errors import DOES_NOT_VOTE
+from pyetcd.explore.facts import Certificate, Sample, Seen
+from pyetcd.explore.metrics import Scrape
+from pyetcd.proto.errors import DAMAGED, DOES_NOT_VOTE
 
 NOW, DAY, MB = 2_000_000_000, 86400, 1_000_000
 HEALTHY = Status(0, 0xC1, 50, "3.7.5", 1, 10 * MB, 9 * MB, 2000 * MB, 2, 70, 70, False, [], "3.7.0")
+AT_ALL, AT_TWO = "ETCDCTL_ENDPOINTS=m1:2379,m2:2379,m3:2379", "ETCDCTL_ENDPOINTS=m1:2379,m2:2379"
 CROWDED = {"db_size": 1700 * MB, "db_size_in_use": 1700 * MB}
 
 
 def member(id: int, metrics: str = "", *, name: str = "", **status: Any) -> Seen:
     told = HEALTHY._replace(member_id=id, **status)
-    sample = Sample(told, Scrape.parse(f"etcd_server_has_leader 1\n{metrics}", NOW))
+    sample = Sample(
+        told,
+        Scrape.parse(f"etcd_server_has_leader 1\n{metrics}", NOW),
+        read_seconds=None if told.is_learner else 0.001,
+    )
     return Seen(Member(id, name or f"m{id}", [], [], told.is_learner), f"m{id}:2379", sample, sample)
 
 
@@ -45,9 +51,21 @@ def test_a_healthy_cluster_has_an_empty_report() -> None:
 @pytest.mark.parametrize(
     ("error", "whom", "cure"),
     [
-        ("memberID:2 alarm:CORRUPT ", "m2", ("etcdctl alarm disarm", "etcdctl member replace m2")),
-        ("memberID:2  alarm:CORRUPT", "m2", ("etcdctl alarm disarm", "etcdctl member replace m2")),
-        ("alarm:CORRUPT ", "an unknown member", ("etcdctl alarm disarm", "etcdctl member replace NAME")),
+        (
+            "memberID:2 alarm:CORRUPT ",
+            "m2",
+            (f"{AT_ALL} etcdctl alarm disarm", f"{AT_ALL} etcdctl member replace m2 --old-id 2"),
+        ),
+        (
+            "memberID:2  alarm:CORRUPT",
+            "m2",
+            (f"{AT_ALL} etcdctl alarm disarm", f"{AT_ALL} etcdctl member replace m2 --old-id 2"),
+        ),
+        (
+            "alarm:CORRUPT ",
+            "an unknown member",
+            (f"{AT_ALL} etcdctl alarm disarm", "# etcdctl member replace NAME"),
+        ),
     ],
 )
 def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cure: tuple[str, ...]) -> None:
@@ -59,7 +77,10 @@ def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cu
 def test_the_hashes_overrule_an_alarm_that_names_a_sound_member() -> None:
     hashes = {1: KvHash(8, 50, 0), 2: KvHash(7, 50, 0), 3: KvHash(7, 50, 0)}
     found = problems(*three(errors=["memberID:2 alarm:CORRUPT "]), hashes=hashes)
-    assert found["alarms"].cure[1:] == ("etcdctl alarm disarm", "etcdctl member replace m1")
+    assert found["alarms"].cure[1:] == (
+        f"{AT_ALL} etcdctl alarm disarm",
+        f"{AT_ALL} etcdctl member replace m1 --old-id 1",
+    )
 
 
 def test_alarms_are_said_to_be_unknown_if_every_status_came_from_metrics() -> None:
@@ -72,7 +93,7 @@ def test_a_member_that_does_not_vote_counts_against_the_quorum() -> None:
     finding = only(*three()[:2], member(3, errors=[DOES_NOT_VOTE]))
     assert (finding.check, finding.severity) == ("quorum", "critical")
     assert finding.evidence[0].startswith("m3 does not vote")
-    assert finding.cure[-1] == "etcdctl member replace m3"
+    assert finding.cure[-1] == f"{AT_ALL} etcdctl member replace m3 --old-id 3"
 
 
 def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:
@@ -81,10 +102,10 @@ def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:
     finding = only(*three(), dead)
     assert (finding.check, finding.severity) == ("learners", "warning")
     assert finding.evidence == ("m4 does not respond: connection refused",)
-    assert finding.cure[-1] == "etcdctl member remove ab"
+    assert finding.cure[-1] == f"{AT_ALL} etcdctl member remove ab 2>&1 | sed '/member not found/d'"
     assert not problems(*three('etcd_network_active_peers{Local="1",Remote="ab"} 1'), dead)
     [note] = judge(Observed(NOW, (*three(), member(4, is_learner=True)))).notes
-    assert note.cure == ("etcdctl member promote 4",)
+    assert note.cure[0].startswith(f"{AT_ALL} etcdctl member promote 4 ")
 
 
 def test_a_learner_that_is_out_of_reach_is_not_said_to_have_caught_up() -> None:
@@ -103,26 +124,26 @@ def round_trips(to: int, *seconds: float) -> str:
 
 def test_only_the_slow_links_are_named() -> None:
     finding = only(
-        member(1, round_trips(2, 0.01, 0.01) + round_trips(3, 0.3, 0.3)),
-        member(2, round_trips(1, 0.01, 0.01) + round_trips(3, 0.2, 0.2)),
+        member(1, round_trips(2, 0.01, 0.01) + round_trips(3, *[0.3] * 10)),
+        member(2, round_trips(1, 0.01, 0.01) + round_trips(3, *[0.2] * 10)),
         member(3, round_trips(1, 0.01, 0.01) + round_trips(2, 0.01, 0.01)),
     )
     assert finding.summary == "The network to m3 is slow."
     assert finding.evidence == (
-        "from m1 to m3, 2 of 2 round trips took more than 102 ms, and the mean is 300 ms",
-        "from m2 to m3, 2 of 2 round trips took more than 102 ms, and the mean is 200 ms",
+        "from m1 to m3, 10 of 10 round trips took more than 102 ms, and the mean is 300 ms",
+        "from m2 to m3, 10 of 10 round trips took more than 102 ms, and the mean is 200 ms",
     )
 
 
 @pytest.mark.parametrize(
     ("slow", "fast", "is_found"),
     [
-        ([0.1] * 2, 0, False),
-        ([0.15] * 2, 2, True),
-        ([0.15] * 2, 3, False),
-        ([0.3] * 4, 96, False),
-        ([0.3] * 5, 495, True),
-        ([0.3] * 5, 496, False),
+        ([0.1] * 10, 0, False),
+        ([0.9] * 8, 0, False),  # one slow probe after the start stays in the moving average
+        ([0.15] * 10, 10, True),
+        ([0.15] * 10, 11, False),
+        ([0.3] * 10, 990, True),
+        ([0.3] * 10, 991, False),
     ],
 )
 def test_fast_round_trips_outweigh_slow_ones(slow: list[float], fast: int, is_found: bool) -> None:
@@ -133,7 +154,7 @@ def test_fast_round_trips_outweigh_slow_ones(slow: list[float], fast: int, is_fo
 def test_a_file_of_mostly_free_pages_is_found_once_they_are_many() -> None:
     finding = only(*three()[:2], member(3, db_size=500 * MB, db_size_in_use=200 * MB))
     assert finding.evidence == ("m3: 500 MB in the file, 200 MB in use, quota 2.0 GB",)
-    assert finding.cure == ("ETCDCTL_COMMAND_TIMEOUT=10m etcdctl defrag --cluster",)
+    assert finding.cure == (f"{AT_ALL} ETCDCTL_COMMAND_TIMEOUT=10m etcdctl defrag",)
     assert not problems(*three(db_size=90 * MB, db_size_in_use=MB))
     assert not problems(*three(db_size=500 * MB, db_size_in_use=300 * MB))
 
@@ -143,7 +164,7 @@ def test_another_revision_at_the_same_index_is_a_difference_though_the_hashes_ag
     finding = only(*three()[:2], member(3, revision=49), hashes=hashes)
     assert (finding.severity, finding.summary) == ("critical", "The data of m3 differs from the majority's.")
     assert finding.evidence == ("m1, m2: revision 50 at index 70", "m3: revision 49 at index 70")
-    assert finding.cure[-1] == "etcdctl member replace m3"
+    assert finding.cure[-1] == f"{AT_ALL} etcdctl member replace m3 --old-id 3"
     assert "no majority" in only(*(member(id, revision=id) for id in (1, 2, 3))).summary
 
 
@@ -188,7 +209,7 @@ def test_deleting_is_advised_unless_history_fills_the_database(
 ) -> None:
     cure = problems(*three(**CROWDED), space=space)["size"].cure
     assert cure[0].startswith("# Delete keys") == must_delete
-    assert cure[-2].endswith("compaction --physical 50")
+    assert "compaction --physical 50 " in cure[-2]
 
 
 def test_history_that_was_only_sampled_is_called_an_estimate() -> None:
@@ -218,3 +239,68 @@ def test_files_that_only_the_members_report_are_found_and_served_ones_not_twice(
     assert authority.summary == "The certificate in --peer-trusted-ca-file expires in 3 days."
     assert authority.evidence[1:] == ("loaded by m1", "loaded by m2", "loaded by m3")
     assert leaf.summary == "The certificate CN=etcd expires in 20 days."
+
+
+def changed(seen: Seen, **fields: Any) -> Seen:
+    return replace(seen, first=replace(seen.first, **fields), last=replace(seen.last, **fields))
+
+
+HIDDEN, CONNECTED = (
+    changed(member(3), status=None, read_seconds=None),
+    'etcd_network_active_peers{Remote="3"} 1',
+)
+
+
+def test_a_voter_that_knows_a_leader_must_serve_one_of_two_reads() -> None:
+    stuck = changed(member(3), read_seconds=None, error="context deadline exceeded")
+    finding = only(*three()[:2], stuck)
+    assert finding.evidence == ("m3 serves no read: context deadline exceeded",)
+    assert all(line.startswith("#") for line in finding.cure)
+    assert not problems(*three()[:2], replace(stuck, first=member(3).first))
+
+
+def test_a_member_out_of_reach_is_healthy_only_if_the_leader_sees_it_keep_up() -> None:
+    report = judge(Observed(NOW, (changed(member(1, CONNECTED), progress={3: 70}), member(2), HIDDEN)))
+    assert report.verdict == "No problem found. m3 was seen only through its peers."
+    behind = only(changed(member(1, CONNECTED), progress={3: 60}), member(2), HIDDEN)
+    assert behind.summary == "m3 is at least 10 entries behind."
+    assert only(member(1), member(2, CONNECTED), HIDDEN).check == "quorum"
+
+
+def test_a_member_lags_unless_it_confirms_a_read_promptly() -> None:
+    ahead, late = [changed(each) for each in three()[:2]], member(3, raft_applied_index=60)
+    assert not problems(*ahead, late)
+    assert only(*ahead, changed(late, read_seconds=3.0)).summary == "m3 is at least 10 entries behind."
+
+
+def test_a_learner_among_the_endpoints_takes_no_writes() -> None:
+    members = (*three(), member(4, is_learner=True))
+    assert only(*members, endpoints=members).summary == "Clients cannot write through m4:2379."
+
+
+def test_a_split_brain_is_found_though_the_ids_are_equal() -> None:
+    forced = changed(member(3, leader=3), members=[member(3).member])
+    assert only(*three()[:2], forced).check == "clusters"
+    assert not problems(*three()[:2], member(3, leader=3)), "an election"
+    one, twin = (
+        member(1, f'etcd_server_id{{server_id="1"}} 1\nprocess_start_time_seconds {t}') for t in "12"
+    )
+    assert only(one, endpoints=(one, replace(twin, endpoint="other:2379"))).check == "clusters"
+    assert not problems(one, endpoints=(one, replace(one, endpoint="alias:2379")))
+
+
+def test_the_cure_for_nospace_leaves_out_a_member_that_is_down() -> None:
+    cure = problems(*three(errors=["alarm:NOSPACE"], **CROWDED)[:2], HIDDEN)["alarms"].cure
+    assert not any("m3:2379" in line or "--cluster" in line for line in cure)
+    assert cure[-1] == f"{AT_TWO} etcdctl alarm disarm"
+
+
+def test_a_damaged_member_is_not_replaced_without_a_sound_majority() -> None:
+    assert "member replace m3" in only(*three(), unreadable=(3,)).cure[-1]
+    [advice] = only(member(1, errors=[DAMAGED])).cure
+    assert advice.startswith("# Too few sound voters")
+
+
+def test_a_member_is_replaced_before_another_cure_waits_for_it() -> None:
+    members = three(errors=["alarm:NOSPACE"])
+    assert list(problems(*members, unreadable=(3,))) == ["damage", "alarms"]

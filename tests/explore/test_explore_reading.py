@@ -181,8 +181,8 @@ def test_a_restricted_user_sees_the_readable_ranges(server: Etcd, root: Client) 
 @pytest.fixture
 def patient_monitor(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each overview waits for its own sample."""
-    for limit in "WAIT_SECONDS", "READ_SECONDS", "METRICS_SECONDS":
-        monkeypatch.setattr(f"pyetcd.explore.overview.{limit}", 60)
+    for limit in "WAIT_SECONDS", "REQUEST_SECONDS", "SILENCE_SECONDS":
+        monkeypatch.setattr(f"pyetcd.explore.observer.{limit}", 60)
 
 
 @pytest.mark.usefixtures("patient_monitor")

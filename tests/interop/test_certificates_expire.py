@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from pyetcd.doctor.scrapes import scrape
+from pyetcd.explore.metrics import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
 from tests.interop.authority import Authority
@@ -89,7 +89,7 @@ def test_a_member_announces_its_own_certificates_and_those_of_its_connections(tm
             "a certificate in --peer-trusted-ca-file of default expires in 24 days",
             "a certificate of peers connected to default expires in 2 days",
         ]
-        titles, row = (line.split() for line in shown.splitlines()[7:9])
+        titles, row = (line.split() for line in shown.splitlines()[8:10])
         assert (titles[-1], row[-1]) == ("CERT", "9d")
 
         until(lambda: len(warned()) >= 4)

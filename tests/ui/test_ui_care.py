@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, expect
 
-from pyetcd import Client, connect
-from pyetcd.doctor.scrapes import Scrape
-from pyetcd.ui.connections import Connection, heaviest
+from pyetcd import Client, NoSpace, connect
+from pyetcd.explore.metrics import fetch
 from pyetcd.ui.reports import ONLY_ROOT
 from tests.clusters.cluster import until
 from tests.interop.servers import Etcd
@@ -28,7 +27,9 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def member(place: Path) -> Iterator[Etcd]:
     flags = {"archive": place, "archive_interval": "200ms", "autopilot": "true", "quota_backend_bytes": QUOTA}
-    with closing(Etcd(place.parent, bcrypt_cost=4, unsafe_no_fsync="true", **flags)) as running:
+    with closing(
+        Etcd(place.parent, bcrypt_cost=4, prefix_quota="/app/=1kB", unsafe_no_fsync="true", **flags)
+    ) as running:
         with connect(running.client_url, timeout=SECONDS) as client:
             for user in "root", "ann":
                 client.auth.add_user(user, "secret")
@@ -43,14 +44,15 @@ def options(member: Etcd) -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def shared_tab(browser: Browser, flags: list[str], place: Path) -> Iterator[Tab]:
-    with Ui(*flags, "--write", f"--from={place}") as ui, Tab(browser, ui) as tab:
+def shared_tab(browser: Browser, flags: list[str]) -> Iterator[Tab]:
+    with Ui(*flags, "--write") as ui, Tab(browser, ui) as tab:
         yield tab
 
 
 def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client) -> None:
     tab.visit("cluster")
     expect(tab.card("Archive")).to_contain_text("Statearchiving")
+    tab.sees("has had nothing to do")
     before = root.put("/work/a", "draft").revision
     root.delete("/work/a")
     last = root.put("/work/b", "stray").revision
@@ -72,19 +74,35 @@ def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client
     tab.sees(f"Back to revision {last} of the archive: ")
 
 
+def test_every_view_names_a_refused_prefix_but_public_metrics_do_not(
+    tab: Tab, root: Client, member: Etcd
+) -> None:
+    tab.visit("keys")
+    root.put("/app/a", bytes(980))
+    with pytest.raises(NoSpace):
+        root.put("/app/b", bytes(500))
+    tab.sees('Writes under "/app/" have been refused since 20')
+    expect(tab.page.locator(".status")).to_contain_text("Refusing writes")
+    public = fetch(f"{member.client_url}/metrics", None, SECONDS)
+    assert ('_refused_since_timestamp_seconds{reason="prefix-quota"}' in public, "/app/" in public) == (
+        True,
+        False,
+    )
+    root.delete("/app/a")
+    expect(tab.page.locator(".status")).to_contain_text("Healthy")
+
+
 def test_cluster_shows_the_heaviest_client_and_what_the_autopilot_did(tab: Tab, root: Client) -> None:
     tab.visit("cluster")
-    tab.sees("has had nothing to do")
     heaviest_client = tab.card("Heaviest clients").locator("tbody tr").first
     for _ in range(29):  # the autopilot compacts at 70% of the quota
         root.put("busy", bytes(QUOTA // 40))
 
     def reader_leads() -> bool:
         root.get("busy")
-        return "MB in all" in heaviest_client.inner_text()
+        return any("MB in all" in row and "127.0.0.1:" in row for row in heaviest_client.all_inner_texts())
 
     until(reader_leads, "the client is listed first", SECONDS)
-    expect(heaviest_client).to_contain_text("127.0.0.1:")
     expect(tab.card("Autopilot")).to_contain_text("compact")
 
 
@@ -97,23 +115,3 @@ def test_a_user_without_root_is_told_so_and_causes_no_warning_in_the_log(
         assert ui.act("findings").lines[-1] == {"end": True}
     assert told["archive"] == told["autopilot"] == {"missing": ONLY_ROOT}
     assert "permission denied" not in member.printed.text()[logged:]
-
-
-def test_a_connection_is_listed_if_it_lasts_or_has_a_backlog() -> None:
-    def scrape(at: float, **connections: tuple[int, int, int]) -> Scrape:
-        lines = (
-            f'pyetcd_connection_{name}{{address="{address}"}} {figure}'
-            for address, figures in connections.items()
-            for name, figure in zip(
-                ("received_bytes_total", "sent_bytes_total", "response_bytes"), figures, strict=True
-            )
-        )
-        return Scrape.parse("\n".join(lines), at)
-
-    before = scrape(100, lasting=(10, 20, 0), reopened=(900, 900, 0))
-    now = scrape(102, lasting=(30, 80, 50), reopened=(5, 5, 0), brief=(1, 0, 0), stuck=(7, 8, 9_000_000))
-    assert heaviest(now, before) == [
-        Connection("lasting", 30, 80, 10, 30, 0),
-        Connection("stuck", 7, 8, None, None, 9_000_000),
-    ]
-    assert heaviest(now, Scrape()) is None

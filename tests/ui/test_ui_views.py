@@ -40,8 +40,8 @@ def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Clien
 def test_cluster_says_why_it_has_no_report(tab: Tab, kind: str) -> None:
     tab.visit("cluster")
     for title, of_go, of_ours in (
-        ("Findings", "check at", "check at"),
-        ("Heaviest clients", "Go etcd does not report", "127.0.0.1:"),
+        ("Findings", " found.", " found."),
+        ("Heaviest clients", "Go etcd does not report", "No connection is heavy"),
         ("Archive", "Go etcd keeps no archive", "Start members with --archive"),
         ("Autopilot", "Go etcd has no autopilot", "Start members with --autopilot"),
     ):
@@ -51,7 +51,9 @@ def test_cluster_says_why_it_has_no_report(tab: Tab, kind: str) -> None:
 def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:
-    with Cluster(tmp_path, [kind], heartbeat_interval=20, election_timeout=200) as cluster:
+    with Cluster(
+        tmp_path, [kind], heartbeat_interval=20, election_timeout=200, unsafe_no_fsync=True
+    ) as cluster:
         [member] = cluster.members
         with (
             connect(member.client_url, timeout=SECONDS) as client,
@@ -107,7 +109,7 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             dead.kill()
             expect(tab.row(dead.client_url)).to_contain_text("unreachable")
             cluster.others(chosen, dead)[0].kill()
-            tab.sees("The cluster has lost its quorum")
+            tab.sees("The cluster has no quorum")
             expect(tab.button("Disarm")).to_have_count(0)
             tab.visit("changes")
             chosen.kill()

@@ -9,10 +9,10 @@ Start at `judging`, which lists the checks.
 from __future__ import annotations
 
 from pyetcd.client.blocking.client import Client
-from pyetcd.doctor.facts import Observed
 from pyetcd.doctor.findings import Finding, Report, Severity
 from pyetcd.doctor.judging import judge
 from pyetcd.doctor.observing import WATCH_SECONDS, Effort, observe
+from pyetcd.explore.facts import Observed
 
 __all__ = ["Effort", "Finding", "Observed", "Report", "Severity", "examine", "judge", "observe"]
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Literal
+from dataclasses import asdict, dataclass
+from typing import Any, Literal
 
 Severity = Literal["critical", "warning", "note"]
 
@@ -23,8 +23,22 @@ class Finding:
 @dataclass(frozen=True, slots=True)
 class Report:
     """A healthy cluster has no `findings`; the critical ones come first. `notes` need no action, such as a
-    trial's verdict. `unchecked` says in sentences what could not be examined, and why."""
+    trial's verdict. `unchecked` says in sentences what could not be examined, and after a colon why."""
 
     findings: tuple[Finding, ...]
     notes: tuple[Finding, ...]
     unchecked: tuple[str, ...]
+
+    @property
+    def state(self) -> str:
+        return self.findings[0].severity if self.findings else "healthy"
+
+    @property
+    def verdict(self) -> str:
+        """One line with the number of problems, and with what was not checked."""
+        count = len(self.findings)
+        total = {0: "No problem", 1: "1 problem"}.get(count, f"{count} problems")
+        return " ".join([f"{total} found.", *(f"{each.partition(': ')[0]}." for each in self.unchecked)])
+
+    def as_dict(self) -> dict[str, Any]:
+        return {"state": self.state, "verdict": self.verdict, **asdict(self)}

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import shlex
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
-from pyetcd.doctor.checks import data, members, moving, surroundings
-from pyetcd.doctor.facts import Observed
-from pyetcd.doctor.findings import Report
+from pyetcd.doctor.checks import data, members, moving, serving, surroundings
+from pyetcd.doctor.findings import Finding, Report
+from pyetcd.explore.facts import Observed
 
 CHECKS = (
+    serving.clusters,
     members.quorum,
+    serving.refusals,
+    serving.endpoints,
     members.learners,
     members.versions,
     members.lag,
     data.alarms,
+    data.damage,
     data.hashes,
     data.size,
     data.compaction,
@@ -26,20 +32,33 @@ CHECKS = (
 )
 
 
-def judge(observed: Observed) -> Report:
+def judge(observed: Observed, variables: Mapping[str, str] | None = None) -> Report:
+    """Each command of a cure names the endpoints that serve, and sets `variables`, which must be quoted."""
     found = [finding for check in CHECKS for finding in check(observed)]
+    found.sort(key=lambda each: data.DEFRAGMENT in each.cure)  # it waits for members that other cures stop
+    if observed.failed:
+        cure = ("etcdctl doctor --full",)
+        found.append(Finding("unchecked", "warning", "The examination is incomplete.", observed.failed, cure))
+    endpoints = observed.serving_endpoints or [seen.endpoint for seen in observed.endpoints]
+    variables = {"ETCDCTL_ENDPOINTS": shlex.quote(",".join(endpoints)), **(variables or {})}
+    found = [replace(each, cure=tuple(_addressed(line, variables) for line in each.cure)) for each in found]
     problems = [each for severity in ("critical", "warning") for each in found if each.severity == severity]
     notes = [each for each in found if each.severity == "note"]
-    return Report(tuple(problems), tuple(notes), (*_gaps(observed), *observed.unchecked))
+    return Report(tuple(problems), tuple(notes), (*_gaps(observed), *observed.unchecked, *observed.failed))
+
+
+def _addressed(line: str, variables: Mapping[str, str]) -> str:
+    missing = [f"{name}={value}" for name, value in variables.items() if f"{name}=" not in line]
+    return line if line.startswith("#") else " ".join([*missing, line])
 
 
 def _gaps(observed: Observed) -> Iterator[str]:
     if not observed.is_listed:
-        yield "No endpoint gave the list of members, so only the endpoints were examined."
+        yield "Only the endpoints were examined: none gave the list of members."
     if observed.responding and not any(status.cluster_id for _, status in observed.responding):
-        yield "No member gave its status to this client, so alarms are unknown."  # metrics stood in for it
+        yield "The alarms are unknown: no member gave its status to this client."  # metrics stood in for it
     for seen in observed.members:
-        if not seen.status and observed.is_running(seen):
-            yield f"{seen.name} is connected to its peers, but out of reach from here: {seen.last.error}."
+        if not seen.status and observed.takes_part(seen):
+            yield f"{seen.name} was seen only through its peers: {seen.last.error}."
         elif seen.status and not seen.metrics.families:
-            yield f"{seen.endpoint} serves no metrics, so its disk, history and archive are unknown."
+            yield f"{seen.endpoint} serves no metrics: its refusals, disk, history and archive are unknown."

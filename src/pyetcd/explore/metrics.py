@@ -1,9 +1,15 @@
-"""Fetches a member's metrics over HTTP, from the same port and with the same certificates as gRPC."""
+"""Fetches and parses a member's metrics. HTTP uses the same port and the same certificates as gRPC."""
 
 from __future__ import annotations
 
+import json
+import math
+import re
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from pyetcd.logs import gotext
 from pyetcd.net.endpoints import Target
@@ -17,57 +23,111 @@ PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
 QUOTA = "etcd_server_quota_backend_bytes"
 HEALTH_CHECKS, HAS_ARCHIVE = "etcd_server_health_success", "pyetcd_archive_healthy"
+ACTIONS = "pyetcd_autopilot_actions_total"
 METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS, QUOTA, HEALTH_CHECKS, HAS_ARCHIVE})
 BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
+
+_LINE = re.compile(r"^([A-Za-z_]\w*)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
+_LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+_ESCAPE = re.compile(r"\\(.)")
+
+Series = tuple[Mapping[str, str], float]
 
 
 class Unknown(Exception):
     """The metrics could not be fetched, or they lack the requested value."""
 
 
-class Poll(Protocol):
-    at: float  # monotonic seconds
-    counters: dict[str, float]
+@dataclass(frozen=True, slots=True)
+class Scrape:
+    """It is empty if the member's metrics are out of reach. `at` is the Unix time of the scrape."""
+
+    families: Mapping[str, list[Series]] = field(default_factory=dict)
+    at: float = 0.0
+
+    @classmethod
+    def parse(cls, text: str, at: float) -> Scrape:
+        families: dict[str, list[Series]] = {}
+        for name, labels, number in _LINE.findall(text):
+            try:
+                value = float(number)
+            except ValueError:
+                continue
+            if math.isfinite(value):
+                families.setdefault(name, []).append((_labels(labels), value))
+        return cls(families, at)
+
+    def series(self, name: str, **wanted: str) -> list[Series]:
+        return [each for each in self.families.get(name, ()) if wanted.items() <= each[0].items()]
+
+    def value(self, name: str, **wanted: str) -> float | None:
+        return next((value for _, value in self.series(name, **wanted)), None)
+
+    def whole(self, name: str, **wanted: str) -> int:
+        """Return a value as an integer, or 0 if it is missing."""
+        return int(self.value(name, **wanted) or 0)
+
+    def label(self, name: str, label: str) -> str:
+        return next((labels.get(label, "") for labels, _ in self.series(name)), "")
+
+    def slower_than(self, histogram: str, seconds: float, **wanted: str) -> int:
+        """Count the observations in the buckets that begin at `seconds` or later."""
+        buckets = self.series(f"{histogram}_bucket", **wanted)
+        within = [count for labels, count in buckets if round(float(labels["le"]), 9) >= seconds]
+        return self.whole(f"{histogram}_count", **wanted) - int(min(within)) if within else 0
+
+    def certificate_ends(self) -> dict[str, float]:
+        """Return when pyetcd's certificates expire, by the flag of their file, or `clients` or `peers`."""
+        series = self.series("pyetcd_certificate_expiry_timestamp_seconds")
+        return {labels.get("of", ""): end for labels, end in series}
+
+    def since(self, before: Scrape, histogram: str) -> Scrape:
+        """Return the observations that a histogram has gained since an earlier scrape."""
+        gained = {
+            name: [
+                (labels, value - (before.value(name, **labels) or 0)) for labels, value in self.series(name)
+            ]
+            for name in (f"{histogram}_{end}" for end in ("bucket", "count", "sum"))
+        }
+        return Scrape(gained, self.at)
 
 
-P = TypeVar("P", bound=Poll)
+def _labels(text: str) -> dict[str, str]:
+    found = dict(_LABEL.findall(text))
+    if "\\" not in text:
+        return found
+    return {name: _ESCAPE.sub(_unescaped, value) for name, value in found.items()}
 
 
-class Rates(Generic[P]):
-    """Compares the last two polls of a member's counters."""
+def _unescaped(escape: re.Match[str]) -> str:
+    return "\n" if escape[1] == "n" else escape[1]
 
-    def __init__(self, last: P | None, before: P | None) -> None:
-        self.last = last
-        self.before = before
 
-    def growth(self, counter: str) -> float | None:
-        """Return the counter's increase between the polls, or None if it is unknown, as after a restart."""
-        if self.last is None or self.before is None:
-            return None
-        new, old = self.last.counters.get(counter), self.before.counters.get(counter)
-        return None if new is None or old is None or new < old else new - old
+def scrape(target: Target, tls: Tls | None, seconds: float, token: str = "") -> Scrape:
+    """Fetch a client port's metrics as the user of `token`. A Unix socket's are empty. Raises Unknown."""
+    return Scrape.parse(text_at(target, "/metrics", tls, seconds, token), time.time())
 
-    def rate(self, counter: str) -> float | None:
-        """Return the counter's increase per second."""
-        growth = self.growth(counter)
-        if growth is None or self.last is None or self.before is None or self.last.at <= self.before.at:
-            return None
-        return growth / (self.last.at - self.before.at)
 
-    def fsync_seconds(self) -> float | None:
-        """Return the mean duration of a WAL fsync between the polls."""
-        seconds, count = self.growth(FSYNC_SECONDS), self.growth(FSYNCS)
-        return seconds / count if seconds is not None and count else None
+def debug_variables(target: Target, tls: Tls | None, seconds: float) -> dict[str, Any]:
+    """Return a member's `/debug/vars`, or nothing if they are out of reach."""
+    try:
+        return {**json.loads(text_at(target, "/debug/vars", tls, seconds))}
+    except (Unknown, ValueError, TypeError):
+        return {}
+
+
+def text_at(target: Target, path: str, tls: Tls | None, seconds: float, token: str = "") -> str:
+    """Fetch a path from an endpoint. At a Unix socket the text is empty. Raises Unknown."""
+    if target.address.startswith("unix"):
+        return ""
+    scheme = "https" if target.speaks_tls(tls is not None) else "http"
+    return fetch(f"{scheme}://{target.name}{path}", tls, seconds, token)
 
 
 def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]:
     """Return the METRICS of an endpoint, or none if it does not serve them over TCP."""
-    target = Target(endpoint)
-    if target.address.startswith("unix"):
-        return {}
-    scheme = "https" if target.speaks_tls(tls is not None) else "http"
     try:
-        return values(fetch(f"{scheme}://{target.name}/metrics", tls, seconds), METRICS)
+        return values(text_at(Target(endpoint), "/metrics", tls, seconds), METRICS)
     except Unknown:
         return {}
 
@@ -133,12 +193,5 @@ def tls_context(tls: Tls | None) -> SSLContext:
 
 def values(text: str, names: frozenset[str]) -> dict[str, float]:
     """Return the values of the named metrics that occur in the text without labels."""
-    found: dict[str, float] = {}
-    for line in text.splitlines():
-        name, _, value = line.partition(" ")
-        if name in names:
-            try:
-                found[name] = float(value)
-            except ValueError:
-                continue
-    return found
+    found = Scrape.parse(text, 0.0)
+    return {name: value for name in names for labels, value in found.series(name) if not labels}

@@ -21,7 +21,7 @@ def about(context: Context) -> object:
     return {
         "endpoints": context.client.endpoints,
         "write": context.may_write,
-        "has_archive": context.archived is not None,
+        "has_archive": context.has_archive,
         "import_bytes_max": explore.IMPORT_BYTES_MAX,
     }
 

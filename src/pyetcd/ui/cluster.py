@@ -2,31 +2,44 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
-from pyetcd import explore
+from pyetcd import doctor, explore
 from pyetcd.client.results import KeyValue
+from pyetcd.doctor.observing import unhashed
+from pyetcd.explore.metrics import HAS_ARCHIVE
+from pyetcd.explore.overview import overview_of
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
-from pyetcd.ui.outages import cause_of, trouble_of
 from pyetcd.ui.values import preview
 
 DEFRAGMENT_SECONDS: Final = 600.0
 LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
+THOROUGH_FACTS: Final = ("hashes", "space", "certificates", "unchecked", "failed", "unreadable")
 
 
-def latest_overview(context: Context) -> explore.Overview:
-    return context.overview.get(context.monitor.overview, OVERVIEW_SECONDS)
+def latest(context: Context) -> doctor.Observed:
+    observed = context.observed.get(context.monitor.glance, OVERVIEW_SECONDS)
+    context.has_archive |= any(seen.metrics.series(HAS_ARCHIVE) for seen in observed.members)
+    return observed
+
+
+def report_on(context: Context, observed: doctor.Observed) -> dict[str, object]:
+    """Judge the latest samples, together with what only the latest thorough examination has seen."""
+    if context.thorough is None:
+        observed = unhashed(observed)
+    else:
+        observed = replace(observed, **{name: getattr(context.thorough, name) for name in THOROUGH_FACTS})
+    thorough_at = context.thorough and context.thorough.now
+    return doctor.judge(observed, context.variables).as_dict() | {"thorough_at": thorough_at}
 
 
 def overview(context: Context) -> object:
-    found = latest_overview(context)
-    members = [
-        fields(member) | {"problem": cause_of(member.error) if member.role == "unreachable" else None}
-        for member in found.members
-    ]
-    return fields(found) | {"members": members, "trouble": trouble_of(found)}
+    found = overview_of(observed := latest(context))
+    report, serves = report_on(context, observed), bool(observed.serving_endpoints)
+    return fields(found) | {"report": report, "serves": serves, "has_archive": context.has_archive}
 
 
 def move_leader(context: Context, *, member: Id) -> None:

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
-from pyetcd.doctor.scrapes import Scrape
+from pyetcd.explore.facts import Observed
 from pyetcd.explore.reverting import Archived
 
 T = TypeVar("T")
@@ -51,7 +51,8 @@ class Context:
     archived: Archived | None = None  # serves the revisions that the cluster has compacted
     undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
     is_root: bool | None = None  # as last asked; asking adds an entry to the cluster's log
-    scrapes: dict[int, Scrape] = field(default_factory=dict)  # the latest, by member
-    overview: Recent[explore.Overview] = field(default_factory=Recent)
-    findings: Recent[object] = field(default_factory=Recent)
+    has_archive: bool = False  # a flag names one, or a member keeps one
+    variables: dict[str, str] = field(default_factory=dict)  # for the commands of cures
+    thorough: Observed | None = None  # the latest examination with hashes
+    observed: Recent[Observed] = field(default_factory=Recent)
     reports: Recent[object] = field(default_factory=Recent)

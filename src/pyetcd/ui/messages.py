@@ -35,7 +35,7 @@ FAILURES: Final[tuple[tuple[type[Exception], str, str], ...]] = (
     (errors.PermissionDenied, "denied", "Your etcd user has no permission for this."),
     (errors.Unavailable, "unavailable", "The cluster {cause}."),
     (errors.OutcomeUnknown, "unknown", "The change may or may not have been made: the cluster {cause}."),
-    (errors.NoSpace, "failed", "The database is full. Space shows what fills it."),
+    (errors.NoSpace, "failed", "The database or the prefix is full. Space shows what fills it."),
     (errors.Compacted, "compacted", "The revision that this needs has been compacted."),
     (errors.LeaseNotFound, "failed", "The lease has ended."),
     (Exception, "failed", "{}"),

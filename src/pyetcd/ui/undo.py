@@ -11,6 +11,7 @@ from collections import Counter
 from typing import Final
 
 from pyetcd import explore
+from pyetcd.ui.cluster import latest
 from pyetcd.ui.context import Context
 from pyetcd.ui.keys import phrase_for
 from pyetcd.ui.messages import Steps, paced
@@ -28,11 +29,11 @@ def moments(context: Context, *, prefix: bytes, separator: bytes, whole: bool = 
 def plan_undo(context: Context, *, prefix: bytes, revision: int, only_archived: bool = False) -> Steps:
     """Only the last step has a result. Later actions refer to it by its plan ID."""
     command = f"etcdctl revert {shlex.quote(explore.key_text(prefix))} --to-revision {revision}"
-    if only_archived and context.archived is None:
+    latest(context)  # the members tell whether they keep an archive
+    archived = context.archived if context.has_archive else None
+    if only_archived and archived is None:
         raise explore.Refused("This session has no archive. Name one with etcdctl ui --from.")
-    work = explore.prepare_revert(
-        context.client, prefix, revision, context.archived, only_archived=only_archived
-    )
+    work = explore.prepare_revert(context.client, prefix, revision, archived, only_archived=only_archived)
     try:
         for step in paced(work):
             if len(step.result.changes) + len(step.result.expired) > CHANGES_MAX:

@@ -19,59 +19,53 @@ import termios
 import time
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from fcntl import ioctl
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import pyetcd
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
-from pyetcd.cli.etcdctl.extensions.top_samples import EndpointPoll, Seen
 from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.table import columns_of
-from pyetcd.doctor.scrapes import Scrape
-from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
-from pyetcd.proto.lite import Message
+from pyetcd.client.admin_results import Member, Status
+from pyetcd.explore.facts import Observed, Sample, Seen
+from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS, Scrape
 from tests.cli.etcdctl.ctl_runner import RUN_ETCDCTL, Etcdctl
 from tests.interop.servers import Etcd
 
 ONE, TWO, THREE = 0xA1, 0xA2, 0xA3
-MEMBERS = [
-    Message("etcdserverpb.Member", ID=id, name=name, clientURLs=[f"http://{name}:2379"])
+MEMBERS = {
+    id: Member(id, name, [], [f"http://{name}:2379"], False)
     for id, name in ((ONE, "one"), (TWO, "two"), (THREE, "three"))
-]
+}
+STATUS = Status(0, 0xC1, 0, "3.7.4", ONE, 50_000_000, 25_000_000, 2_000_000_000, 4, 0, 0, False, [], "")
 FULL = (200, 100)
 
 
-def status(member: int, revision: int, leader: int = ONE, **more: int | str | list[str]) -> Message:
-    header = Message("etcdserverpb.ResponseHeader", cluster_id=0xC1, member_id=member, revision=revision)
-    fields: dict[str, int | str | list[str]] = {
-        "version": "3.7.4",
-        "leader": leader,
-        "raftTerm": 4,
-        "dbSize": 50_000_000,
-        "dbSizeInUse": 25_000_000,
-        "dbSizeQuota": 2_000_000_000,
-    }
-    return Message("etcdserverpb.StatusResponse", header=header, **{**fields, **more})  # type: ignore[arg-type]
+def sample(at: float, member: int, revision: int, metrics: str, **more: Any) -> Sample:
+    status = STATUS._replace(member_id=member, revision=revision, **more)
+    return Sample(status, Scrape.parse(metrics, 0.0), at=at, read_seconds=0.0012 if status.leader else None)
 
 
-def seen(member: int, name: str, leader: int = ONE, **more: int | str | list[str]) -> Seen:
-    old = {PUTS: 100.0, READS: 1000.0, FSYNC_SECONDS: 1.0, FSYNCS: 10.0}
-    new = {PUTS: 300.0, READS: 1020.0, FSYNC_SECONDS: 1.1, FSYNCS: 60.0}
-    return Seen(
-        f"{name}:2379",
-        EndpointPoll(
-            12.0, status(member, 700, leader, **more), members=MEMBERS, read_seconds=0.0012, counters=new
-        ),
-        EndpointPoll(10.0, status(member, 500, leader, **more), members=MEMBERS, counters=old),
-    )
+def seen(member: int, name: str, leader: int = ONE, **more: Any) -> Seen:
+    old = f"{PUTS} 100\n{READS} 1000\n{FSYNC_SECONDS} 1\n{FSYNCS} 10"
+    new = f"{PUTS} 300\n{READS} 1020\n{FSYNC_SECONDS} 1.1\n{FSYNCS} 60"
+    more |= {"leader": leader}
+    samples = sample(10.0, member, 500, old, **more), sample(12.0, member, 700, new, **more)
+    return Seen(MEMBERS[member], f"{name}:2379", *samples)
+
+
+def view_of(asked: list[Seen], *more: Any, others: tuple[Seen, ...] = (), note: str = "") -> ClusterView:
+    return ClusterView(Observed(0.0, (*asked, *others), endpoints=tuple(asked)), *more, note=note)
 
 
 CLUSTER = [
     seen(ONE, "one"),
     seen(TWO, "two"),
-    Seen("three:2379", EndpointPoll(12.0, error="context deadline exceeded")),
+    Seen(MEMBERS[THREE], "three:2379", last=Sample(error="context deadline exceeded")),
 ]
 HOTTEST = ([(b"/registry/pods/", 75.0), (b"a\nb/", 25.0)], 100.0)
 
@@ -81,9 +75,11 @@ def texts(view: ClusterView, size: tuple[int, int] = FULL) -> list[str]:
 
 
 def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
-    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00")) == [
+    assert texts(view_of(CLUSTER, HOTTEST, "12:00:00")) == [
         "etcdctl top  12:00:00  leader one  2 of 3 endpoints answer  term 4  cluster c1",
         "revision 700  100 revisions/s  100 puts/s  20.0 reads/s",
+        "The cluster works with 2 of 3 voters. One more failure stops it.",
+        "critical: 1 problem found. The hashes were not compared.",
         "",
         "NAME   ENDPOINT    ROLE       READ  PUTS/S  READS/S  FSYNC     DB  IN USE  QUOTA  BEHIND  VERSION",
         "one    one:2379    leader    1.2ms     100     10.0  2.0ms  50 MB     50%     2%       0    3.7.4",
@@ -97,36 +93,42 @@ def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
 
 
 def test_what_is_not_known_yet_is_a_dash() -> None:
-    only = [Seen("one:2379", EndpointPoll(1.0, status(ONE, 5), read_seconds=None)), Seen("two:2379")]
-    shown = texts(ClusterView(only, ([], 0.0), "12:00:00"))
+    once = replace(sample(1.0, ONE, 5, ""), read_seconds=None)
+    only = [Seen(MEMBERS[ONE]._replace(name=""), "one:2379", once, once)]
+    only.append(Seen(Member(0, "two:2379", [], [], False), "two:2379"))
+    shown = texts(view_of(only, ([], 0.0), "12:00:00"))
     assert shown[1] == "revision 5  - revisions/s  - puts/s  - reads/s"
-    assert shown[4].split() == ["a1", "one:2379", "leader", *"----", "50", "MB", "50%", "2%", "0", "3.7.4"]
-    assert shown[5] == "-     two:2379  waiting for an answer"
+    assert shown[6].split() == ["a1", "one:2379", "leader", *"----", "50", "MB", "50%", "2%", "0", "3.7.4"]
+    assert shown[7] == "-     two:2379  waiting for an answer"
 
 
 def test_alarms_and_the_want_of_a_leader_stand_out() -> None:
     alarm = "memberID:161 alarm:NOSPACE "
-    shown = ClusterView([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[alarm])], None, "t")
+    shown = view_of([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[alarm])], None, "t")
     lines = shown.lines(*FULL)
     assert lines[0][1].startswith("etcdctl top  t  no leader  ")
-    assert [text for style, text in lines if style == "bad"] == ["alarm: memberID:161 alarm:NOSPACE"]
+    assert [text for style, text in lines if style == "bad"] == [
+        "alarm: memberID:161 alarm:NOSPACE",
+        "The cluster has no quorum, so it serves no writes.",
+    ]
 
 
 def test_members_that_are_not_asked_are_named_and_learners_are_called_so() -> None:
-    shown = texts(ClusterView([seen(TWO, "two", isLearner=1)], None, "t"))
-    assert shown[4].split()[2] == "learner"
-    assert shown[5:] == [f"{name} is not asked; --cluster asks all members" for name in ("one", "three")]
+    others = Seen(MEMBERS[ONE]), Seen(MEMBERS[THREE])
+    shown = texts(view_of([seen(TWO, "two", is_learner=True)], None, "t", others=others))
+    assert shown[-3].split()[2] == "learner"
+    assert shown[-2:] == [f"{name} is not asked; --cluster asks all members" for name in ("one", "three")]
 
 
 def test_a_member_that_is_behind_shows_by_how_much_and_a_restart_makes_no_rate() -> None:
-    behind = Seen("two:2379", EndpointPoll(12.0, status(TWO, 650), counters={PUTS: 5.0}), CLUSTER[1].before)
-    row = texts(ClusterView([CLUSTER[0], behind], None, "t"))[5].split()
+    behind = replace(CLUSTER[1], last=sample(12.0, TWO, 650, f"{PUTS} 5"))
+    row = texts(view_of([CLUSTER[0], behind], None, "t"))[-1].split()
     assert row[4] == "-"
     assert row[-2] == "50"
 
 
 def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
-    assert texts(ClusterView(CLUSTER, None, "t", note="permission denied"))[-2:] == [
+    assert texts(view_of(CLUSTER, None, "t", note="permission denied"))[-2:] == [
         "HOTTEST PREFIXES",
         "permission denied",
     ]
@@ -134,11 +136,9 @@ def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
 
 def reporting(member: int, name: str, before: str, last: str) -> Seen:
     """Return an endpoint with these metrics, two seconds apart, at the Unix time 0."""
-    polls = (
-        EndpointPoll(at, status(member, 700), members=MEMBERS[:2], metrics=Scrape.parse(text, 0.0))
-        for at, text in ((12.0, last), (10.0, before))
+    return Seen(
+        MEMBERS[member], f"{name}:2379", sample(10, member, 700, before), sample(12, member, 700, last)
     )
-    return Seen(f"{name}:2379", *polls)
 
 
 def connection(address: str, **figures: int) -> str:
@@ -152,8 +152,8 @@ def test_the_heaviest_connections_are_named_and_all_that_wait() -> None:
     readers = "".join(connection(f"reader:{n}", response_bytes=n * 100_000) for n in range(1, 7))
     waiter = connection("waiter:1", waiting_requests=12, queued_write_bytes=300)
     one = reporting(ONE, "one", idle + connection("writer:1"), idle + waiter + writer)
-    view = ClusterView([one, reporting(TWO, "two", "", readers)], HOTTEST, "t")
-    assert texts(view)[7:16] == [
+    view = view_of([one, reporting(TWO, "two", "", readers)], HOTTEST, "t")
+    assert texts(view)[9:18] == [
         "HEAVIEST CONNECTIONS  MEMBER    IN/S  OUT/S  REQUESTS  RESPONSES  WAITING  QUEUED",
         "writer:1              one     3.0 MB    0 B    8.0 MB        0 B        0     0 B",
         *(
@@ -164,7 +164,7 @@ def test_the_heaviest_connections_are_named_and_all_that_wait() -> None:
         "",
         "HOTTEST PREFIXES  CHANGES/S  SHARE",
     ]
-    assert texts(view, (40, 24))[7] == "HEAVIEST CONNECTIONS  REQUESTS  WAITING"
+    assert texts(view, (40, 24))[9] == "HEAVIEST CONNECTIONS  REQUESTS  WAITING"
 
 
 def test_a_connection_shows_its_user_and_the_prefix_of_its_heavier_direction() -> None:
@@ -173,7 +173,7 @@ def test_a_connection_shows_its_user_and_the_prefix_of_its_heavier_direction() -
         return connection(address, **figures) + f"pyetcd_connection_info{{{labels}}} 1\n"
 
     last = named("in:1", 'a\\"b', request_bytes=300_000) + named("out:1", "", response_bytes=200_000)
-    view = ClusterView(
+    view = view_of(
         [reporting(ONE, "one", "", last + connection("queued:1", queued_write_bytes=9))], None, "t"
     )
     assert texts(view, (72, 24))[-4:] == [
@@ -191,11 +191,12 @@ def test_certificates_near_their_end_stand_out() -> None:
 
     one = reporting(ONE, "one", "", ends(cert_file=31, trusted_ca_file=20.5, clients=-1))
     two = reporting(TWO, "two", "", ends(cert_file=-3, trusted_ca_file=20.5))
-    lines = ClusterView([one, two], None, "t").lines(*FULL)
+    lines = view_of([one, two], None, "t").lines(*FULL)
     assert [text for style, text in lines if style == "bad"] == [
         "a certificate in --trusted-ca-file of one, two expires in 20 days",
         "a certificate of clients connected to one has expired",
         "a certificate in --cert-file of two has expired",
+        "A cluster of 2 voters survives no failure.",
     ]
     assert [text.split()[-1] for _, text in lines[-3:]] == ["CERT", "20d", "0d"]
 
@@ -204,21 +205,23 @@ def test_certificates_near_their_end_stand_out() -> None:
 @pytest.mark.parametrize("rows", [1, 2, 3, 5, 8, 10, 24, 60])
 def test_a_view_fits_screens_of_every_size(columns: int, rows: int) -> None:
     hottest = ([("キー/".encode() * 20, 1.0), *((b"%d/" % at, 1.0) for at in range(90))], 91.0)
-    lines = ClusterView(CLUSTER, hottest, "12:00:00").lines(columns, rows)
+    lines = view_of(CLUSTER, hottest, "12:00:00").lines(columns, rows)
     assert 0 < len(lines) <= rows
     assert max(columns_of(text) for _, text in lines) <= columns
 
 
 def test_of_a_small_screen_the_most_important_is_left() -> None:
-    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00"), (30, 6)) == [
+    assert texts(view_of(CLUSTER, HOTTEST, "12:00:00"), (30, 8)) == [
         "etcdctl top  12:00:00  leader",
         "revision 700  100 revisions/s",
+        "The cluster works with 2 of 3",
+        "critical: 1 problem found. The",
         "NAME   ROLE       READ     DB",
         "one    leader    1.2ms  50 MB",
         "two    follower  1.2ms  50 MB",
         "three  no status: context dead",
     ]
-    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00"), (30, 4))[-1] == "… 3 more lines"
+    assert texts(view_of(CLUSTER, HOTTEST, "12:00:00"), (30, 4))[-1] == "… 5 more lines"
 
 
 @pytest.mark.parametrize(
@@ -293,7 +296,7 @@ def test_one_view_goes_into_a_pipe(server: Etcdctl) -> None:
         server("put", "hot/key", "x")
     out, err = process.communicate(timeout=30)
     assert (process.returncode, err) == (0, b"")
-    head, rates, _, titles, row, _, hot, first, *_ = out.decode().splitlines()
+    (head, rates, *_), (titles, row), *_, (hot, first, *_) = map(str.splitlines, out.decode().split("\n\n"))
     assert "1 of 1 endpoints answer" in head
     assert re.fullmatch(r"revision \d+  [0-9.]+ revisions/s  [0-9.]+ puts/s  [0-9.]+ reads/s", rates)
     assert titles.split()[:4] == ["NAME", "ENDPOINT", "ROLE", "READ"]
@@ -309,19 +312,20 @@ def test_a_busy_client_of_a_real_member_is_named(own: Etcd) -> None:
         process = asker.open("top", "--once", "--interval=1s", "--prefixes=false", "--command-timeout=30s")
         while process.poll() is None:
             client.get("large/key")
-    titles, row = process.communicate()[0].decode().splitlines()[6:8]
+    titles, row = process.communicate()[0].decode().split("\n\n")[2].splitlines()[:2]
     assert titles.startswith("HEAVIEST CONNECTIONS")
     assert re.match(r"127\.0\.0\.1:\d+ +large/ +default +[0-9.]+ k?B +[0-9.]+ [kMG]B ", row)
 
 
 def test_endpoints_that_do_not_answer_are_shown_beside_the_others(server: Etcdctl) -> None:
     both = Etcdctl(f"{server.endpoint},127.0.0.1:1")
-    ran = both("top", "--once", "--interval=100ms", "--command-timeout=1s", "--prefixes=false")
+    ran = both("top", "--once", "--interval=100ms", "--command-timeout=60s", "--prefixes=false")
     assert (ran.code, ran.err) == (0, b"")
     assert "1 of 2 endpoints answer" in ran.text
-    assert "no status: context deadline exceeded" in ran.text
+    assert "no status: 127.0.0.1:1: connection refused" in ran.text
+    assert "Clients cannot write through 127.0.0.1:1." in ran.text
     assert "HOTTEST" not in ran.text
-    ran = Etcdctl("127.0.0.1:1")("top", "--once", "--interval=100ms", "--command-timeout=1s")
+    ran = Etcdctl("127.0.0.1:1")("top", "--once", "--interval=100ms", "--command-timeout=60s")
     assert ran.code == 1
     assert "0 of 1 endpoints answer" in ran.text
 
@@ -488,7 +492,10 @@ def test_users_see_what_they_may(tmp_path: Path) -> None:
             process = root.open(*once, "--prefixes=false", "--command-timeout=30s")
             while process.poll() is None:
                 client.get("own/large")
-        assert process.communicate()[0].decode().splitlines()[7].split()[1:3] == ["ann", "own/"]
+        assert process.communicate()[0].decode().split("\n\n")[2].splitlines()[1].split()[1:3] == [
+            "ann",
+            "own/",
+        ]
         shown = ann("top", "--once", "--interval=3s").text  # time for the watch to log in and be refused
         assert "leader default  1 of 1 endpoints answer" in shown
         assert shown.endswith("permission denied\n"), "of the watch on all keys"

@@ -39,5 +39,8 @@ voter. After an interruption, run it again.
             text("wal-dir", "", "with --data-dir: move the old log in this directory aside too"),
             switch("learner", "leave the new member a learner, even if the old one was a voter"),
             Flag("peer-urls", "strings", [], "the new member's peer URLs (default: the old ones)"),
+            text("old-id", "", "do nothing if the member no longer has this hexadecimal ID"),
+            Flag("max-learners", "int", 0, "the members' limit, if it is not on their command line"),
+            switch("dry-run", "check everything and print the steps, but change nothing"),
         ],
     )

@@ -84,7 +84,7 @@ def ui_command() -> Command:
             switch("write", "allow changes; without it, the page only reads"),
             number("port", "listen on this port of 127.0.0.1; 0 takes a free one"),
             switch("no-browser", "only print the address"),
-            text("from", "", "archive that Undo reads if the cluster does not have a revision"),
+            text("from", "", "archive that Undo reads (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline of the archive, not the cluster's own"),
         ],

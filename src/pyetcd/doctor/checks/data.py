@@ -1,17 +1,19 @@
-"""Checks what the members store: alarms, equal data, the database's size, compaction and the archive."""
+"""Checks what the members store: alarms, damage, equal data, size, compaction and the archive."""
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from pyetcd.client.admin_results import Status
-from pyetcd.doctor.checks.wording import DAY, counted, names, period, replacement
-from pyetcd.doctor.facts import CROWDED_SHARE, Observed, Seen
+from pyetcd.doctor.checks.wording import DAY, counted, names, period, repeatable, replacement, replacing
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.explore import key_text
+from pyetcd.explore.facts import CROWDED_SHARE, Observed, Seen
 from pyetcd.logs.gotext import decimal_size
+from pyetcd.proto.errors import DAMAGED
 
 FULL_SHARE = 0.95  # of the quota
 ROOMY_SHARE = 0.5  # of the quota; a cure should get the database below it
@@ -22,7 +24,7 @@ REVISIONS_KEPT = 1000  # by the suggested compaction, for watchers that are a li
 
 _ALARM = re.compile(r"(?:memberID:(\d+)\s+)?alarm:(\w+)")
 _PATIENTLY = "ETCDCTL_COMMAND_TIMEOUT=10m"  # etcdctl refuses the flag if the user has set the variable
-_DEFRAGMENT = f"{_PATIENTLY} etcdctl defrag --cluster"
+DEFRAGMENT = f"{_PATIENTLY} etcdctl defrag"  # `judge` names the members that serve
 _DISARM = "etcdctl alarm disarm"
 
 
@@ -42,9 +44,24 @@ def alarms(observed: Observed) -> Iterator[Finding]:
         # A leader that differs blames a sound follower, so the hashes have the last word.
         cures = {line for finding in hashes(observed) for line in finding.cure}
         odd = [seen for seen in observed.members if replacement(seen) in cures]
-        replacing = [replacement(seen) for seen in odd or blamed] or ["etcdctl member replace NAME"]
-        cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *replacing)
+        steps = list(replacing(observed, odd or blamed)) or ["# etcdctl member replace NAME"]
+        cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *steps)
         yield Finding("alarms", "critical", "The alarm CORRUPT stops all service.", evidence("CORRUPT"), cure)
+
+
+def damage(observed: Observed) -> Iterator[Finding]:
+    damaged = [
+        s for s, st in observed.responding if DAMAGED in st.errors or s.member.id in observed.unreadable
+    ]
+    has_sound_quorum = len(observed.voters) - _votes(damaged) > len(observed.voters) // 2
+    for seen in damaged:
+        cure = [f"# Once the other members work, stop {seen.name}. Then:", *replacing(observed, [seen])]
+        if not has_sound_quorum:
+            cure = ["# Too few sound voters remain to replace it. Restore the cluster from a snapshot."]
+        elif _has_autopilot(seen):
+            cure = ["# Its autopilot replaces it. If that takes long, its log says what it waits for."]
+        evidence = (f"{seen.name} has read a damaged page; check its disk",)
+        yield Finding("damage", "critical", f"The database of {seen.name} is damaged.", evidence, tuple(cure))
 
 
 def hashes(observed: Observed) -> Iterator[Finding]:
@@ -62,7 +79,7 @@ def hashes(observed: Observed) -> Iterator[Finding]:
         for s, st in resting
         if st.raft_applied_index == newest
     ]
-    if len(set(observed.hashes.values())) < 2:
+    if len({each for _, each in hashed}) < 2:
         yield from _differences(observed, told)
 
 
@@ -88,10 +105,10 @@ def _differences(observed: Observed, told: list[tuple[Seen, str]]) -> Iterator[F
     if _votes(largest) > len(observed.voters) // 2:
         odd = [seen for seen, _ in told if seen not in largest]
         summary = f"The data of {names(odd)} differs from the majority's."
-        cure = (f"# Stop {names(odd)}. Then:", *map(replacement, odd))
+        cure = (f"# Once the other members work, stop {names(odd)}. Then:", *replacing(observed, odd))
     else:
         summary = "The members hold different data, and no majority agrees."
-        cure = ("# Save each member's data, then restore the best copy on all:", "etcdctl snapshot save FILE")
+        cure = ("# Save each member's data with etcdctl snapshot save, and restore the best copy on all.",)
     yield Finding("hashes", "critical", summary, evidence, cure)
 
 
@@ -114,7 +131,7 @@ def size(observed: Observed) -> Iterator[Finding]:
         yield Finding("size", severity, summary, evidence, tuple(_making_room(observed)))
     elif hollow:
         summary = "More than half of the database file is free pages."
-        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), (_DEFRAGMENT,))
+        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), (DEFRAGMENT,))
 
 
 def _sizes(members: Iterable[tuple[Seen, Status]]) -> Iterator[str]:
@@ -156,8 +173,10 @@ def _making_room(observed: Observed) -> Iterator[str]:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
             yield "# After deleting, compact at the new revision instead."
-        yield _compacting(max(status.revision for _, status in observed.responding))
-    yield _DEFRAGMENT
+        yield from _compacting(observed, max(status.revision for _, status in observed.responding))
+    yield DEFRAGMENT
+    if missed := names(seen for seen in observed.voters if not seen.serves):
+        yield f"# Defragment {missed} too, as soon as you can reach it."
 
 
 def _current_share(observed: Observed) -> float:
@@ -169,8 +188,11 @@ def _current_share(observed: Observed) -> float:
     return current / (current + scan.result.total.history)
 
 
-def _compacting(revision: int) -> str:
-    return f"{_PATIENTLY} etcdctl compaction --physical {revision}"
+def _compacting(observed: Observed, revision: int) -> Iterator[str]:
+    """`--physical` waits only for the member that is asked, also if the revision is compacted already."""
+    for endpoint in map(shlex.quote, observed.serving_endpoints):
+        command = f"ETCDCTL_ENDPOINTS={endpoint} {_PATIENTLY} etcdctl compaction --physical {revision}"
+        yield repeatable(command, "has been compacted")
 
 
 def compaction(observed: Observed) -> Iterator[Finding]:
@@ -194,7 +216,7 @@ def compaction(observed: Observed) -> Iterator[Finding]:
         )
         flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
         cure = (
-            _compacting(status.revision - min(REVISIONS_KEPT, history // 10)),
+            *_compacting(observed, status.revision - min(REVISIONS_KEPT, history // 10)),
             f"# To keep it small, start the members with {flag}.",
         )
         yield Finding("compaction", "warning", f"The history has {when}.", evidence, cure)
@@ -214,6 +236,6 @@ def archive(observed: Observed) -> Iterator[Finding]:
         for seen in failing
     )
     if failing:
-        cure = ("# Remove the cause that this names. The members then continue by themselves.",)
+        cure = ("# Remove the cause that etcdctl archive status names. The members then continue.",)
         summary = "The archive could not restore the cluster's present state."
-        yield Finding("archive", "warning", summary, evidence, (*cure, "etcdctl archive status --cluster"))
+        yield Finding("archive", "warning", summary, evidence, cure)

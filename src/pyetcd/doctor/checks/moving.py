@@ -7,18 +7,18 @@ from collections.abc import Iterator
 from pyetcd.doctor.checks.data import at_rest
 from pyetcd.doctor.checks.members import release
 from pyetcd.doctor.checks.wording import counted, names, period, removal
-from pyetcd.doctor.facts import Observed, Seen
 from pyetcd.doctor.findings import Finding
+from pyetcd.explore.facts import Observed, Seen
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.proto import shadows
 from pyetcd.runtime.version import SERVER_VERSION
 
 _CPU = "process_cpu_seconds_total"
-_BACKUP = "etcdctl snapshot save backup.db"
+_BACKUP = "#   etcdctl snapshot save backup.db"
 _TRY = (
     "# Try it on your own traffic first, with a learner that cannot affect the cluster's data:",
-    "etcdctl member add NAME --learner --peer-urls URL",
-    "etcd --shadow",
+    "#   etcdctl member add NAME --learner --peer-urls URL",
+    "#   Start that learner with --shadow.",
 )
 
 
@@ -33,7 +33,7 @@ def migration(observed: Observed) -> Iterator[Finding]:
     if newest > ours:
         target = ".".join(map(str, ours))
         summary = f"This cluster cannot move to pyetcd until it is downgraded to etcd {target}."
-        cure = (f"etcdctl downgrade enable {target}",)
+        cure = (f"# Begin with: etcdctl downgrade enable {target}",)
     elif oldest < (3, 4):
         summary = "This cluster cannot move to pyetcd until it is upgraded to etcd 3.4 or later."
         cure = (_BACKUP, "# Then upgrade it by one minor version at a time.")
@@ -41,7 +41,7 @@ def migration(observed: Observed) -> Iterator[Finding]:
         summary = (
             "This cluster can move to pyetcd by snapshot, or without downtime after an upgrade to etcd 3.6."
         )
-        cure = (_BACKUP, "etcdutl snapshot restore backup.db")
+        cure = (_BACKUP, "#   etcdutl snapshot restore backup.db")
     elif len(observed.voters) < 3:
         summary = "This cluster can move to pyetcd with a restart, during which it serves nothing."
         cure = (
@@ -100,9 +100,7 @@ def _verdict(observed: Observed, shadow: Seen) -> Finding:
         return Finding("trial", "warning", summary, evidence, (advice, *end))
     if not revisions:
         summary = f"The trial has no verdict yet: {shadow.name} has compared no new revision."
-        return Finding(
-            "trial", "note", summary, evidence, ("# Ask again after some writes:", "etcdctl doctor")
-        )
+        return Finding("trial", "note", summary, evidence, ("# Ask again after some writes.",))
     return Finding("trial", "note", f"{shadow.name} has had the cluster's data for {so_far}.", evidence, end)
 
 
@@ -119,10 +117,9 @@ def _revision_mismatch(observed: Observed, shadow: Seen) -> list[str]:
 
 
 def _cost(seen: Seen) -> str:
-    first, last = seen.first.metrics, seen.metrics
-    used = last.value(_CPU) or 0
+    used = seen.metrics.value(_CPU) or 0
     shares = [f"{used / seen.uptime_seconds:.1%} of a core since its start"] if seen.uptime_seconds else []
-    if (before := first.value(_CPU)) is not None and before <= used and first.at < last.at:
-        shares.append(f"{(used - before) / (last.at - first.at):.1%} now")
-    memory = decimal_size(last.whole("process_resident_memory_bytes"))
+    if (now := seen.rate(_CPU)) is not None:
+        shares.append(f"{now:.1%} now")
+    memory = decimal_size(seen.metrics.whole("process_resident_memory_bytes"))
     return f"{seen.name} ({'Go' if seen.is_go else 'pyetcd'}): CPU {', '.join(shares)}; memory {memory}"

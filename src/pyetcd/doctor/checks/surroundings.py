@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import defaultdict
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import NamedTuple
 
-from pyetcd.doctor.checks.wording import DAY, expiring, names
-from pyetcd.doctor.facts import Observed, Seen
+from pyetcd.doctor.checks.wording import DAY, expiring, moment, names
 from pyetcd.doctor.findings import Finding, Severity
-from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore import key_text
+from pyetcd.explore.facts import Observed, Seen
+from pyetcd.explore.metrics import Scrape
 
 EXPIRY_WARNING_SECONDS = 30 * DAY
 EXPIRY_CRITICAL_SECONDS = 7 * DAY
@@ -30,8 +28,9 @@ class Latency(NamedTuple):
     rare_seconds: float
 
 
-SYNCS = Latency("etcd_disk_wal_fsync_duration_seconds", "syncs", 3, 0.064, 0.512)
-ROUND_TRIPS = Latency("etcd_network_peer_round_trip_time_seconds", "round trips", 2, 0.1024, 0.2048)
+SYNCS = Latency("etcd_disk_wal_fsync_duration_seconds", "syncs", 5, 0.064, 0.512)
+# A member records its moving average twice every 30 seconds, so one slow probe shows several times.
+ROUND_TRIPS = Latency("etcd_network_peer_round_trip_time_seconds", "round trips", 10, 0.1024, 0.2048)
 
 
 def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
@@ -39,7 +38,7 @@ def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
     count = metrics.whole(f"{limit.histogram}_count", **labels)
     for seconds, least in (
         (limit.usual_seconds, max(limit.count_min, count / 2)),
-        (limit.rare_seconds, max(OUTLIERS_MIN, count / 100)),
+        (limit.rare_seconds, max(OUTLIERS_MIN, limit.count_min, count / 100)),
     ):
         if (slow := metrics.slower_than(limit.histogram, seconds, **labels)) >= least:
             mean = (metrics.value(f"{limit.histogram}_sum", **labels) or 0) / count
@@ -50,18 +49,14 @@ def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
 
 def disk(observed: Observed) -> Iterator[Finding]:
     slow = {seen.member.id: text for seen, _ in observed.responding if (text := _slow_syncs(seen))}
-    sound = [seen for seen in observed.voters if seen.knows_leader and seen.member.id not in slow]
+    sound = [seen for seen in observed.voters if seen.serves and seen.member.id not in slow]
     for seen, status in observed.responding:
         if seen.member.id not in slow:
             continue
         leads = status.leader == status.member_id
         cure = ["# Stop other writers on its disk, or give its --wal-dir a faster one."]
         if leads and sound:
-            cure.append(
-                f"ETCDCTL_ENDPOINTS={shlex.quote(seen.endpoint)} etcdctl move-leader {sound[0].hex_id}"
-            )
-        else:
-            cure += ["# Then watch the syncs:", "etcdctl top --cluster"]
+            cure.append(f"etcdctl move-leader {sound[0].hex_id}")
         summary = f"The disk of {'the leader ' if leads else ''}{seen.name} is slow."
         yield Finding("disk", "warning", summary, (slow[seen.member.id],), tuple(cure))
 
@@ -90,7 +85,7 @@ def network(observed: Observed) -> Iterator[Finding]:
         evidence = tuple(f"from {seen.name} to {other.name}, {text}" for seen, other, text in slow)
         cure = (
             "# Look for a congested link or a starved CPU. If the members are far apart, restart each with:",
-            "etcd --heartbeat-interval 500 --election-timeout 5000",
+            "#   --heartbeat-interval 500 --election-timeout 5000",
         )
         yield Finding("network", "warning", summary, evidence, cure)
 
@@ -109,10 +104,10 @@ def certificates(observed: Observed) -> Iterator[Finding]:
         if left > EXPIRY_WARNING_SECONDS:
             continue
         severity: Severity = "critical" if left < EXPIRY_CRITICAL_SECONDS else "warning"
-        evidence = (f"valid until {datetime.fromtimestamp(expires, UTC):%Y-%m-%d %H:%M:%S} UTC", *where)
+        evidence = (f"valid until {moment(expires)}", *where)
         cure = (
             "# Put a renewed one at the old path, and do not restart members. If no tool has issued it:",
-            "openssl x509 -x509toreq -in OLD.crt -signkey OLD.key -copy_extensions copy |"
+            "#   openssl x509 -x509toreq -in OLD.crt -signkey OLD.key -copy_extensions copy |"
             " openssl x509 -req -CA CA.crt -CAkey CA.key -copy_extensions copy -days 365 -out NEW.crt",
         )
         summary = f"The certificate {key_text(subject.encode()) or 'without a name'} {expiring(left)}."

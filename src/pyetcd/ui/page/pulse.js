@@ -1,6 +1,6 @@
 // Asks about the cluster once a second, so that every view knows whether what it shows is current.
 
-import { call } from "./api.js";
+import { call, session } from "./api.js";
 import { h, update } from "./dom.js";
 import { clock, plural } from "./format.js";
 import { badge, notice } from "./widgets.js";
@@ -9,6 +9,9 @@ import { every } from "./work.js";
 const POLL_MS = 1000;
 const PATIENCE_MS = 8000;
 const SAMPLES_MAX = 120;
+const STATES = { healthy: ["Healthy", "good"], warning: ["Degraded", "warn"], critical: ["Critical", "bad"] };
+// The findings that every view shows, by their check.
+const URGENT = { clusters: "Split brain", damage: "Damaged", hashes: "Data differs", refusals: "Refusing writes" };
 
 /**
  * `samples` are the latest overviews. `trouble` has a `state` and a `text`, and `isBlind` if no member tells.
@@ -27,7 +30,8 @@ export function health() {
   const latest = pulse.samples.at(-1);
   if (pulse.trouble) return [pulse.trouble.state, "bad"];
   if (!latest) return ["Connecting", "plain"];
-  return latest.members.every(isUp) && !latest.alarms.length ? ["Healthy", "good"] : ["Degraded", "warn"];
+  const [state, tone] = STATES[latest.report.state];
+  return [URGENT[latest.report.findings[0]?.check] ?? state, tone];
 }
 
 /** Call `listener` now and after each answer or failure, until `signal` aborts. */
@@ -52,14 +56,19 @@ async function beat() {
   try {
     pulse.samples.push(await call("overview", {}, AbortSignal.timeout(PATIENCE_MS)));
     pulse.samples.splice(0, pulse.samples.length - SAMPLES_MAX);
-    Object.assign(pulse, { trouble: pulse.samples.at(-1).trouble, refusal: null });
+    const { serves, report, has_archive } = pulse.samples.at(-1);
+    session.has_archive = has_archive;
+    const lost = !serves && report.findings.find((each) => each.check === "quorum" && each.severity === "critical");
+    Object.assign(pulse, { trouble: lost ? { state: "No quorum", text: lost.summary } : null, refusal: null });
   } catch (error) {
     Object.assign(pulse, { trouble: blind(error), refusal: error.kind === "denied" && error });
   }
   const { trouble, samples, refusal } = pulse;
   if (!trouble) servedAt = clock();
   const stale = servedAt && ` It last worked at ${servedAt}, and what you see may be out of date.`;
-  update(troubleBanner, trouble && notice("bad", h("span", { title: trouble.detail }, trouble.text, stale)));
+  const urgent = samples.at(-1)?.report.findings.filter((each) => each.check in URGENT);
+  const notices = urgent?.map((each) => notice(STATES[each.severity][1], each.summary));
+  update(troubleBanner, trouble ? notice("bad", h("span", { title: trouble.detail }, trouble.text, stale)) : notices);
   const [state, tone] = health();
   const members = samples.at(-1)?.members;
   const counts = members && !trouble?.isBlind && `, ${members.filter(isUp).length} of ${plural(members.length, "member")}`;

@@ -1,5 +1,7 @@
 """`member replace`: gives a member that has lost its data a new ID, and brings it back in its role.
 
+Nothing changes until all checks have passed.
+
 Every step looks at the member list first, so a run can follow an interrupted one, and a change whose outcome
 is unknown is never made twice. Between the removal and its first start, the cluster knows no member of that
 name. A note in the user's state directory keeps its peer URLs and its role.
@@ -8,6 +10,7 @@ name. A note in the user's state directory keeps its peer URLs and its role.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 import time
@@ -24,8 +27,13 @@ from pyetcd.client.admin_results import Member
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, OutcomeUnknown, Unavailable
 from pyetcd.cluster.datadir import DataDir, move_aside
-from pyetcd.doctor import Effort, observe
-from pyetcd.explore import Refused, key_text
+from pyetcd.cluster.identity import salvage_identity
+from pyetcd.doctor import Effort, Observed, observe
+from pyetcd.doctor.checks.members import release
+from pyetcd.doctor.checks.wording import names
+from pyetcd.explore import Refused, key_text, rights
+from pyetcd.explore.metrics import Unknown, debug_variables, text_at
+from pyetcd.net.endpoints import Target
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
 from pyetcd.storage import wal
@@ -61,38 +69,58 @@ def replace(call: Invocation) -> None:
     except UrlError as error:
         raise Exit(BAD_ARGS, f"--peer-urls: {error}") from None
     with exploring.connected(call) as (client, _):
-        place = DataDir(call.text("data-dir"), call.text("wal-dir"))
-        _Replacement(client, call.args[0], place).run(given, call.on("learner"))
+        _Replacement(client, call).run(given, call.on("learner"))
 
 
 class _Replacement:
-    def __init__(self, client: Client, name: str, place: DataDir) -> None:
+    def __init__(self, client: Client, call: Invocation) -> None:
         self._client = client
-        self._name = name
-        self._place = place
+        self._call = call
+        self._name = call.args[0]
+        self._place = DataDir(call.text("data-dir"), call.text("wal-dir"))
         self._urls: list[str] = []
 
     def run(self, given_urls: list[str], stays_learner: bool) -> None:
         try:
             members = self._client.cluster.members()
         except Unavailable as error:
-            raise Refused(f"nothing was changed, because no member with a quorum responds: {error}") from None
-        note = _note_for(self._client.maintenance.status().cluster_id, self._name)
+            raise _unchanged(f"no member with a quorum responds: {error}") from None
+        if not rights(self._client).is_root:
+            raise _unchanged("only a user with the root role may change the members")
+        cluster_id = self._client.maintenance.status().cluster_id
+        note = _note_for(cluster_id, self._name)
         noted = _read(note)
         self._urls = given_urls or [word for word in noted if word != LEARNER]
-        old = self._old_member(members)
+        old_id = self._call.text("old-id").lower().lstrip("0")
+        named = {f"{each.id:x}": each for each in members if each.name == self._name}
+        is_under_way = noted and any(each.is_learner for each in named.values())
+        if old_id and named and old_id not in named and not is_under_way:
+            _say(f"{self._name} does not have the ID {old_id}, so it has been replaced already.")
+            return
+        observed = observe(self._client, Effort.LIGHT, seconds=0)
+        old = self._old_member(members, observed)
         if old is not None:
             self._urls = given_urls or old.peer_urls
         # After an earlier run, a learner of that name is the new member, whatever the old one was.
         stays_learner |= LEARNER in noted if noted else old is not None and old.is_learner
         self._check_urls(members)
+        must_add, heals_itself = old is not None or self._new_member(members) is None, self._awaits_healing()
+        if must_add:
+            self._check_addition(observed, old)
+            if self._place.path:
+                _check_directory(self._place, cluster_id, [each for each in members if each != old])
+        if self._call.on("dry-run"):
+            self._print_steps(old, must_add, heals_itself, stays_learner)
+            return
         _write(note, self._urls, stays_learner)
-        if old is not None or self._new_member(members) is None:
+        if heals_itself:
+            _say(f"1/5 {self._name} waits with the autopilot, which moves its data aside and starts it.")
+        elif must_add:
             self._move_data_aside()
         if old is not None:
             self._remove(old)
         self._add()
-        self._await_start()
+        self._await_start(heals_itself)
         if stays_learner:
             _say(f"5/5 {self._name} stays a learner.")
         else:
@@ -100,7 +128,7 @@ class _Replacement:
         with suppress(OSError):
             note.unlink()
 
-    def _old_member(self, members: list[Member]) -> Member | None:
+    def _old_member(self, members: list[Member], observed: Observed) -> Member | None:
         """Return the member to remove, or None if an earlier run has done that. Raises Refused."""
         named = [member for member in members if member.name == self._name]
         if len(named) > 1:
@@ -115,9 +143,8 @@ class _Replacement:
         [old] = named
         if shadows.is_shadow(old.name, old.is_learner):
             raise Refused(f"{self._name} is a shadow, whose trial would begin anew; use `member remove`")
-        observed = observe(self._client, Effort.LIGHT, seconds=0)
         if not observed.is_listed:
-            raise Refused(f"nothing was changed, because it is unknown whether {self._name} is running")
+            raise _unchanged(f"it is unknown whether {self._name} is running")
         if not any(observed.is_running(seen) for seen in observed.members if seen.member.id == old.id):
             return old
         if old.is_learner and old == self._new_member(members):
@@ -134,15 +161,59 @@ class _Replacement:
                     f"{','.join(self._urls)} belongs to the member {key_text(member.name.encode())}"
                 )
 
+    def _check_addition(self, observed: Observed, old: Member | None) -> None:
+        """Raise Refused if the cluster would remove the old member, but then refuse the new one."""
+        others = [seen for seen in observed.members if old is None or seen.member.id != old.id]
+        voters = [seen for seen in others if not seen.member.is_learner]
+        absent = [seen for seen in voters if not observed.is_running(seen)]
+        needs_all = any(release(status.version) < (3, 7) for _, status in observed.responding)
+        has_margin = len(voters) - len(absent) > (len(voters) + 1) // 2 and not needs_all
+        if absent and not has_margin and any(seen.metrics.families for seen in others):
+            raise _unchanged(
+                f"the cluster adds no member without {names(absent)}. Start or remove that first"
+            )
+        learners = [seen for seen in others if seen.member.is_learner]
+        if learners and not (old and old.is_learner) and len(learners) >= self._max_learners(observed):
+            raise _unchanged(
+                f"there is no room for a learner beside {names(learners)}. Promote or remove that first. "
+                "If the members allow more learners, pass their --max-learners"
+            )
+
+    def _max_learners(self, observed: Observed) -> int:
+        """No request tells this limit, but a member shows its command line."""
+        config, endpoints = self._client.config, observed.serving_endpoints or self._client.endpoints
+        words = debug_variables(Target(endpoints[0]), config.tls, config.timeout).get("cmdline", ())
+        told = re.findall(r"-max-learners[= ](\d+)", " ".join(words))
+        return self._call.number("max-learners") or (int(told[-1]) if told else 1)
+
+    def _awaits_healing(self) -> bool:
+        config = self._client.config
+        with suppress(Unknown):
+            answer = text_at(Target(self._urls[0]), "/version", config.tls, config.dial_timeout)
+            return errors.AWAITS_HEALING in answer
+        return False
+
+    def _print_steps(
+        self, old: Member | None, must_add: bool, heals_itself: bool, stays_learner: bool
+    ) -> None:
+        _say("All checks have passed, and nothing was changed. These steps remain:")
+        if must_add and not heals_itself:
+            _say(f"1/5 Move the data aside{f' in {self._place.path}' if self._place.path else ' yourself'}.")
+        if old is not None:
+            _say(f"2/5 Remove the old ID {old.id:x}.")
+        if must_add:
+            _say(f"3/5 Add a learner with the peer URLs {','.join(self._urls)}.")
+        _say(f"4/5 Wait until {'its autopilot has' if heals_itself else 'you have'} started {self._name}.")
+        _say("5/5 Leave it a learner." if stays_learner else "5/5 Promote it once it has caught up.")
+
     # The five steps
 
     def _move_data_aside(self) -> None:
         files, place = OsFiles(), self._place
         if not place.path:
-            _say(f"1/5 {self._name} is stopped. Move its data directory aside, if you have not yet.")
+            _say(f"1/5 {self._name} is stopped. Move its data aside, unless it runs with --autopilot.")
             return
         try:
-            _check_unused(files, place)
             has_own_log = bool(place.wal_dir) and wal.exists(files, place.wal)
             aside = move_aside(files, place, int(time.time()))
         except OSError as error:
@@ -162,25 +233,17 @@ class _Replacement:
         _say(f"2/5 Removed its old ID {old.id:x}.")
 
     def _add(self) -> None:
-        try:
-            members = self._until(
-                self._new_member, lambda: self._client.cluster.add(self._urls, learner=True)
-            )
-        except EtcdError as error:
-            if error.message != errors.TOO_MANY_LEARNERS.message:
-                raise
-            raise Refused(f"{error}. Promote or remove the other learner, and run this again") from None
+        members = self._until(self._new_member, lambda: self._client.cluster.add(self._urls, learner=True))
         _say(f"3/5 Added it as a learner with the ID {self._listed(members).id:x}.")
 
-    def _await_start(self) -> None:
+    def _await_start(self, heals_itself: bool) -> None:
         members = self._until(self._listed)
-        if not self._listed(members).name:
+        if not self._listed(members).name and not heals_itself:
             pairs = (f"{each.name or self._name}={url}" for each in members for url in each.peer_urls)
             _say("4/5 Start it now, with an empty data directory, and with these among its flags:")
             cluster = shlex.quote(",".join(sorted(pairs)))
             _say(f"    --initial-cluster-state existing --initial-cluster {cluster}")
-            members = self._until(lambda members: self._listed(members).name)
-        self._check_urls(members)
+        self._check_urls(self._until(lambda members: self._listed(members).name))
         _say("4/5 It has started.")
 
     def _promote(self) -> None:
@@ -221,6 +284,25 @@ def _say(line: str) -> None:
     flush()
 
 
+def _unchanged(why: str) -> Refused:
+    return Refused(f"nothing was changed, because {why}")
+
+
+def _check_directory(place: DataDir, cluster_id: int, others: list[Member]) -> None:
+    """Raise Refused if the data or the log is in use or another member's. Damage may hide whose it is."""
+    files, strangers = OsFiles(), {each.id: key_text(each.name.encode()) for each in others}
+    try:
+        _check_unused(files, place)
+        for part in DataDir(place.path), DataDir(place.wal, place.wal):
+            owner = salvage_identity(files, part)
+            if owner.cluster_id not in (0, cluster_id):
+                raise _unchanged(f"{part.path} belongs to the cluster {owner.cluster_id:x}")
+            if owner.member_id in strangers:
+                raise _unchanged(f"{part.path} belongs to the member {strangers[owner.member_id]}")
+    except OSError as error:
+        raise _unchanged(f"{place.path} cannot be opened: {error}") from None
+
+
 def _check_unused(files: OsFiles, place: DataDir) -> None:
     """Raise Refused if a member holds the lock of the database or of the log. Either may be another's."""
     locks: list[tuple[str, str, Callable[[int], bool]]] = []
@@ -232,7 +314,7 @@ def _check_unused(files: OsFiles, place: DataDir) -> None:
         fd = files.open(path, write=True)
         try:
             if not lock(fd):
-                raise Refused(f"nothing was changed, because a running member uses {directory}")
+                raise _unchanged(f"a running member uses {directory}")
         finally:
             files.close(fd)
 

@@ -5,21 +5,21 @@ This module does no I/O. Unknown values appear as `-`. Untrusted text, such as n
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl.extensions.top_connections import heavy_connections
-from pyetcd.cli.etcdctl.extensions.top_samples import Seen
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
 from pyetcd.doctor.checks.surroundings import EXPIRY_WARNING_SECONDS
 from pyetcd.doctor.checks.wording import DAY, expiring
-from pyetcd.explore.metrics import PUTS, READS
-from pyetcd.explore.overview import role_of
+from pyetcd.doctor.judging import judge
+from pyetcd.doctor.observing import unhashed
+from pyetcd.explore.connections import heavy_connections
+from pyetcd.explore.facts import Observed, Seen
+from pyetcd.explore.metrics import PUTS
+from pyetcd.explore.overview import overview_of
 from pyetcd.former_names import renamed
-from pyetcd.net.endpoints import Target
-from pyetcd.proto.lite import Message
 
 Cells = dict[str, str]  # by the title of their column
 Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total
@@ -52,14 +52,16 @@ CERT = "CERT"  # a column only if a member reports its certificates
 class ClusterView:
     """The state of a cluster as sampled at the time `clock`."""
 
-    def __init__(self, seen: Sequence[Seen], hottest: Hottest | None, clock: str, *, note: str = "") -> None:
-        """`note` is shown if `hottest` is None. If both are missing, that section is omitted."""
-        self._seen = seen
+    def __init__(
+        self, observed: Observed, hottest: Hottest | None, clock: str, *, note: str = "", of_all: bool = False
+    ) -> None:
+        """`note` is shown if `hottest` is None. With `of_all` the rows are members, otherwise endpoints."""
+        self._observed = observed
+        self._seen = observed.members if of_all else observed.endpoints
         self._hottest = hottest
         self._clock = clock
         self._note = note
-        self._members = {member.number("ID"): member for member in _newest_members(seen)}
-        self._revision = max((_revision(each.status) for each in seen), default=0)
+        self._revision = max((each.status.revision for each in self._seen if each.status), default=0)
 
     def lines(self, columns: int, rows: int) -> list[Line]:
         """Return at most `rows` lines, each at most `columns` wide."""
@@ -75,32 +77,28 @@ class ClusterView:
         return [(style, cut(text, columns)) for style, text in shown]
 
     def _head(self) -> list[Line]:
-        answering = [status for each in self._seen if (status := each.status) is not None]
-        first = [f"{len(answering)} of {len(self._seen)} endpoints answer"]
-        if answering:
-            header = answering[0].child("header")
-            term = max(status.number("raftTerm") for status in answering)
-            leader = next((number for s in answering if (number := s.number("leader"))), 0)
-            first = [
-                f"leader {self._name(leader)}" if leader else "no leader",
-                *first,
-                f"term {term}",
-                f"cluster {header.number('cluster_id'):x}",
-            ]
-        reads = [rate for each in self._seen if (rate := each.rate(READS)) is not None]
-        puts = [rate for each in self._seen if (rate := each.rate(PUTS)) is not None]
-        second = [
-            f"revision {self._revision or UNKNOWN}",
+        title = f"etcdctl top{GAP}{self._clock}"
+        count = sum(each.status is not None for each in self._seen)
+        answering = f"{count} of {len(self._seen)} endpoints answer"
+        if not any(each.status for each in self._observed.members):
+            return [(STRONG, GAP.join([title, answering]))]
+        found, report = overview_of(self._observed), judge(unhashed(self._observed))
+        leader = f"leader {self._observed.name_of(found.leader)}" if found.leader else "no leader"
+        facts = [title, leader, answering, f"term {found.term}", f"cluster {found.cluster_id:x}"]
+        rates = [
+            f"revision {found.revision}",
             f"{_rate(self._revisions_per_second())} revisions/s",
-            f"{_rate(max(puts, default=None))} puts/s",  # every member applies every put
-            f"{_rate(sum(reads) if reads else None)} reads/s",
+            f"{_rate(found.puts_per_second)} puts/s",
+            f"{_rate(found.reads_per_second)} reads/s",
         ]
-        alarms = sorted({text.strip() for status in answering for text in status.texts("errors")})
+        problems = [each for each in report.findings if each.check not in ("alarms", "certificates")]
         return [
-            (STRONG, GAP.join(["etcdctl top", self._clock, *first])),
-            (PLAIN, GAP.join(second)),
-            *((BAD, f"alarm: {_escaped(alarm)}") for alarm in alarms),
+            (STRONG, GAP.join(facts)),
+            (PLAIN, GAP.join(rates)),
+            *((BAD, f"alarm: {_escaped(alarm)}") for alarm in found.alarms),
             *self._expiring(),
+            *((BAD, _escaped(each.summary)) for each in problems),
+            (STRONG if report.findings else PLAIN, _escaped(f"{report.state}: {report.verdict}")),
         ]
 
     def _expiring(self) -> list[Line]:
@@ -110,24 +108,14 @@ class ClusterView:
             for of, left in _certificates_left(each).items():
                 if left <= EXPIRY_WARNING_SECONDS:
                     whose = f"in --{of} of" if of.endswith("-file") else f"of {of} connected to"
-                    near.setdefault((_escaped(whose), expiring(left)), []).append(self._name_at(each))
+                    near.setdefault((_escaped(whose), expiring(left)), []).append(each.name)
         return [(BAD, f"a certificate {whose} {', '.join(at)} {when}") for (whose, when), at in near.items()]
-
-    def _name_at(self, each: Seen) -> str:
-        return self._name(each.status.child("header").number("member_id")) if each.status else UNKNOWN
-
-    def _name(self, member: int) -> str:
-        known = self._members.get(member)
-        return (known is not None and _escaped(known.text("name"))) or f"{member:x}"
 
     def _revisions_per_second(self) -> float | None:
         """Return the revision rate of the endpoint with the highest revision."""
         for each in self._seen:
-            last, before = each.last, each.before
-            if last is None or before is None or before.status is None or last.at <= before.at:
-                continue
-            if _revision(last.status) == self._revision:
-                return max(0, self._revision - _revision(before.status)) / (last.at - before.at)
+            if each.first.status and each.status and each.status.revision == self._revision:
+                return each.per_second(self._revision - each.first.status.revision)
         return None
 
     def _endpoints(self, columns: int) -> list[Line]:
@@ -137,53 +125,43 @@ class ClusterView:
         widths = {title: _width(title, rows) for title in titles}
         lines = [(TITLE, _aligned({title: title for title in titles}, widths))]
         for each, cells in zip(self._seen, rows, strict=True):
-            status = each.status
-            if status is None:
+            if each.status is None:
                 known = {title: width for title, width in widths.items() if title in cells}
-                why = "waiting for an answer" if each.last is None else f"no status: {each.last.error}"
+                why = f"no status: {each.last.error}" if each.last.error else "waiting for an answer"
                 lines.append((BAD, GAP.join([_aligned(cells, known), _escaped(why)])))
             else:
-                is_leader = status.number("leader") == status.child("header").number("member_id")
-                lines.append((STRONG if is_leader else PLAIN, _aligned(cells, widths)))
+                lines.append((STRONG if each.role == "leader" else PLAIN, _aligned(cells, widths)))
         return lines
 
     def _cells(self, each: Seen) -> Cells:
         """Return an endpoint's cells by column title. An unreachable one has only NAME and ENDPOINT."""
-        status, last = each.status, each.last
-        if status is None or last is None:
-            member = next((m for m in self._members.values() if _is_at(m, each.endpoint)), None)
-            name = member.text("name") if member is not None else ""
-            return {"NAME": _escaped(name) or UNKNOWN, "ENDPOINT": _escaped(each.endpoint)}
-        member_id = status.child("header").number("member_id")
-        size, quota = status.number("dbSize"), status.number("dbSizeQuota")
+        endpoint = each.endpoint or next(iter(each.member.client_urls), UNKNOWN)
+        who = {"NAME": UNKNOWN if each.member.name == endpoint else each.name, "ENDPOINT": _escaped(endpoint)}
+        if (status := each.status) is None:
+            return who
         own = [left for of, left in _certificates_left(each).items() if of.endswith("-file")]
-        return {
-            "NAME": self._name(member_id),
-            "ENDPOINT": _escaped(each.endpoint),
-            "ROLE": role_of(member_id, status.number("leader"), status.flag("isLearner")),
-            "READ": _milliseconds(last.read_seconds),
+        return who | {
+            "ROLE": each.role,
+            "READ": _milliseconds(each.last.read_seconds),
             "PUTS/S": _rate(each.rate(PUTS)),
-            "READS/S": _rate(each.rate(READS)),
-            "FSYNC": _milliseconds(each.fsync_seconds()),
-            "DB": bytes_size(size),
-            "IN USE": _percent(status.number("dbSizeInUse"), size),
-            "QUOTA": _percent(size, quota),
-            "BEHIND": str(self._revision - _revision(status)),
-            "VERSION": _escaped(status.text("version")),
+            "READS/S": _rate(each.reads_per_second),
+            "FSYNC": _milliseconds(each.fsync_seconds),
+            "DB": bytes_size(status.db_size),
+            "IN USE": _percent(status.db_size_in_use, status.db_size),
+            "QUOTA": _percent(status.db_size, each.quota),
+            "BEHIND": str(self._revision - status.revision),
+            "VERSION": _escaped(status.version),
             CERT: f"{max(0, min(own)) // DAY:.0f}d" if own else UNKNOWN,
         }
 
     def _not_asked(self) -> list[Line]:
         """Return a line for each member that is not among the endpoints."""
-        asked = {status.child("header").number("member_id") for each in self._seen if (status := each.status)}
-        return [
-            (PLAIN, f"{self._name(number)} is not asked; --cluster asks all members")
-            for number, member in self._members.items()
-            if number not in asked and not any(_is_at(member, each.endpoint) for each in self._seen)
-        ]
+        asked = [each.member for each in self._seen]
+        others = [each.name for each in self._observed.members if each.member not in asked]
+        return [(PLAIN, f"{name} is not asked; --cluster asks all members") for name in others]
 
     def _heavy(self, columns: int) -> list[Line]:
-        found = [(one, self._name_at(each)) for each in self._seen for one in heavy_connections(each)]
+        found = [(one, each.name) for each in self._seen for one in heavy_connections(each)]
         found.sort(key=lambda pair: -pair[0].weight)
         found = [pair for rank, pair in enumerate(found) if rank < HEAVY_ROWS or pair[0].waits]
         rows = []
@@ -212,28 +190,12 @@ class ClusterView:
 
 def _certificates_left(each: Seen) -> dict[str, float]:
     """Return the seconds until an endpoint's certificates expire."""
-    if each.last is None:
-        return {}
-    metrics = each.last.metrics
-    return {of: end - metrics.at for of, end in metrics.certificate_ends().items()}
+    return {of: end - each.metrics.at for of, end in each.metrics.certificate_ends().items()}
 
 
 def _table(rows: list[Cells], widths: dict[str, int]) -> list[Line]:
     titles = (TITLE, _aligned({title: title for title in widths}, widths))
     return [titles, *((PLAIN, _aligned(cells, widths)) for cells in rows)]
-
-
-def _newest_members(seen: Iterable[Seen]) -> list[Message]:
-    rounds = [each.last for each in seen if each.last is not None and each.last.members]
-    return max(rounds, key=lambda last: last.at).members if rounds else []
-
-
-def _is_at(member: Message, endpoint: str) -> bool:
-    return any(Target(url).name == Target(endpoint).name for url in member.texts("clientURLs"))
-
-
-def _revision(status: Message | None) -> int:
-    return 0 if status is None else status.child("header").number("revision")
 
 
 def _fitting(titles: list[str], least_first: Sequence[str], rows: list[Cells], columns: int) -> list[str]:

@@ -13,6 +13,7 @@ from functools import partial
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.doctor import connection_variables
 from pyetcd.cli.etcdctl.extensions.revert import archived_keys
 from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
@@ -35,13 +36,12 @@ def ui(call: Invocation) -> None:
         raise Exit(BAD_ARGS, "ui command accepts no arguments")
     if not 0 <= port <= PORT_MAX:
         raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
-    if not call.text("from") and (call.text("timeline") or call.text("archive-key-file")):
-        raise Exit(BAD_ARGS, "--timeline and --archive-key-file need --from")
     settings = Settings(call)
     client = typed_client(settings)
     _check_connection(client)
-    archived = partial(_archived, call, settings) if call.text("from") else None
-    context = Context(client, explore.Monitor(client), may_write, archived=archived)
+    context = Context(client, explore.Monitor(client), may_write, archived=partial(_archived, call, settings))
+    context.has_archive = bool(call.text("from") or call.text("timeline"))
+    context.variables = connection_variables(call)
     try:
         server = PageServer(port, partial(start_action, context))
     except OSError as error:

@@ -2,11 +2,11 @@
 
 import { call } from "../api.js";
 import { h, update } from "../dom.js";
-import { clock, duration, size } from "../format.js";
-import { badge, button, card, empty, facts, failure, table } from "../widgets.js";
+import { duration, size } from "../format.js";
+import { onPulse, pulse } from "../pulse.js";
+import { badge, button, card, empty, facts, table } from "../widgets.js";
 import { every } from "../work.js";
 
-const FINDINGS_MS = 10_000;
 const REPORTS_MS = 3000;
 const CLIENTS_MAX = 5;
 const ACTIONS_MAX = 50;
@@ -14,28 +14,19 @@ const SEVERITY_TONES = { critical: "bad", warning: "warn" };
 
 const localTime = (text) => new Date(text).toLocaleString("sv"); // this locale writes 2024-12-31 23:59:00
 
-/** The quick examination repeats. The result of a thorough one stays until the user leaves or asks again. */
+/** What a thorough check has found counts until the next one. */
 export function findingsCard(signal) {
-  const [when, body] = [h("small"), h("div", empty("Examining…"))];
-  let isThorough = false;
-  async function examine(thorough) {
-    try {
-      const report = await call("findings", { thorough }, signal);
-      if (isThorough && !thorough) return;
-      isThorough = thorough;
-      update(when, `${thorough ? "thorough" : "quick"} check at ${clock()}`);
-      const opened = new Set([...body.querySelectorAll("details[open]")].map((each) => each.dataset.check));
-      update(body, findings(report, thorough, opened));
-    } catch (error) {
-      update(when);
-      update(body, failure(error));
-    }
-  }
-  every(FINDINGS_MS, signal, () => isThorough || examine(false));
-  return card("Findings", [when, button("Check thoroughly", () => examine(true))], body);
+  const [when, body] = [h("small"), h("div")];
+  onPulse(signal, () => {
+    const report = !pulse.trouble?.isBlind && pulse.samples.at(-1)?.report;
+    const opened = new Set([...body.querySelectorAll("details[open]")].map((each) => each.dataset.check));
+    update(when, report?.thorough_at && `thorough check at ${localTime(report.thorough_at * 1000)}`);
+    update(body, report ? findings(report, opened) : empty("Unknown."));
+  });
+  return card("Findings", [when, button("Check thoroughly", () => call("findings", { thorough: true }, signal))], body);
 }
 
-function findings({ findings, notes, unchecked }, thorough, opened) {
+function findings({ verdict, findings, notes, unchecked }, opened) {
   const finding = ({ check, severity, summary, evidence, cure }) =>
     h(
       "details.finding",
@@ -47,11 +38,10 @@ function findings({ findings, notes, unchecked }, thorough, opened) {
       ),
       cure.length > 0 && h("pre", cure.join("\n")),
     );
-  const rest = !thorough && " A thorough check also compares the members' data, and reads their certificates.";
   return [
-    h("div", !findings.length && h("p.padded.muted", "No problem was found.", rest)),
+    h("p.padded.muted", verdict),
     h("div", [...findings, ...notes].map(finding)),
-    unchecked.map((sentence) => h("small.finding", `Not checked: ${sentence}`)),
+    unchecked.map((sentence) => h("small.finding", sentence)),
   ];
 }
 
@@ -88,18 +78,17 @@ function missing(members, name) {
 const rowsOf = (told) => told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
 
 function clients(told) {
-  const rate = (each) => each.received_per_second + each.sent_per_second;
-  const moved = (each) => each.received + each.sent;
-  const heaviest = rowsOf(told).toSorted((a, b) => b.backlog - a.backlog || rate(b) - rate(a) || moved(b) - moved(a));
+  const heaviest = rowsOf(told).toSorted((a, b) => b.weight - a.weight).filter((each, rank) => rank < CLIENTS_MAX || each.waits);
+  if (!heaviest.length) return h("p.padded.muted", "No connection is heavy.");
   const traffic = (perSecond, total) => h("div", perSecond === null ? "–" : `${size(perSecond)}/s`, h("small", `${size(total)} in all`));
   const columns = [
     ["Client", (each) => h("div", h("code", each.address), h("small", `at ${each.member}`))],
-    ["Sends", (each) => traffic(each.received_per_second, each.received), ".number"],
-    ["Receives", (each) => traffic(each.sent_per_second, each.sent), ".number"],
-    ["Backlog", (each) => (each.backlog ? badge(size(each.backlog), "warn") : "–"), ".number"],
+    ["Sends", (each) => traffic(each.received_rate, each.received), ".number"],
+    ["Receives", (each) => traffic(each.sent_rate, each.sent), ".number"],
+    ["Backlog", (each) => badge(size(each.request_bytes + each.response_bytes), each.waits ? "warn" : undefined), ".number"],
   ];
   return [
-    table(columns, heaviest.slice(0, CLIENTS_MAX), ".stacked"),
+    table(columns, heaviest, ".stacked"),
     h("small.padded", "A backlog is requests without an answer, and responses that the client has not read. This page is a client too."),
   ];
 }
@@ -123,6 +112,7 @@ function autopilot(told) {
   const actions = rowsOf(told);
   if (!actions.length) return h("p.padded.muted", "It is on, and has had nothing to do since the members started.");
   const latest = actions.toSorted((a, b) => a.time.localeCompare(b.time)).reverse();
+  const news = [...Map.groupBy(latest, (each) => each.action).values()].map(([first]) => first); // one of each kind comes first
   const entry = ({ time, member, reason }) => h("div.finding", h("small", `${localTime(time)}, ${member}`), reason);
-  return h("div.logbook", { tabindex: 0 }, latest.slice(0, ACTIONS_MAX).map(entry));
+  return h("div.logbook", { tabindex: 0 }, [...new Set([...news, ...latest])].slice(0, ACTIONS_MAX).map(entry));
 }

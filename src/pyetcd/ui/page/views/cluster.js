@@ -28,10 +28,6 @@ import { findingsCard, reportCards } from "./care.js";
 
 const ROLE_TONES = { leader: "accent", "no leader": "warn", unreachable: "bad" };
 const NEARLY_FULL = 0.8;
-const ALARMS = {
-  NOSPACE: "The database is full, so the cluster refuses writes (alarm NOSPACE). Space shows what fills it.",
-  CORRUPT: "A member's data differs from the others', so the cluster refuses requests (alarm CORRUPT).",
-};
 
 const nameOf = (member) => member.name || member.id;
 const milliseconds = (seconds) => (seconds == null ? "–" : `${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`);
@@ -70,13 +66,14 @@ export function clusterView(_, signal) {
 
 /** A blind page keeps the members' names, and nothing that may have changed. */
 function overview(samples, isBlind) {
-  const { cluster_id, leader, term, revision, alarms, members } = samples.at(-1);
+  const { cluster_id, leader, term, revision, alarms, members, report } = samples.at(-1);
   const up = members.filter(isUp);
   const leading = members.find((member) => leader && member.id === leader);
   const largest = up.toSorted((a, b) => b.db_size - a.db_size)[0];
   const [state, tone] = health();
   const status = (detail) => ["Status", h(`span.health.${tone}`, state), detail];
-  const kinds = [...new Set(alarms.map((alarm) => alarm.split(":").at(-1)))];
+  const raised = report.findings.filter((each) => each.check === "alarms");
+  const absences = members.filter((each) => each.error).map((each) => `${nameOf(each)} does not respond: ${each.error}`);
   const unknown = ({ id, name, endpoint }) => ({ id, name, endpoint, role: "unknown" });
 
   if (isBlind) {
@@ -95,13 +92,11 @@ function overview(samples, isBlind) {
     ),
     h(
       "div.stack",
-      kinds.map((kind) => notice("bad", ALARMS[kind] ?? `Alarm ${kind}`, writeButton("Disarm", disarm))),
-      members.map(
-        (member) => member.problem && notice("warn", h("span", { title: member.error }, `Member ${nameOf(member)} ${member.problem}.`)),
-      ),
+      raised.map(({ summary }) => notice("bad", summary, writeButton("Disarm", disarm))),
+      absences.map((sentence) => notice("warn", sentence)),
     ),
     figures(
-      status(`${up.length} of ${plural(members.length, "member")} up, ${plural(alarms.length, "alarm")}`),
+      status(`${up.length} of ${plural(members.length, "member")} up, ${plural(alarms.length, "alarm")}. ${report.verdict}`),
       ["Leader", leading ? nameOf(leading) : "None", `term ${number(term)}`],
       ["Revision", revision, "of the latest change"],
       [

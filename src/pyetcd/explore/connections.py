@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from pyetcd.cli.etcdctl.extensions.top_samples import Seen
+from pyetcd.explore.facts import Seen
 
-HEAVY_BYTES = 10_000  # held, or moved in a second; `top`'s own polls stay below it
+HEAVY_BYTES = 10_000  # held, or moved in a second; the observer's own polls stay below it
 
 _RECEIVED, _SENT = "pyetcd_connection_received_bytes_total", "pyetcd_connection_sent_bytes_total"
 _NAMES = "pyetcd_connection_info"
@@ -32,6 +32,8 @@ class Connection(NamedTuple):
     waiting_requests: int
     queued_write_bytes: int
     names: Mapping[str, str]
+    received: float = 0
+    sent: float = 0
 
     @property
     def waits(self) -> bool:
@@ -54,24 +56,15 @@ class Connection(NamedTuple):
 
 def heavy_connections(seen: Seen) -> Iterator[Connection]:
     """Yield the connections of an endpoint that are heavy, or that must wait."""
-    if seen.last is None:
-        return
-    metrics = seen.last.metrics
-    for labels, _ in metrics.series(_RECEIVED):
+    metrics = seen.metrics
+    for labels, received in metrics.series(_RECEIVED):
         address = labels.get("address", "")
         requests, responses, waiting, queued = (
             metrics.whole(f"pyetcd_connection_{name}", address=address) for name in _GAUGES
         )
         names = next((labels for labels, _ in metrics.series(_NAMES, address=address)), {})
-        rates = _rate(seen, _RECEIVED, address), _rate(seen, _SENT, address)
-        found = Connection(address, *rates, requests, responses, waiting, queued, names)
+        rates = seen.rate(_RECEIVED, address=address), seen.rate(_SENT, address=address)
+        sent = metrics.whole(_SENT, address=address)
+        found = Connection(address, *rates, requests, responses, waiting, queued, names, received, sent)
         if found.waits or found.weight >= HEAVY_BYTES:
             yield found
-
-
-def _rate(seen: Seen, counter: str, address: str) -> float | None:
-    last, before = seen.last, seen.before
-    if last is None or before is None or last.at <= before.at:
-        return None
-    new, old = (poll.metrics.value(counter, address=address) for poll in (last, before))
-    return None if new is None or old is None or new < old else (new - old) / (last.at - before.at)

@@ -1,0 +1,201 @@
+"""What was observed of a cluster. Sizes are in bytes, and times are Unix seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from pyetcd.client.admin_results import KvHash, Member, Status
+from pyetcd.client.errors import EtcdError
+from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, HAS_ARCHIVE, HEALTH_CHECKS, READS, Scrape
+from pyetcd.explore.usage import Space
+from pyetcd.explore.values import key_text
+from pyetcd.explore.work import Progress
+from pyetcd.proto import shadows
+from pyetcd.proto.errors import DOES_NOT_VOTE
+
+CROWDED_SHARE = 0.8  # of the quota
+PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """One look at an endpoint. `error` says why the status or the read is missing."""
+
+    status: Status | None = None
+    metrics: Scrape = field(default_factory=Scrape)
+    error: str = ""
+    failure: EtcdError | None = None
+    at: float = 0.0  # monotonic
+    members: Sequence[Member] = ()
+    read_seconds: float | None = None  # of a linearizable read
+    own_reads: int = 0  # which the next sample's metrics include
+    progress: Mapping[int, int] = field(default_factory=dict)  # a leader's view of each member's last index
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """A member's last two samples. If there is only one, it is both."""
+
+    member: Member
+    endpoint: str = ""
+    first: Sample = Sample()
+    last: Sample = Sample()
+
+    @property
+    def hex_id(self) -> str:
+        return f"{self.member.id:x}"
+
+    @property
+    def name(self) -> str:
+        return key_text(self.member.name.encode()) or self.hex_id
+
+    @property
+    def status(self) -> Status | None:
+        return self.last.status
+
+    @property
+    def metrics(self) -> Scrape:
+        return self.last.metrics
+
+    @property
+    def is_shadow(self) -> bool:
+        return shadows.is_shadow(self.member.name, self.member.is_learner)
+
+    @property
+    def is_go(self) -> bool:
+        """False also if that is unknown. Both programs report the same versions otherwise."""
+        return self.metrics.label("etcd_server_go_version", "server_go_version").startswith("go")
+
+    @property
+    def knows_leader(self) -> bool:
+        """One look is enough, because the other may have met an election."""
+        return any(sample.status and sample.status.leader for sample in (self.first, self.last))
+
+    @property
+    def serves(self) -> bool:
+        return any(sample.read_seconds is not None for sample in (self.first, self.last))
+
+    @property
+    def abstains(self) -> bool:
+        return self.status is not None and DOES_NOT_VOTE in self.status.errors
+
+    @property
+    def role(self) -> str:
+        status = self.status
+        return role_of(status.member_id, status.leader, status.is_learner) if status else "unreachable"
+
+    @property
+    def quota(self) -> int:
+        """The member's quota, or 0 if it has none or does not tell."""
+        told = self.status.db_size_quota if self.status else 0
+        return max(0, told or self.metrics.whole("etcd_server_quota_backend_bytes"))
+
+    @property
+    def is_crowded(self) -> bool:
+        return self.status is not None and 0 < CROWDED_SHARE * self.quota <= self.status.db_size
+
+    @property
+    def uptime_seconds(self) -> float:
+        """It is 0 if the member does not tell."""
+        started = self.metrics.value("process_start_time_seconds")
+        return max(0.0, self.metrics.at - started) if started else 0.0
+
+    def per_second(self, growth: float) -> float | None:
+        """Return the rate of a growth between the samples. It is unknown after a restart."""
+        return (
+            growth / (self.last.at - self.first.at) if growth >= 0 and self.last.at > self.first.at else None
+        )
+
+    def rate(self, counter: str, **labels: str) -> float | None:
+        old, new = (sample.metrics.value(counter, **labels) for sample in (self.first, self.last))
+        return None if old is None or new is None else self.per_second(new - old)
+
+    @property
+    def reads_per_second(self) -> float | None:
+        """Leave out the observer's reads, and those of the health checks that report on an archive."""
+        own = self.first.own_reads
+        if self.metrics.series(HAS_ARCHIVE):
+            own += self.metrics.whole(HEALTH_CHECKS) - self.first.metrics.whole(HEALTH_CHECKS)
+        rate = self.rate(READS)
+        return rate and max(0.0, rate - (self.per_second(own) or 0))
+
+    @property
+    def fsync_seconds(self) -> float | None:
+        seconds, count = self.rate(FSYNC_SECONDS), self.rate(FSYNCS)
+        return seconds / count if seconds is not None and count else None
+
+
+def role_of(member_id: int, leader: int, is_learner: bool) -> str:
+    if is_learner:
+        return "learner"
+    if not leader:
+        return "no leader"
+    return "leader" if leader == member_id else "follower"
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    """`place` says where it was met, as a phrase such as `served at https://…`."""
+
+    subject: str
+    place: str
+    expires: float
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """If no endpoint gave the member list, `is_listed` is false and `members` stand for the endpoints.
+
+    `hashes` are by member ID, all for the same revisions. `space` may cover only the first keys.
+    """
+
+    now: float
+    members: tuple[Seen, ...]
+    is_listed: bool = True
+    hashes: Mapping[int, KvHash] = field(default_factory=dict)
+    space: Progress[Space] | None = None
+    certificates: tuple[Certificate, ...] = ()
+    unchecked: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()  # unchecked too, but neither the user's rights nor the network explain it
+    unreadable: tuple[int, ...] = ()  # the members that met damage while they computed their hashes
+    endpoints: tuple[Seen, ...] = ()  # those that the client was given
+
+    @property
+    def voters(self) -> list[Seen]:
+        return [seen for seen in self.members if not seen.member.is_learner]
+
+    @property
+    def responding(self) -> list[tuple[Seen, Status]]:
+        """The members that gave a status, apart from shadows, whose faults are not the cluster's."""
+        return [(seen, seen.status) for seen in self.members if seen.status and not seen.is_shadow]
+
+    @property
+    def serving_endpoints(self) -> list[str]:
+        return [seen.endpoint for seen in self.members if seen.serves]
+
+    def is_running(self, seen: Seen, witnesses: Sequence[Seen] = ()) -> bool:
+        """Whether a member responds here, or is connected to a witness. By default, every member is one."""
+        return seen.status is not None or any(
+            other.metrics.whole("etcd_network_active_peers", Remote=seen.hex_id) > 0
+            for other in witnesses or self.members
+        )
+
+    def takes_part(self, seen: Seen) -> bool:
+        """A voter that responds must serve. One that is out of reach must be connected to the leader."""
+        if seen.status:
+            return (seen.knows_leader if seen.status.is_learner else seen.serves) and not seen.abstains
+        witnesses = [each for each in self.members if each.serves and each.metrics.families]
+        return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)
+
+    def entries_behind(self, seen: Seen) -> int:
+        """Count the entries that were committed at the first samples, and that a member still lacks."""
+        if seen.last.read_seconds is not None and seen.last.read_seconds < PROMPT_SECONDS:
+            return 0
+        earlier = [each.first.status for each in self.members if each.first is not each.last]
+        committed = max((status.raft_index for status in earlier if status), default=0)
+        matched = min(each.last.progress.get(seen.member.id, committed) for each in self.members)
+        return max(0, committed - (seen.status.raft_applied_index if seen.status else matched))
+
+    def name_of(self, member_id: int) -> str:
+        return next((seen.name for seen in self.members if seen.member.id == member_id), f"{member_id:x}")
