@@ -6,7 +6,8 @@ import threading
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import closing
 
 import pytest
 
@@ -56,13 +57,12 @@ def test_a_profile_shows_the_stacks_of_a_busy_member(member: Etcd) -> None:
     assert any("pyetcd.api.server._on_wake:" in stack for stack in loop), "it was seen at work"
 
 
-def test_only_one_profile_is_taken_at_a_time(member: Etcd) -> None:
-    with ThreadPoolExecutor(2) as executor:
-        both = [executor.submit(get, member, "/profile?seconds=1") for _ in range(2)]
-        answers = sorted(each.result() for each in both)
-    assert answers[0][0] == 200
-    assert answers[1] == (500, "Could not enable CPU profiling: cpu profiling already in use\n")
-    assert get(member, "/profile?seconds=1")[0] == 200, "and later another"
+def test_only_one_profile_is_taken_at_a_time(tmp_path) -> None:
+    with ThreadPoolExecutor(2) as executor, closing(Etcd(tmp_path, enable_pprof="true")) as member:
+        assert [get(member, "/profile?seconds=1")[0] for _ in range(2)] == [200, 200]
+        both = [executor.submit(get, member, "/profile?seconds=300") for _ in range(2)]
+        refused = next(as_completed(both)).result()
+    assert refused == (500, "Could not enable CPU profiling: cpu profiling already in use\n")
 
 
 @pytest.mark.usefixtures("busy")
