@@ -6,18 +6,19 @@ from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
-from playwright.sync_api import Browser
 
 import pyetcd
 from tests.clusters.programs import GO, OURS, executable
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
 from tests.missing import missing
-from tests.ui.ui_harness import CHROMIUM, NO_CHROMIUM, SECONDS, Tab, Ui, chromium
+from tests.ui.ui_harness import SECONDS, Ui
 
 
 @pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
+def browser():
+    from tests.ui.browser import CHROMIUM, NO_CHROMIUM, chromium  # `make test` has no Playwright
+
     if CHROMIUM is None:
         missing("chromium", NO_CHROMIUM)
     with chromium() as running:
@@ -72,13 +73,15 @@ def root(options: dict[str, str]) -> Iterator[pyetcd.Client]:
 
 
 @pytest.fixture(scope="module")
-def shared_tab(browser: Browser, flags: list[str]) -> Iterator[Tab]:
+def shared_tab(browser, flags):
+    from tests.ui.browser import Tab
+
     with Ui(*flags, "--write") as ui, Tab(browser, ui) as tab:
         yield tab
 
 
 @pytest.fixture
-def tab(shared_tab: Tab) -> Iterator[Tab]:
+def tab(shared_tab):
     """Root's page, with --write. An uncaught error in the page fails the test."""
     shared_tab.errors.clear()
     yield shared_tab

@@ -14,7 +14,8 @@ from pyetcd.explore.metrics import fetch
 from pyetcd.ui.reports import ONLY_ROOT
 from tests.clusters.cluster import until
 from tests.interop.servers import Etcd
-from tests.ui.ui_harness import SECONDS, Tab, Ui
+from tests.ui.browser import Tab
+from tests.ui.ui_harness import SECONDS, Ui
 
 QUOTA = 4_000_000
 

@@ -16,7 +16,8 @@ from pyetcd.explore import IMPORT_BYTES_MAX
 from tests.clusters.cluster import until
 from tests.clusters.programs import OURS
 from tests.interop.tls_servers import context
-from tests.ui.ui_harness import SECONDS, Tab, Ui
+from tests.ui.browser import Tab
+from tests.ui.ui_harness import SECONDS, Ui
 
 MARKUP = "<img src=x onerror=alert(1)>"
 BROWSER_CONNECTIONS = 6  # to one server, for all tabs together

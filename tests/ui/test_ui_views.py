@@ -13,7 +13,8 @@ from pyetcd import Client, Compacted, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import GO
-from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Tab, Ui, pod
+from tests.ui.browser import Tab
+from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Ui, pod
 
 
 def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Client) -> None:

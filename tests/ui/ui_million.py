@@ -15,7 +15,8 @@ from pyetcd import connect
 from pyetcd.client.txn import put, when
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import GO, OURS
-from tests.ui.ui_harness import SECONDS, Tab, Ui, chromium
+from tests.ui.browser import Tab, chromium
+from tests.ui.ui_harness import SECONDS, Ui
 
 FOLDERS = KEYS_PER_FOLDER = 1000
 VIEW_SECONDS_MAX = 1.0

@@ -18,7 +18,8 @@ from playwright.sync_api import expect
 from pyetcd import Client, connect
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import OURS
-from tests.ui.ui_harness import Tab, Ui, chromium, pod
+from tests.ui.browser import Tab, chromium
+from tests.ui.ui_harness import Ui, pod
 
 PICTURES = Path(__file__).parents[2] / "docs" / "assets" / "ui"
 REVIEW = Path(sys.argv[1]) if sys.argv[1:] else None
