@@ -23,7 +23,7 @@ from pyetcd.archive.s3_errors import cause_of
 from pyetcd.former_names import renamed
 
 if TYPE_CHECKING:
-    from obstore.store import ClientConfig, S3Config
+    from obstore.store import ClientConfig, S3Config, S3Credential, S3CredentialProvider
 
 REQUEST_TIMEOUT: Final = timedelta(minutes=2)
 RETRIES: Final = 2  # after a lost connection, a timeout, a 429 or a 5xx
@@ -32,32 +32,56 @@ _PLACE: Final = re.compile(r"s3://([\w.-]+)(/[^?]*)?(?:\?(.*))?", re.ASCII)
 _ENDPOINT: Final = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(/[\w./-]*)?", re.ASCII)
 
 
+def _variable(name: str) -> str:
+    """A value from a file often ends with a line break, on which the library panics."""
+    value = os.environ.get(name, "").strip()
+    if not value.isprintable():
+        raise ArchiveError(f"{name} contains a line break or another control character")
+    return value
+
+
 def _settings(query: str) -> S3Config:
-    options, variables = dict(parse_qsl(query, keep_blank_values=True)), os.environ
+    options = dict(parse_qsl(query, keep_blank_values=True))
     # Buckets with Object Lock require a checksum. Not all servers can delete in bulk.
     config: S3Config = {"checksum_algorithm": "SHA256", "disable_bulk_delete": True}
-    default_endpoint = variables.get("AWS_ENDPOINT_URL_S3") or variables.get("AWS_ENDPOINT_URL")
+    default_endpoint = _variable("AWS_ENDPOINT_URL_S3") or _variable("AWS_ENDPOINT_URL")
     if endpoint := options.pop("endpoint", default_endpoint):
         if not _ENDPOINT.fullmatch(endpoint):
             raise ArchiveError("the S3 endpoint must have the form https://HOST[:PORT] or http://HOST[:PORT]")
         # The library prefers the second setting, and would take it from the environment.
         config["endpoint"] = config["aws_endpoint_url_s3"] = endpoint
-    if region := options.pop("region", ""):
+    if region := options.pop("region", "") or _variable("AWS_REGION") or _variable("AWS_DEFAULT_REGION"):
         if not re.fullmatch(r"[\w.-]+", region, re.ASCII):
             raise ArchiveError("an S3 region is a name such as eu-west-1")
         config["region"] = region
     credentials = options.pop("credentials", "")
     if options or credentials not in ("", "role"):
         raise ArchiveError("the options of an S3 place are endpoint=URL, region=NAME and credentials=role")
-    if not credentials:
-        config["access_key_id"] = variables.get("AWS_ACCESS_KEY_ID", "").strip()
-        config["secret_access_key"] = variables.get("AWS_SECRET_ACCESS_KEY", "").strip()
-        if not config["access_key_id"] or not config["secret_access_key"]:
-            raise ArchiveError(
-                "an archive in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-                "or the option credentials=role"
-            )
+    key, secret = _variable("AWS_ACCESS_KEY_ID"), _variable("AWS_SECRET_ACCESS_KEY")
+    if key and secret:  # the library prefers them to a role
+        config["access_key_id"], config["secret_access_key"] = key, secret
+        if "AWS_SESSION_TOKEN" in os.environ:
+            config["session_token"] = _variable("AWS_SESSION_TOKEN")
+    elif not credentials:
+        raise ArchiveError(
+            "an archive in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+            "or the option credentials=role"
+        )
     return config
+
+
+def _without_empty_token(config: S3Config) -> S3CredentialProvider | None:
+    """The library would send an empty token, and no setting hides the variable from it."""
+    if config.get("session_token") != "":
+        return None
+    key, secret = config["access_key_id"], config["secret_access_key"]
+    keys: S3Credential = {
+        "access_key_id": key,
+        "secret_access_key": secret,
+        "token": None,
+        "expires_at": None,
+    }
+    return lambda: keys
 
 
 def _client_options(config: S3Config) -> ClientConfig:
@@ -94,6 +118,7 @@ class S3Bucket:
                 prefix=(match[2] or "").strip("/") or None,
                 config=config,
                 client_options=_client_options(config),
+                credential_provider=_without_empty_token(config),
                 retry_config={"max_retries": RETRIES},
             )
 
