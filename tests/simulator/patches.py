@@ -86,6 +86,7 @@ def install(level: str = "warn") -> None:
     """Patch the production modules. Call once per Python process, before creating any member."""
     limits.real()
     os.cpu_count = lambda: CORES
+    run.processor_limit = server.processor_limit = lambda: CORES  # type: ignore[attr-defined, assignment]
     run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
     run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
     run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]

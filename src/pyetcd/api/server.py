@@ -49,6 +49,7 @@ from pyetcd.api.telemetry.wire_metrics import bind_wire
 from pyetcd.api.tls.certificates import describe
 from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
+from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.memory_shares import MemoryShares
@@ -155,7 +156,7 @@ class ClientServer:
         audit = self._observers.audit
         may_watch = self._check_watch if audit is None else audit.watches(self._check_watch)
         refused = partial(member.flow_reasons.refusals.note, "too many pending password checks", None)
-        passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost, refused)
+        passwords = Passwords(hashing, max(1, processor_limit() // 2), member.bcrypt_cost, refused)
         remembered = None
         if (seconds := member.config.password_cache_ttl_seconds) > 0:
             from pyetcd.auth.remembered import Remembered

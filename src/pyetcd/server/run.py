@@ -25,6 +25,7 @@ from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
+from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
@@ -98,7 +99,7 @@ async def _run_once(
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as undo:
         executor = undo.enter_context(pool(4, "etcd-io"))
-        hashing = undo.enter_context(pool(os.cpu_count(), "etcd-hash"))
+        hashing = undo.enter_context(pool(processor_limit(), "etcd-hash"))
         try:
             if config.memory_mlock:
                 from pyetcd.server.memory_lock import lock_memory
