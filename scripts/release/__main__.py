@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from release import bill, chart, deb, stages, tarball, trials, wheels
+from release import bill, chart, deb, elf, stages, tarball, trials, wheels
 from release.project import DIST, ROOT, VERSION
 
 PARTS = ("tarball", "deb", "wheels", "chart")
@@ -20,6 +20,7 @@ Trials = dict[Path, Callable[[Path], None]]
 
 
 def build(parts: set[str], pythons: list[str]) -> None:
+    elf.check_patchelf(for_wheels="wheels" in parts)
     DIST.mkdir(exist_ok=True)
     if versions := {
         *(pythons if "wheels" in parts else []),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import sys
 from pathlib import Path
 
@@ -12,6 +13,17 @@ from release.project import ARCHITECTURE, OLDEST_GLIBC, TOOLCHAIN, run, tool
 LARGEST_PAGE_BYTES = 64 << 10 if ARCHITECTURE == "arm64" else 4 << 10
 PATH = f"{TOOLCHAIN / 'bin'}:{os.environ['PATH']}"
 """Finds the toolchain's patchelf, or else the system's."""
+WHEELS_PATCHELF = (0, 14, 5)  # the oldest that auditwheel takes
+
+
+def check_patchelf(*, for_wheels: bool) -> None:
+    """Exit now if patchelf would fail after the long build."""
+    advice = "please put a recent one on the PATH, as with 'pipx install patchelf'."
+    if not shutil.which("patchelf", path=PATH):
+        sys.exit(f"A release needs patchelf: {advice}")
+    found = run("patchelf", "--version", PATH=PATH).strip()
+    if for_wheels and tuple(map(int, re.findall(r"\d+", found))) < WHEELS_PATCHELF:
+        sys.exit(f"Wheels need patchelf {'.'.join(map(str, WHEELS_PATCHELF))}, but this is {found}: {advice}")
 
 
 def libraries_of(path: Path) -> list[str]:

@@ -6,6 +6,7 @@ import platform
 import subprocess
 from pathlib import Path
 
+import pytest
 from release import elf
 
 from tests.missing import missing
@@ -30,3 +31,17 @@ def test_a_function_of_a_newer_glibc_is_refused(tmp_path: Path) -> None:
         missing("glibc", "gettid needs glibc 2.30")
     newer = headers(tmp_path, "int gettid(void); int thread(void) { return gettid(); }", 64 << 10)
     assert elf.obstacle(newer, 4 << 10) == "needs glibc 2.30, but a release promises 2.28"
+
+
+def test_an_old_patchelf_is_refused_only_for_wheels(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(elf, "PATH", str(tmp_path))
+    with pytest.raises(SystemExit, match="needs patchelf"):
+        elf.check_patchelf(for_wheels=False)
+    program = tmp_path / "patchelf"
+    program.touch(0o755)
+    program.write_text("#!/bin/sh\necho patchelf 0.14.3")
+    elf.check_patchelf(for_wheels=False)
+    with pytest.raises(SystemExit, match=r"0\.14\.5, but this is patchelf 0\.14\.3"):
+        elf.check_patchelf(for_wheels=True)
+    program.write_text("#!/bin/sh\necho patchelf 0.14.5")
+    elf.check_patchelf(for_wheels=True)
