@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+import re
 import shutil
+import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from release import deb, project, tarball
 
-from tests.packaging.chroots import PACKAGE, TARBALL, Machine, booted, debian
+from tests.missing import need_program
+from tests.packaging.chroots import ENVIRONMENT, PACKAGE, SECONDS, TARBALL, Machine, booted, debian
 
 OURS = "apt-get install --yes --no-install-recommends /srv/pyetcd.deb 2>&1"
 DEBIANS = "cp /srv/etcd-*.deb /var/cache/apt/archives; apt-get install --yes etcd-server etcd-client"
 KEYS = "etcdctl get '' --prefix --keys-only | xargs"
 SETTINGS = 'ETCD_NAME=mine\nETCD_DATA_DIR="/var/lib/etcd/mine"\nDAEMON_ARGS="--snapshot-count 2"'
+WORK = (  # before and after a restart
+    "for key in a b c; do seq 100000 | etcdctl put $key; done; etcdctl lease grant 60; etcdctl user add a:b",
+    "etcdctl get a z; etcdctl compact 3 --physical; etcdctl defrag; etcdctl snapshot save /srv/saved.db;"
+    "etcdctl endpoint hashkv; etcdctl get a z",
+)
 
 
 @pytest.fixture
@@ -94,10 +103,39 @@ def test_an_upgrade_keeps_the_old_files_until_the_new_member_serves(machine: Mac
     assert machine.sh(KEYS) == "k"
 
 
-def test_the_tarball_runs_under_its_own_hardened_unit(machine: Machine) -> None:
+def install_tarball(machine: Machine) -> None:
     shutil.copy(TARBALL, machine.root / "srv")
     machine.sh(
         "cd /srv; tar xf pyetcd-*.tar.gz; cd pyetcd-*/; ./install.sh; useradd --system etcd;"
-        "cp etcd.service /etc/systemd/system; systemctl enable --now etcd"
+        "cp etcd.service /etc/systemd/system"
     )
-    assert machine.sh("etcdctl put k v") == "OK"
+
+
+def test_the_tarball_runs_under_its_own_hardened_unit(machine: Machine) -> None:
+    install_tarball(machine)
+    assert machine.sh("systemctl enable --now etcd; etcdctl put k v") == "OK"
+
+
+def test_the_hardened_unit_allows_each_system_call_that_a_member_makes(
+    machine: Machine, tmp_path: Path
+) -> None:
+    """A denied call only fails, and the member may go on without a word."""
+    need_program("strace", "strace")
+    install_tarball(machine)
+    allowed = machine.sh("systemctl show --value -p SystemCallFilter etcd").split()
+    trace = tmp_path / "trace"
+    member = machine.command(
+        "/usr/local/bin/etcd", "--data-dir=/srv/data", "--autopilot", "--archive=/srv/archive"
+    )
+    made: set[str] = set()
+    for work in WORK:
+        with ThreadPoolExecutor() as thread:
+            traced = thread.submit(
+                subprocess.run, ["strace", "-fo", trace, *member], env=ENVIRONMENT, timeout=SECONDS
+            )
+            machine.sh(f"trap 'kill $(pidof etcd)' EXIT; {work}")  # the machine has its own processes
+        traced.result()
+        own = trace.read_text().partition('execve("/usr/local/bin/etcd"')[2]
+        made.update(re.findall(r"^\d+ +(\w+)\(", own, re.MULTILINE))
+    assert {"fdatasync", "mincore"} <= made
+    assert made - set(allowed) == set()
