@@ -1,8 +1,9 @@
-"""Smoke-test a rendered chart: start its members with their command and variables, probe and use them.
+"""Smoke-test a rendered chart: start its members with their variables, probe and use them.
 
 Run it in a writable directory, with a Python that has PyYAML. The arguments are the folder of the
 executables, and a file with the output of `helm template`. It needs no root, because ports of 127.0.0.1
-stand in for the pods' addresses, and folders for their volumes.
+stand in for the pods' addresses, and folders for their volumes. The steward needs Kubernetes, so the members
+run without it.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class Members:
         self.names = [f"{pods['metadata']['name']}-{at}" for at in range(pods["spec"]["replicas"])]
         (self._container,) = pods["spec"]["template"]["spec"]["containers"]
         self._maps = {
-            each["metadata"]["name"]: each["data"] for each in objects if each["kind"] == "ConfigMap"
+            each["metadata"]["name"]: each.get("data") for each in objects if each["kind"] == "ConfigMap"
         }
         self._numbers = {each["name"]: each["containerPort"] for each in self._container["ports"]}
         wanted = [(name, number) for name in self.names for number in self._numbers.values()]
@@ -42,9 +43,9 @@ class Members:
 
     @contextmanager
     def running(self, name: str) -> Iterator[None]:
-        program, *arguments = self._container["command"]
+        program = self._container["command"][-1]
         with open(f"{name}.log", "w") as log:
-            process = subprocess.Popen([BIN / program, *arguments], env=self._variables(name), stderr=log)
+            process = subprocess.Popen([BIN / program], env=self._variables(name), stderr=log)
         try:
             yield
         except BaseException:
@@ -66,10 +67,11 @@ class Members:
         variables: dict[str, str] = {}
         for source in self._container["envFrom"]:
             variables |= self._maps[source["configMapRef"]["name"]]
+        variables["ETCD_INITIAL_CLUSTER_STATE"] = "new"
         for each in self._container["env"]:
             if each.get("valueFrom") == {"fieldRef": {"fieldPath": "metadata.name"}}:
                 variables[each["name"]] = name
-            else:
+            elif not each["name"].startswith("STEWARD_"):
                 variables[each["name"]] = re.sub(r"\$\((\w+)\)", lambda at: variables[at[1]], each["value"])
         return {key: self._local(value, name) for key, value in variables.items()}
 

@@ -16,6 +16,7 @@ PACKAGES = {
     "helm": "kubernetes-helm=4.2.0",
     "kube-apiserver": "kubernetes-server=1.34.3",
     "kube-controller-manager": "kubernetes-server=1.34.3",
+    "kubectl": "kubernetes-client=1.34.3",
     "weed": "seaweedfs=4.18",
 }
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests"

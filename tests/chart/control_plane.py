@@ -6,13 +6,16 @@ The API server listens on the loopback only, and the controllers nowhere.
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
 from pyetcd.testing import Server
 from tests.chart.helm import Object
+from tests.clusters import kube_apiserver
 from tests.clusters.kube_apiserver import TOKEN, ApiServer
 from tests.conda_programs import conda_program
 
@@ -31,6 +34,7 @@ class Namespace:
     def __init__(self, server: ApiServer, name: str) -> None:
         self._server = server
         self.name = name
+        self.port = server.port
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         _create(server, "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
 
@@ -51,6 +55,27 @@ class Namespace:
         status, text = self._server.connect().ask("DELETE", self._path(resource))
         assert status == 200, text
 
+    def credentials(self, account: str) -> dict[str, str]:
+        """Return the files with which a pod of this service account reaches the API server."""
+        path = self._path(f"serviceaccounts/{account}/token")
+        status, text = self._server.connect().ask("POST", path, {"spec": {}})
+        assert status == 201, text
+        authority = self._server.log.with_name("apiserver.crt").read_text()
+        return {"token": json.loads(text)["status"]["token"], "ca.crt": authority}
+
+    def bind(self, pod: Object) -> bool:
+        """Give the pod a node, so that its deletion waits for `release`. Return False if it is gone."""
+        name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
+        binding = {"metadata": {"name": name, "uid": uid}, "target": {"name": "node"}}
+        return self._server.connect().ask("POST", self._path(f"pods/{name}/binding"), binding)[0] == 201
+
+    def release(self, pod: Object) -> None:
+        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
+        code, text = self._server.connect().ask(
+            "DELETE", self._path(f"pods/{pod['metadata']['name']}"), options
+        )
+        assert code in (200, 404, 409), text
+
     def set_status(self, pod: Object, status: Object) -> None:
         """Do nothing if the pod is gone, or if another one has its name now."""
         resource = f"pods/{pod['metadata']['name']}"
@@ -66,7 +91,7 @@ class Namespace:
 def control_plane(directory: Path) -> Iterator[tuple[ApiServer, Path]]:
     """Yield the API server and a kubeconfig for it."""
     manager = conda_program("kube-controller-manager")
-    with Server(directory / "etcd") as etcd, ApiServer(directory / "api", [etcd.endpoint]) as server:
+    with Server(directory / "etcd") as etcd, _checking_roles(directory, etcd.endpoint) as server:
         for kind, group in OPERATORS.items():
             _define(server, kind, group)
         kubeconfig = _kubeconfig(directory, server)
@@ -80,6 +105,14 @@ def control_plane(directory: Path) -> Iterator[tuple[ApiServer, Path]]:
                 yield server, kubeconfig
             finally:
                 process.kill()
+
+
+def _checking_roles(directory: Path, etcd_url: str) -> ApiServer:
+    real, program = shlex.quote(str(conda_program("kube-apiserver"))), directory / "kube-apiserver"
+    program.write_text(f'#!/bin/sh\nexec setsid {real} --authorization-mode=RBAC "$@"\n')
+    program.chmod(0o755)
+    with mock.patch.object(kube_apiserver, "conda_program", return_value=program):
+        return ApiServer(directory / "api", [etcd_url])
 
 
 def _create(server: ApiServer, path: str, thing: Object) -> None:

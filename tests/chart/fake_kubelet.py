@@ -1,4 +1,4 @@
-"""Stands in for the kubelet and the cluster's DNS: runs the pods of one namespace, and gives them names."""
+"""Stands in for the scheduler, the kubelet and DNS: runs the pods of one namespace, and gives them names."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.chart.helm import selects
 from tests.chart.pod_network import PodNetwork
 from tests.chart.pod_processes import Pod
 
-POLL_SECONDS = 0.3
+POLL_SECONDS = 1.0
 
 
 class Kubelet:
@@ -22,7 +22,7 @@ class Kubelet:
         self.held: set[str] = set()
         self._api = api
         self._directory = directory
-        self._network = PodNetwork(directory)
+        self.network = PodNetwork(directory, api.port)
         self._runs: dict[str, Future[None]] = {}
         self._closing = threading.Event()
         self._threads = ThreadPoolExecutor(32)
@@ -36,7 +36,7 @@ class Kubelet:
     def close(self) -> None:
         self._closing.set()
         self._threads.shutdown()
-        self._network.close()
+        self.network.close()
         self.check()
 
     def _run(self) -> None:
@@ -52,19 +52,26 @@ class Kubelet:
 
     def _follow(self) -> None:
         listed = {each["metadata"]["name"]: each for each in self._api.get("pods")["items"]}
-        wanted = {name: each for name, each in listed.items() if name not in self.held}
+        alive = {
+            each["metadata"]["uid"] for each in listed.values() if "deletionTimestamp" not in each["metadata"]
+        }
         for name, pod in list(self.pods.items()):
-            if name not in wanted or wanted[name]["metadata"]["uid"] != pod.object["metadata"]["uid"]:
+            is_unwanted = name in self.held or pod.object["metadata"]["uid"] not in alive
+            if is_unwanted:
                 pod.stop(gently=name not in self.held)
+            if self._runs[name].done():
                 self._runs[name].result()
-                self.pods.pop(name).close()
-            elif self._runs[name].done():
-                self._runs[name].result()
-        for name in wanted.keys() - self.pods.keys():
-            pod = Pod(wanted[name], self._api, self._network, self._directory)
-            self._runs[name] = self._threads.submit(pod.run)
-            self.pods[name] = pod
-        self._network.publish(self._names())
+                if is_unwanted:
+                    self.pods.pop(name).close()
+        for name in listed.keys() - self.pods.keys():
+            found = listed[name]
+            if found["metadata"]["uid"] not in alive:
+                self._api.release(found)
+            elif name not in self.held and ("nodeName" in found["spec"] or self._api.bind(found)):
+                pod = Pod(found, self._api, self.network, self._directory)
+                self._runs[name] = self._threads.submit(pod.run)
+                self.pods[name] = pod
+        self.network.publish(self._names())
 
     def _names(self) -> dict[str, str]:
         """A headless Service names each of its pods. Any other leads to its first ready pod."""

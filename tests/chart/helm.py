@@ -1,4 +1,4 @@
-"""Runs the real `helm` on the chart."""
+"""Runs the real `helm` and `kubectl` on the chart."""
 
 from __future__ import annotations
 
@@ -34,18 +34,24 @@ EVERYTHING: Object = {
 
 
 class Refused(Exception):
-    """Helm has failed. The text is its error."""
+    """A tool has failed. The text is its error."""
 
 
 def helm(*arguments: str | Path, values: Object | None = None, kubeconfig: Path = Path(os.devnull)) -> str:
-    """Return Helm's output. It never sees the user's own clusters or settings."""
+    flags = () if values is None else ("--values=-",)
+    return run_tool("helm", *arguments, *flags, text=json.dumps(values), kubeconfig=kubeconfig)
+
+
+def run_tool(name: str, *arguments: str | Path, text: str = "", kubeconfig: Path = Path(os.devnull)) -> str:
+    """Return the tool's output. It never sees the user's own clusters or settings."""
     done = subprocess.run(
-        [conda_program("helm"), *arguments, *(() if values is None else ("--values=-",))],
-        input=json.dumps(values),
+        [conda_program(name), *arguments],
+        input=text,
         env={"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)},
         capture_output=True,
         text=True,
         timeout=SECONDS,
+        start_new_session=True,  # Linux shares the processors among sessions, and each pod has its own
     )
     if done.returncode:
         raise Refused(done.stderr or done.stdout)

@@ -19,12 +19,13 @@ from pathlib import Path
 
 from tests.chart.control_plane import Namespace
 from tests.chart.helm import Object
-from tests.chart.pod_network import PodNetwork
+from tests.chart.pod_network import API_HOST, API_PORT, PodNetwork
 
 PATH = f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
 HIDDEN = ("/run/", "/var/lib/", "/mnt/")  # empty for a pod, so that no mount point is made on the machine
-PROBE_SECONDS = 0.5
-RESTART_SECONDS = 2.0
+ACCOUNT = "/run/secrets/kubernetes.io/serviceaccount"
+PROBE_SECONDS = 2.0
+RESTART_SECONDS = 2.0  # for each start so far
 EXEC_SECONDS = 90
 
 
@@ -43,7 +44,7 @@ class Pod:
         self.is_ready = False
         self.starts = 0
         self._stopping = threading.Event()
-        self._grace_seconds = 0.0
+        self._killing = threading.Event()
 
     def run(self) -> None:
         """Return when the pod has ended or was stopped."""
@@ -56,10 +57,12 @@ class Pod:
             if spec["restartPolicy"] == "Never":
                 self._report("Succeeded" if succeeded else "Failed")
                 return
-            self._stopping.wait(RESTART_SECONDS)
+            self._stopping.wait(RESTART_SECONDS * max(self.starts, 1))
 
     def stop(self, *, gently: bool) -> None:
-        self._grace_seconds = self.object["spec"]["terminationGracePeriodSeconds"] if gently else 0
+        """A gentle stop has no time limit, so a pod that does not end fails its test."""
+        if not gently:
+            self._killing.set()
         self._stopping.set()
 
     def close(self) -> None:
@@ -70,9 +73,9 @@ class Pod:
         inside, variables = self._inside(self._container, command), self._variables(self._container)
         return subprocess.run(inside, env=variables, capture_output=True, text=True, timeout=EXEC_SECONDS)
 
-    def get(self, port: str, path: str, seconds: float = EXEC_SECONDS) -> str | None:
+    def get(self, port: str, path: str, seconds: float = EXEC_SECONDS, body: str | None = None) -> str | None:
         (number,) = (each["containerPort"] for each in self._container["ports"] if each["name"] == port)
-        return self._network.get(f"http://{self.address}:{number}{path}", seconds)
+        return self._network.ask(self.address, number, path, seconds, body)
 
     def passes(self, probe: str) -> bool:
         asked = self._container[probe]
@@ -85,7 +88,12 @@ class Pod:
         command = self._inside(container, [_expanded(word, variables) for word in container["command"]])
         with self.log.open("a") as log:
             process = subprocess.Popen(
-                command, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
+                command,
+                env=variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
             )
         try:
             self.starts += container is self._container
@@ -96,9 +104,10 @@ class Pod:
                     has_started = has_started or self.passes("startupProbe")
                     self._set_ready(has_started and self.passes("readinessProbe"))
             self._set_ready(False)
-            if self._grace_seconds:
+            if not self._killing.is_set():
                 process.terminate()
-                process.wait(self._grace_seconds)
+            while process.poll() is None and not self._killing.wait(0.1):
+                pass
         finally:
             if process.poll() is None:
                 with suppress(ProcessLookupError):
@@ -115,7 +124,11 @@ class Pod:
         self._api.set_status(self.object, {"phase": phase, "conditions": [ready]})
 
     def _variables(self, container: Object) -> dict[str, str]:
-        variables = {"PATH": PATH}
+        variables = {
+            "PATH": PATH,
+            "KUBERNETES_SERVICE_HOST": API_HOST,
+            "KUBERNETES_SERVICE_PORT": str(API_PORT),
+        }
         for source in container.get("envFrom", []):
             ((kind, reference),) = source.items()
             variables |= self._data(kind, reference["name"], reference)
@@ -145,7 +158,11 @@ class Pod:
             *(["mount", "-n", "-t", "tmpfs", "empty", folder] for folder in HIDDEN),
         ]
         volumes = {each["name"]: each for each in self.object["spec"]["volumes"]}
-        for mount in container["volumeMounts"]:
+        mounts = container["volumeMounts"]
+        if self.object["spec"]["automountServiceAccountToken"]:
+            volumes["account"] = {"name": "account"}
+            mounts = [*mounts, {"name": "account", "mountPath": ACCOUNT}]
+        for mount in mounts:
             path = mount["mountPath"]
             if path != "/tmp":  # the checkout and the volumes may lie there
                 assert path.startswith(HIDDEN), path
@@ -158,14 +175,22 @@ class Pod:
         return [*self._namespace.enter, "unshare", "--mount", "sh", "-ec", script, "sh", *command]
 
     def _folder(self, volume: Object) -> str:
-        if secret := volume.get("secret"):
-            folder = self._directory / f"{self.object['metadata']['uid']}-{volume['name']}"
-            if not folder.exists():
-                folder.mkdir()
-                for name, text in self._data("secret", secret["secretName"], secret).items():
-                    (folder / name).write_text(text)
-            return str(folder)
-        return str(claimed_folder(self._api, self._directory, volume["persistentVolumeClaim"]["claimName"]))
+        if claim := volume.get("persistentVolumeClaim"):
+            return str(claimed_folder(self._api, self._directory, claim["claimName"]))
+        folder = self._directory / f"{self.object['metadata']['uid']}-{volume['name']}"
+        if not folder.exists():
+            folder.mkdir()
+            for name, text in self._files(volume).items():
+                (folder / name).write_text(text)
+        return str(folder)
+
+    def _files(self, volume: Object) -> dict[str, str]:
+        if source := volume.get("configMap"):
+            return self._data("configMap", source["name"], source)
+        if source := volume.get("secret"):
+            data = self._data("secret", source["secretName"], source)
+            return {each["path"]: data[each["key"]] for each in source.get("items", [])} or data
+        return self._api.credentials(self.object["spec"]["serviceAccountName"])
 
 
 def claimed_folder(api: Namespace, directory: Path, claim: str) -> Path:

@@ -14,6 +14,7 @@ import yaml
 
 from pyetcd.config.flag_table import FLAGS
 from tests.chart.helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
+from tests.missing import need_program
 from tests.ports import free_port
 
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
@@ -57,16 +58,17 @@ def test_the_defaults_need_no_operator_and_no_secret() -> None:
         "ConfigMap/store-members",
         "StatefulSet/store",
         "PodDisruptionBudget/store",
-        "Job/store-shrink",
+        "ConfigMap/store-founding",
+        *(f"{kind}/store-steward" for kind in ("ConfigMap", "ServiceAccount", "Role", "RoleBinding")),
     }
-    assert "secret" not in json.dumps(objects).lower()
+    assert "secret" not in json.dumps({**objects, "ConfigMap/store-steward": "source code"}).lower()
 
 
 def test_a_member_is_etcd_with_the_autopilot_and_only_flags_that_exist(
     everything: Mapping[str, Object],
 ) -> None:
     pod = member_pod(everything)
-    assert pod["spec"]["containers"][0]["command"] == ["etcd"]
+    assert pod["spec"]["containers"][0]["command"][-2:] == ["steward", "etcd"]
     assert variables(pod)["ETCD_AUTOPILOT"] == "true"
     names = variables(pod).keys() | everything["ConfigMap/store-members"]["data"].keys()
     assert {name for name in names if name.startswith("ETCD_")} - {flag.variable for flag in FLAGS} == set()
@@ -83,12 +85,30 @@ def test_any_number_of_replicas_has_its_members_and_the_same_pods(
     assert member_pod(objects) == member_pod(everything), "or scaling would restart the members"
 
 
-def test_the_state_can_be_given_where_helm_cannot_look_it_up(everything: Mapping[str, Object]) -> None:
-    both = (everything, render({"initialClusterState": "existing"}))
-    assert [each["ConfigMap/store-members"]["data"]["ETCD_INITIAL_CLUSTER_STATE"] for each in both] == [
-        "new",
-        "existing",
-    ]
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [("", ("existing", "true")), ("existing", ("existing", "false")), ("new", ("new", "false"))],
+)
+def test_only_the_steward_or_the_user_lets_members_found(given: str, expected: tuple[str, str]) -> None:
+    data = render({"initialClusterState": given})["ConfigMap/store-members"]["data"]
+    assert (data["ETCD_INITIAL_CLUSTER_STATE"], data["STEWARD_MAY_FOUND"]) == expected
+
+
+def test_the_protection_is_on_unless_it_is_turned_off_and_that_restarts_nobody() -> None:
+    lacking, off = render({"protectQuorum": None, "rbac": None}), render({"protectQuorum": False})
+    assert lacking == render({}), "as with the values of an earlier chart"
+    assert off["StatefulSet/store"]["metadata"]["annotations"] == {"pyetcd/protect-quorum": "false"}
+    assert member_pod(off) == member_pod(lacking)
+
+
+def test_on_openshift_no_pod_names_a_user_or_a_group() -> None:
+    objects = render(EVERYTHING | {"openshift": True})
+    for pod in (member_pod(objects), *job_pods(objects)):
+        assert pod["spec"]["securityContext"].keys() == {
+            "runAsNonRoot",
+            "fsGroupChangePolicy",
+            "seccompProfile",
+        }
 
 
 def test_values_arrive_as_they_were_written() -> None:
@@ -146,7 +166,7 @@ def test_placement_and_resources_reach_the_pods() -> None:
     assert members.items() <= member["spec"].items()
     assert member["spec"]["containers"][0]["resources"]["limits"] == {"memory": "9Gi"}
     assert selects({"team": "a", "app.kubernetes.io/name": "pyetcd"}, member)
-    assert [pod["metadata"]["annotations"] for pod in job_pods(objects)] == [{"mesh": "false"}] * 3
+    assert [pod["metadata"]["annotations"] for pod in job_pods(objects)] == [{"mesh": "false"}] * 2
 
 
 def test_selectors_find_the_members_and_no_job(everything: Mapping[str, Object]) -> None:
@@ -164,7 +184,7 @@ def test_secrets_that_are_named_replace_cert_manager_and_reach_every_job() -> No
         return [each["secret"]["secretName"] for each in pod["spec"]["volumes"] if "secret" in each]
 
     assert [name for name in objects if name.startswith("Certificate/")] == []
-    assert secrets(member_pod(objects)) == ["server", "peer", "archive"]
+    assert secrets(member_pod(objects)) == ["root", "admin", "server", "peer", "archive"]
     for pod in job_pods(objects):
         assert secrets(pod) == ["admin"]
         assert variables(pod)["ETCDCTL_PASSWORD"]["secretKeyRef"]["name"] == "root"
@@ -187,11 +207,12 @@ def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
     (endpoint,) = monitor["endpoints"]
     assert {"name": endpoint["port"], "port": 2381} in service["spec"]["ports"]
     ours = f'{{namespace="apps",job="{endpoint["relabelings"][0]["replacement"]}"'
-    manual = (CHART.parents[2] / "docs/operations/monitoring.md").read_text()
+    pages = CHART.parents[2] / "docs/operations"
+    manual = (pages / "monitoring.md").read_text() + (pages / "kubernetes.md").read_text()
     (group,) = everything["PrometheusRule/store"]["spec"]["groups"]
     assert len(group["rules"]) > 10
     for rule in group["rules"]:
-        assert rule["expr"].count(ours) == rule["expr"].count(" / ") + 1
+        assert rule["expr"].count(ours) == len(re.split(" / | or ", rule["expr"]))
         plain = rule["expr"].replace(ours + "}", "").replace(ours + ",", "{")
         assert f"| `{plain}`" in manual
     fewer = render(EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["EtcdSlowDisk"]}})
@@ -199,6 +220,35 @@ def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
     assert [rule["alert"] for rule in group["rules"] if rule not in group_of_fewer["rules"]] == [
         "EtcdSlowDisk"
     ]
+
+
+def test_an_alert_fires_for_a_member_that_is_down_or_has_no_pod(
+    everything: Mapping[str, Object], tmp_path: Path
+) -> None:
+    def case(ups: list[str], *firing: str) -> Object:
+        series = {f'up{{namespace="apps",job="store",pod="store-{n}"}}': up for n, up in enumerate(ups)}
+        series['up{namespace="apps",job="other"}'] = "1+0x10"
+        asked = {
+            "expr": 'count by (alertname) (ALERTS{alertstate="firing",namespace="apps",job="store"})',
+            "eval_time": "10m",
+            "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in firing],
+        }
+        given = [{"series": name, "values": values} for name, values in series.items()]
+        return {"interval": "1m", "input_series": given, "promql_expr_test": [asked]}
+
+    two = ["1+0x10"] * 2
+    cases = [
+        case([*two, "1+0x10"]),
+        case([*two, "1+0x7 stale"]),  # a restart
+        case([*two, "0+0x10"], "EtcdMemberDown"),
+        case([*two, "1 1 stale"], "EtcdPodMissing"),
+        case(two, "EtcdPodMissing"),
+        case([], "EtcdPodMissing"),
+    ]
+    (tmp_path / "rules.yaml").write_text(json.dumps(everything["PrometheusRule/store"]["spec"]))
+    (tmp_path / "cases.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": cases}))
+    need_program("promtool", "prometheus")
+    subprocess.run(["promtool", "test", "rules", tmp_path / "cases.yaml"], check=True, timeout=60)
 
 
 def test_the_longest_release_name_gives_valid_names() -> None:
@@ -284,11 +334,6 @@ def test_a_backup_of_a_cluster_that_is_down_fails_and_keeps_the_old_ones(tmp_pat
     (tmp_path / "snapshot-20260101T000000Z.db").touch()
     assert run_script("backup.sh", BACKUP_DIR=str(tmp_path), BACKUP_KEEP="1").returncode != 0
     assert [path.name for path in tmp_path.iterdir()] == ["snapshot-20260101T000000Z.db"]
-
-
-@pytest.mark.parametrize(("before", "code"), [("", 0), ("1", 0), ("3", 0), ("5", 1)])
-def test_a_cluster_that_is_down_blocks_only_an_upgrade_that_shrinks_it(before: str, code: int) -> None:
-    assert run_script("shrink.sh", NAME="store", REPLICAS="3", REPLICAS_BEFORE=before).returncode == code
 
 
 @pytest.mark.parametrize("password", ["", "secret\n", " secret", "two\nlines"])

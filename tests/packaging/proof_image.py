@@ -92,4 +92,15 @@ def test_the_charts_scripts_find_their_tools(container: Machine) -> None:
         container.sh("ETCDCTL_PASSWORD=secret sh /scripts/auth.sh")
     variables = " ".join(f"{name}={value}" for name, value in member.items())
     container.sh(f"{variables} sh /scripts/restore.sh /var/lib/etcd/snapshot-*.db")
-    container.sh("ls /var/lib/etcd/restored/member && command -v awk && command -v paste")
+    container.sh("ls /var/lib/etcd/restored/member")
+
+
+def test_the_steward_runs_a_member_with_the_images_python(container: Machine) -> None:
+    files = project.PACKAGING / "helm/pyetcd/files"
+    shutil.copytree(files / "steward", container.root / "run/etcd/steward")
+    container.user = "10001:10001"
+    url = "http://localhost:2380"
+    variables = {"ETCD_NAME": "a-0", "ETCD_DATA_DIR": "/var/lib/etcd/data", "STEWARD_NAMESPACE": "apps"}
+    variables |= {"ETCD_INITIAL_ADVERTISE_PEER_URLS": url, "ETCD_INITIAL_CLUSTER": f"a-0={url}"}
+    with container.serving("sh", "-c", (files / "steward.sh").read_text(), "steward", "etcd", **variables):
+        assert container.sh("etcdctl put k v") == "OK"

@@ -9,10 +9,10 @@ image:
 fullnameOverride: ""  # the name of the objects, instead of the release's
 clusterDomain: cluster.local
 
-# The number of members. Change it with `helm upgrade`, never with `kubectl scale`.
-replicas: 3
-# Whether members without data may create a cluster (`new`) or only join one (`existing`). `helm upgrade` finds
-# that out. With a tool that runs `helm template`, set `existing` after the first installation.
+replicas: 3  # the number of members
+# A pod stops only when the quorum can spare it. Turn this off to repair a cluster that is down.
+protectQuorum: true
+# By default a release founds one cluster, and later pods only join it. `new` or `existing` is passed to etcd instead.
 initialClusterState: ""
 token: pyetcd  # --initial-cluster-token
 
@@ -28,7 +28,7 @@ tls:
     enabled: false
     secret: ""
     requireCertificates: false  # of clients
-    jobSecret: ""  # the client certificate of the chart's jobs; by default they use the members' own
+    jobSecret: ""  # the client certificate of the chart's jobs and stewards; by default they use the members' own
   peer:
     enabled: false
     secret: ""
@@ -81,7 +81,8 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-serviceAccountName: ""
+serviceAccountName: ""  # by default, the members get an account of their own
+openshift: false  # leaves the user and group IDs to OpenShift
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -90,7 +91,11 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# The pods that take backups, enable authentication and remove members. A service mesh's sidecar must not keep them running.
+# The Role of templates/steward.yaml. If you may not create Roles, have it created for you.
+rbac:
+  create: true
+
+# The pods that take backups and enable authentication. A service mesh's sidecar must not keep them running.
 jobs:
   resources:
     requests: {cpu: 100m, memory: 128Mi}

@@ -9,6 +9,12 @@ EtcdMemberDown:
   for: 5m
   severity: critical
   summary: The member is down, so the cluster tolerates one failure less.
+# A pod without an address is no target, so it has no `up`. The chart fills in REPLICAS.
+EtcdPodMissing:
+  expr: count by (namespace, job) (up{}) < REPLICAS or absent(up{})
+  for: 5m
+  severity: critical
+  summary: A member's pod is missing or cannot be scheduled.
 EtcdLeaderChanges:
   expr: rate(etcd_server_leader_changes_seen_total{}[15m]) * 900 > 3
   for: 5m

@@ -20,6 +20,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- ternary . (toJson .) (kindIs "string" .) | toJson -}}
 {{- end -}}
 
+{{/* Takes a switch that is on by default. `helm upgrade --reuse-values` leaves out those that an earlier chart lacked. */}}
+{{- define "pyetcd.isOn" -}}
+{{- if ne (toString .) "false" }}true{{ end -}}
+{{- end -}}
+
 {{/* Takes .Values.tls.client or .Values.tls.peer. */}}
 {{- define "pyetcd.scheme" -}}
 {{- ternary "https" "http" .enabled -}}
@@ -32,12 +37,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{- define "pyetcd.serviceUrl" -}}
 {{ include "pyetcd.scheme" .Values.tls.client }}://{{ include "pyetcd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2379
-{{- end -}}
-
-{{- define "pyetcd.clientUrls" -}}
-{{- range $at := until (int .Values.replicas) -}}
-{{ if $at }},{{ end }}{{ include "pyetcd.scheme" $.Values.tls.client }}://{{ include "pyetcd.name" $ }}-{{ $at }}.{{ include "pyetcd.domain" $ }}:2379
-{{- end -}}
 {{- end -}}
 
 {{- define "pyetcd.initialCluster" -}}

@@ -10,11 +10,14 @@ securityContext:
 {{- end -}}
 
 {{- define "pyetcd.pod" -}}
-automountServiceAccountToken: false
-{{- /* A Service named etcd would add variables that begin with ETCD_. */}}
+{{- /* A Service named etcd would add variables that begin with ETCD_. */ -}}
 enableServiceLinks: false
+{{- if .Values.openshift }}
+securityContext: {{ omit (default dict .Values.podSecurityContext) "runAsUser" "runAsGroup" "fsGroup" | toJson }}
+{{- else }}
 securityContext: {{ toJson .Values.podSecurityContext }}
-{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
+{{- end }}
+{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $.Values $field }}
 {{ $field }}: {{ toJson . }}
 {{- end }}
@@ -39,12 +42,11 @@ ETCDCTL_KEY: /run/etcd/client/tls.key
 {{/*
 The template of a pod that runs files/SCRIPT.sh, with etcdctl set up as root.
 
-Takes a dict of `chart` (the top context), `script`, `endpoints`, `env` (a list) and optionally `claim`, which is mounted
-at /mnt/SCRIPT. With `early`, the pod runs before an upgrade, which may be the one that creates its Secrets.
+Takes a dict of `chart` (the top context), `script`, `env` (a list) and optionally `claim`, which is mounted
+at /mnt/SCRIPT.
 */}}
 {{- define "pyetcd.job" -}}
 {{- $values := .chart.Values -}}
-{{- $early := .early | default false -}}
 {{- /* The Services and the disruption budget must not select it. */ -}}
 {{- $labels := dict "app.kubernetes.io/name" (printf "pyetcd-%s" .script) "app.kubernetes.io/instance" .chart.Release.Name -}}
 metadata:
@@ -54,6 +56,10 @@ metadata:
   {{- end }}
 spec:
   {{- include "pyetcd.pod" .chart | nindent 2 }}
+  automountServiceAccountToken: false
+  {{- with $values.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   restartPolicy: Never
   containers:
     - name: {{ .script }}
@@ -63,7 +69,7 @@ spec:
         - -c
         - {{ .chart.Files.Get (printf "files/%s.sh" .script) | toYaml | indent 8 | trim }}
       env:
-        - {name: ETCDCTL_ENDPOINTS, value: {{ quote .endpoints }}}
+        - {name: ETCDCTL_ENDPOINTS, value: {{ include "pyetcd.serviceUrl" .chart | quote }}}
         - {name: ETCDCTL_DIAL_TIMEOUT, value: 10s}
         {{- if $values.tls.client.enabled }}
         {{- range $name, $value := include "pyetcd.etcdctlTls" .chart | fromYaml }}
@@ -74,7 +80,7 @@ spec:
         - {name: ETCDCTL_USER, value: root}
         - name: ETCDCTL_PASSWORD
           valueFrom:
-            secretKeyRef: {name: {{ quote $values.auth.secret }}, key: {{ quote $values.auth.key }}, optional: {{ $early }}}
+            secretKeyRef: {name: {{ quote $values.auth.secret }}, key: {{ quote $values.auth.key }}}
         {{- end }}
         {{- range .env }}
         - {{ toJson . }}
@@ -95,7 +101,6 @@ spec:
     - name: client-tls
       secret:
         secretName: {{ $values.tls.client.jobSecret | default (include "pyetcd.clientSecret" .chart) | quote }}
-        optional: {{ $early }}
     {{- end }}
     {{- if .claim }}
     - {name: {{ .script }}, persistentVolumeClaim: {claimName: {{ quote .claim }}}}

@@ -1,8 +1,10 @@
 {{- if .Values.auth.enabled }}
+{{- $pod := include "pyetcd.job" (dict "chart" . "script" "auth" "env" list) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "pyetcd.name" . }}-auth
+  {{- /* After a plain apply the Job remains, and its pod cannot be changed. */}}
+  name: {{ include "pyetcd.name" . }}-auth-{{ sha256sum $pod | trunc 7 }}
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -11,5 +13,5 @@ spec:
   # It has no deadline: a cluster that starts after Helm has given up must not stay open.
   backoffLimit: 3
   template:
-    {{- include "pyetcd.job" (dict "chart" . "script" "auth" "endpoints" (include "pyetcd.serviceUrl" .) "env" list) | nindent 4 }}
+    {{- $pod | nindent 4 }}
 {{- end }}

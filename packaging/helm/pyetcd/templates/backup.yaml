@@ -17,5 +17,5 @@ spec:
       backoffLimit: 2
       activeDeadlineSeconds: 3600
       template:
-        {{- include "pyetcd.job" (dict "chart" . "script" "backup" "endpoints" (include "pyetcd.serviceUrl" .) "env" $env "claim" .Values.backup.claim) | nindent 8 }}
+        {{- include "pyetcd.job" (dict "chart" . "script" "backup" "env" $env "claim" .Values.backup.claim) | nindent 8 }}
 {{- end }}

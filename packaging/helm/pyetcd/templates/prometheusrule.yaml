@@ -18,10 +18,10 @@ spec:
       rules:
         {{- range $name, $alert := $alerts }}
         - alert: {{ $name }}
-          expr: {{ $alert.expr | replace "{" $ours | replace ",}" "}" | quote }}
+          expr: {{ $alert.expr | replace "{" $ours | replace ",}" "}" | replace "REPLICAS" (int $.Values.replicas | toString) | quote }}
           for: {{ $alert.for }}
           labels: {severity: {{ $alert.severity }}}
           annotations:
-            summary: {{ printf "{{ $labels.namespace }}/{{ $labels.pod }}: %s" $alert.summary | quote }}
+            summary: {{ printf "{{ $labels.namespace }}/{{ or $labels.pod $labels.job }}: %s" $alert.summary | quote }}
         {{- end }}
 {{- end }}

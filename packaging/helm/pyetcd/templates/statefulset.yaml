@@ -3,6 +3,8 @@ kind: StatefulSet
 metadata:
   name: {{ include "pyetcd.name" . }}
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
+  annotations:
+    pyetcd/protect-quorum: {{ include "pyetcd.isOn" .Values.protectQuorum | default "false" | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ include "pyetcd.name" . }}-peers
@@ -13,12 +15,14 @@ spec:
   template:
     metadata:
       labels: {{- merge (include "pyetcd.labels" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{ toJson . }}
-      {{- end }}
+      {{- $steward := dict "checksum/steward" ((.Files.Glob "files/steward/*.py").AsConfig | sha256sum) }}
+      annotations: {{ merge $steward (default dict .Values.podAnnotations) | toJson }}
     spec:
       {{- include "pyetcd.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 30
+      serviceAccountName: {{ .Values.serviceAccountName | default (printf "%s-steward" (include "pyetcd.name" .)) | quote }}
+      automountServiceAccountToken: true
+      # The steward keeps a member running for up to 30 days if the quorum needs it. Any other stops within seconds.
+      terminationGracePeriodSeconds: 2592000
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}
@@ -60,8 +64,20 @@ spec:
       {{- end }}
       containers:
         - name: etcd
-          command: [etcd]
+          command:
+            - sh
+            - -c
+            - {{ .Files.Get "files/steward.sh" | toYaml | indent 12 | trim }}
+            - steward
+            - etcd
           {{- include "pyetcd.member" . | nindent 10 }}
+            - {name: steward, mountPath: /run/etcd/steward, readOnly: true}
+            {{- if .Values.tls.client.enabled }}
+            - {name: steward-tls, mountPath: /run/etcd/steward-tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.auth.enabled }}
+            - {name: root-password, mountPath: /run/etcd/root, readOnly: true}
+            {{- end }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -72,6 +88,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 1800
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
@@ -81,9 +98,23 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: steward, configMap: {name: {{ include "pyetcd.name" . }}-steward}}
+        {{- /* Only the removal of members needs the optional Secrets. */}}
+        {{- if .Values.auth.enabled }}
+        - name: root-password
+          secret:
+            secretName: {{ quote .Values.auth.secret }}
+            items: [{key: {{ quote .Values.auth.key }}, path: password}]
+            optional: true
+        {{- end }}
         {{- if .Values.tls.client.enabled }}
+        - name: steward-tls
+          secret:
+            secretName: {{ .Values.tls.client.jobSecret | default (include "pyetcd.clientSecret" .) | quote }}
+            optional: true
         - {name: client-tls, secret: {secretName: {{ include "pyetcd.clientSecret" . | quote }}}}
         {{- end }}
         {{- if .Values.tls.peer.enabled }}

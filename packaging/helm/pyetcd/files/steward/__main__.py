@@ -1,0 +1,78 @@
+"""The steward: process 1 of a member's pod. It runs the command in its arguments, which is etcd.
+
+Helm, kubectl and Argo CD all end up starting and stopping pods, so that is where the quorum is protected:
+
+* Before the start, it finds out whether the member founds a cluster or joins one (`starting`).
+* While the member leads, it removes the members beyond the StatefulSet's replicas (`shrinking`).
+* It passes SIGTERM on only when the quorum can spare the member (`stopping`).
+
+`rules` decides, from what `kubernetes` and `members` have seen. A member with data starts and runs
+without Kubernetes' API. The steward uses only pyetcd's public client, so the image may be of another version.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import suppress
+
+import kubernetes
+import members
+import shrinking
+import starting
+from log import logging_failure, say
+from stopping import Departure
+
+IDLE_SECONDS = 5.0
+LOOK_SECONDS = 1.0
+FILES_SECONDS = 0.2  # the member itself needs more than a second to miss its files
+
+
+def main(command: list[str]) -> int:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    variables = starting.prepare()
+    told_to_stop = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: told_to_stop.set())
+    member = subprocess.Popen(command, env=os.environ | variables)
+    for passed in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
+        signal.signal(passed, lambda number, _: member.send_signal(number))
+    threading.Thread(target=attend, args=(member, told_to_stop), daemon=True).start()
+    if variables.get("ETCD_INITIAL_CLUSTER_STATE") == "new":
+        threading.Thread(target=end_when_wiped, args=(member,), daemon=True).start()
+    code = member.wait()
+    if code == -signal.SIGTERM:  # how etcd ends a clean shutdown, unless it is process 1
+        return 0
+    return code if code >= 0 else 128 - code
+
+
+def end_when_wiped(founder: subprocess.Popen[bytes]) -> None:
+    """The autopilot would start it again within its process, where it still may found a cluster."""
+    while not starting.has_data():
+        time.sleep(FILES_SECONDS)
+    while starting.has_data():
+        time.sleep(FILES_SECONDS)
+    say("restarting the member, because its data is gone")
+    founder.kill()
+
+
+def attend(member: subprocess.Popen[bytes], told_to_stop: threading.Event) -> None:
+    has_served = False
+    while not told_to_stop.wait(IDLE_SECONDS if has_served else LOOK_SECONDS):
+        with logging_failure("record that the cluster has served"):
+            has_served = has_served or members.is_ready()
+            if has_served and "served" not in kubernetes.record().entries:
+                kubernetes.add_to_record({"served": "true"})
+        shrinking.step()
+    departure = Departure()
+    while not departure.is_due():
+        shrinking.step()
+        time.sleep(LOOK_SECONDS)
+    member.terminate()
+    with suppress(subprocess.TimeoutExpired):
+        member.wait(kubernetes.STOP_SECONDS)
+    member.kill()
+
+
+sys.exit(main(sys.argv[1:]))

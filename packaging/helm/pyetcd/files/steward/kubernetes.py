@@ -1,0 +1,104 @@
+"""Asks Kubernetes' API about this pod's StatefulSet. templates/steward.yaml grants the rights."""
+
+import json
+import os
+import ssl
+from collections.abc import Mapping
+from contextlib import closing
+from datetime import datetime
+from http.client import HTTPSConnection
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from rules import Pod
+
+POD = os.environ["ETCD_NAME"]
+SET = POD.rpartition("-")[0]
+NAMESPACE = os.environ["STEWARD_NAMESPACE"]
+ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+ANSWER_SECONDS = 10.0
+STOP_SECONDS = 30.0  # of a pod's grace period, for the member's own shutdown
+
+_CORE = f"/api/v1/namespaces/{NAMESPACE}"
+_RECORD = f"{_CORE}/configmaps/{SET}-founding"
+
+
+class Gone(OSError):
+    """The object or the right to it is missing, as after `helm uninstall`."""
+
+
+class StatefulSet(NamedTuple):
+    replicas: int
+    is_protected: bool
+    selector: str
+    revision: str
+
+
+class Record(NamedTuple):
+    """What the stewards have noted about the cluster's founding. It outlasts the volumes."""
+
+    entries: Mapping[str, str]
+    version: str
+
+
+def stateful_set() -> StatefulSet:
+    found = _ask("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{SET}")
+    metadata, spec = found["metadata"], found["spec"]
+    return StatefulSet(
+        0 if "deletionTimestamp" in metadata else spec["replicas"],
+        metadata.get("annotations", {}).get("pyetcd/protect-quorum") != "false",
+        ",".join(map("=".join, spec["selector"]["matchLabels"].items())),
+        found["status"].get("updateRevision", ""),
+    )
+
+
+def pods(owner: StatefulSet) -> dict[str, Pod]:
+    found = _ask("GET", f"{_CORE}/pods?labelSelector={owner.selector}")["items"]
+    return {each["metadata"]["name"]: _pod(each["metadata"], each["status"], owner) for each in found}
+
+
+def _pod(metadata: Any, status: Any, owner: StatefulSet) -> Pod:
+    deadline = metadata.get("deletionTimestamp")
+    return Pod(
+        metadata["uid"],
+        any((each["type"], each["status"]) == ("Ready", "True") for each in status.get("conditions", ())),
+        metadata["labels"].get("controller-revision-hash") != owner.revision,
+        datetime.fromisoformat(deadline).timestamp() if deadline else None,
+    )
+
+
+def delete_pod(name: str, uid: str) -> None:
+    _ask("DELETE", f"{_CORE}/pods/{name}", {"preconditions": {"uid": uid}})
+
+
+def is_namespace_deleted() -> bool:
+    """Kubernetes then deletes the pods before their StatefulSet."""
+    return "deletionTimestamp" in _ask("GET", _CORE)["metadata"]
+
+
+def record() -> Record:
+    found = _ask("GET", _RECORD)
+    return Record(found.get("data", {}), found["metadata"]["resourceVersion"])
+
+
+def add_to_record(entries: Mapping[str, str], version: str = "") -> None:
+    """With `version`, fail if the record has changed since."""
+    _ask("PATCH", _RECORD, {"data": entries, "metadata": {"resourceVersion": version} if version else {}})
+
+
+def _ask(method: str, path: str, body: object = None) -> Any:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.load_verify_locations(ACCOUNT / "ca.crt")
+    host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+    headers = {
+        "Authorization": f"Bearer {(ACCOUNT / 'token').read_text().strip()}",
+        "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
+        "User-Agent": "pyetcd-steward",
+    }
+    with closing(HTTPSConnection(host, port, timeout=ANSWER_SECONDS, context=tls)) as connection:
+        connection.request(method, path, None if body is None else json.dumps(body), headers)
+        answer = connection.getresponse()
+        if answer.status >= 300:
+            failure = Gone if answer.status in (401, 403, 404) else OSError
+            raise failure(f"Kubernetes answers {method} {path} with {answer.status} {answer.reason}")
+        return json.load(answer)

@@ -1,0 +1,73 @@
+"""Asks the members on their peer ports, which they can always reach, and which need no password."""
+
+import json
+import os
+import re
+import ssl
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any
+from urllib.parse import urlsplit
+
+from kubernetes import NAMESPACE, POD, SET
+from rules import Member, Pod, View
+
+ANSWER_SECONDS = 5.0
+OWN_URL = os.environ["ETCD_INITIAL_ADVERTISE_PEER_URLS"].partition(",")[0]
+
+
+def urls_of(pods: Iterable[str]) -> dict[str, str]:
+    return {pod: OWN_URL.replace(POD, pod, 1) for pod in pods}
+
+
+def is_ready() -> bool:
+    """Whether this pod's member is part of a quorum."""
+    return _get(os.environ["STEWARD_PROBE_URL"], "/readyz") is not None
+
+
+def listed_at(url: str) -> list[Member]:
+    """Return the members that this peer knows, or none if it does not answer or has only begun to join."""
+    return [_member(each) for each in json.loads(_get(url, "/members") or "null") or ()]
+
+
+def lists(urls: Mapping[str, str]) -> dict[str, list[Member]]:
+    """Return the list of each named peer that answers."""
+    with ThreadPoolExecutor(len(urls) or 1) as threads:
+        answers = zip(urls, threads.map(listed_at, urls.values()), strict=True)
+    return {name: members for name, members in answers if members}
+
+
+def view(replicas: int, pods: Mapping[str, Pod]) -> View:
+    members = listed_at(OWN_URL) or next(iter(lists(urls_of(pods)).values()), [])
+    return View(replicas, pods, members, lists({each.name: each.peer_url for each in members}).keys())
+
+
+def _member(fields: Any) -> Member:
+    """A member that has never started has no name, so its URL tells its pod."""
+    url = fields["peerURLs"][0]
+    ours = re.match(rf"https?://({SET}-(\d+))\.{SET}-peers\.{NAMESPACE}\.", url)
+    name, ordinal = (ours[1], int(ours[2])) if ours else (fields.get("name") or url, None)
+    return Member(fields["id"], name, ordinal, url, fields.get("isLearner", False))
+
+
+def _get(url: str, path: str) -> bytes | None:
+    try:
+        with closing(_connection(url)) as connection:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            return answer.read() if answer.status == 200 else None
+    except (OSError, HTTPException):
+        return None
+
+
+def _connection(url: str) -> HTTPConnection:
+    address = urlsplit(url).netloc
+    if not url.startswith("https:"):
+        return HTTPConnection(address, timeout=ANSWER_SECONDS)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as for members, the authority need not be a root
+    tls.load_verify_locations("/run/etcd/peer/ca.crt")
+    tls.load_cert_chain("/run/etcd/peer/tls.crt", "/run/etcd/peer/tls.key")
+    return HTTPSConnection(address, timeout=ANSWER_SECONDS, context=tls)

@@ -1,0 +1,38 @@
+{{- /* Refuses upgrades that cannot work. `lookup` finds nothing under `helm template`. */ -}}
+{{- $name := include "pyetcd.name" . -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $before := dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name)) -}}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-founding" $name) -}}
+{{- $recorded := dig "data" "served" "" $record -}}
+{{- $ready := dig "status" "readyReplicas" 0 $set -}}
+{{- $served := or $recorded $ready (and (not $record) (eq (get $before "ETCD_INITIAL_CLUSTER_STATE") "existing")) -}}
+
+{{- range dig "items" list (lookup "apps/v1" "StatefulSet" .Release.Namespace "") -}}
+  {{- $selector := dig "spec" "selector" "matchLabels" dict . -}}
+  {{- if and (deepEqual $selector (include "pyetcd.selector" $ | fromYaml)) (ne .metadata.name $name) -}}
+    {{- fail (printf "fullnameOverride cannot change, because an empty cluster would replace %s. Restore a backup into a new release." .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
+
+{{- if $served -}}
+  {{- if and $before (not (hasSuffix (printf ".svc.%s:2380" .Values.clusterDomain) (get $before "ETCD_INITIAL_CLUSTER"))) -}}
+    {{- fail "clusterDomain cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
+  {{- end -}}
+  {{- if ne .Values.tls.peer.enabled (contains "=https://" (get $before "ETCD_INITIAL_CLUSTER")) -}}
+    {{- fail "tls.peer.enabled cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
+  {{- end -}}
+{{- end -}}
+
+{{- /* No steward protects the pods of an earlier chart, or those that cannot reach Kubernetes' API. */ -}}
+{{- if and $ready (include "pyetcd.isOn" .Values.protectQuorum) -}}
+  {{- $replicas := int $set.spec.replicas -}}
+  {{- range $at := untilStep (int .Values.replicas) $replicas 1 -}}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $at) -}}
+    {{- if or (not $recorded) (and $pod (not (dig "metadata" "annotations" "checksum/steward" "" $pod))) -}}
+      {{- fail (printf "replicas cannot be lowered yet, because no steward would remove the member %s-%d. First upgrade with replicas=%d, and let the pods reach Kubernetes' API." $name $at $replicas) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and (not $record) (lt (int $ready) $replicas) -}}
+    {{- fail (printf "Only %d of %d pods are ready, and those of the earlier chart stop even if the quorum needs them. Repair the others first, or set protectQuorum=false." (int $ready) $replicas) -}}
+  {{- end -}}
+{{- end -}}
