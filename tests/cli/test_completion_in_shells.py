@@ -94,6 +94,8 @@ def terminal(kind: str, program: str, home: Path) -> Iterator[Terminal]:
     made = home / f"_{program}"  # the name by which zsh finds it
     made.write_text(script({"etcdctl": ctl_tree, "etcdutl": utl_tree}[program].root(), shell))
     (home / "sources.db").touch()
+    # Without this folder, fish parses every man page in a process that outlives it.
+    (home / ".local/share/fish/generated_completions").mkdir(parents=True)
     (home / "bin").mkdir()
     (home / "bin" / program).write_text(PROGRAM)
     (home / "bin" / program).chmod(0o755)
