@@ -24,12 +24,7 @@ class Scrape:
     def __init__(self, text: str) -> None:
         self.text = text
         self.families = {family.name: family for family in text_string_to_metric_families(text)}
-        self.values: dict[str, float] = {}
-        for line in text.splitlines():
-            if not line.startswith("#"):
-                series, _, value = line.rpartition(" ")
-                assert series not in self.values, f"{series} is there twice"
-                self.values[series] = float(value)
+        self.values = _values(text)
 
     def types(self) -> set[str]:
         return {line for line in self.text.splitlines() if line.startswith("# TYPE ")}
@@ -43,8 +38,23 @@ def scrape(server: Server) -> Scrape:
 
 
 def scrape_url(url: str) -> Scrape:
+    return Scrape(_fetch(url))
+
+
+def _fetch(url: str) -> str:
     with urllib.request.urlopen(f"{url}/metrics", timeout=20) as response:
-        return Scrape(response.read().decode())
+        return response.read().decode()
+
+
+def _values(text: str) -> dict[str, float]:
+    """Return each series' value. Prometheus's parser is too slow for a loop."""
+    values: dict[str, float] = {}
+    for line in text.splitlines():
+        if not line.startswith("#"):
+            series, _, value = line.rpartition(" ")
+            assert series not in values, f"{series} is there twice"
+            values[series] = float(value)
+    return values
 
 
 def scrape_until(server: Server, enough: Callable[[Scrape], bool]) -> Scrape:
@@ -94,12 +104,12 @@ def _outcome(
     awaited: tuple[int, ...] | None = None,
 ) -> Outcome:
     """Run `act` and wait briefly for the `awaited` changes, since etcd counts some after responding."""
-    before = scrape(server).values
+    before = _values(_fetch(server.client_url))
     answer = act(server)
     code, text = answer if isinstance(answer, tuple) else (str(answer), "")
     deadline = time.monotonic() + LATE_SECONDS
     while True:
-        after = scrape(server).values
+        after = _values(_fetch(server.client_url))
         changes = tuple(int(after[name] - before[name]) for name in names)
         if awaited in (None, changes) or time.monotonic() > deadline:
             return Outcome(code, text, changes)
