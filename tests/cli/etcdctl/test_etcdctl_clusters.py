@@ -210,11 +210,8 @@ def test_a_member_is_added_listed_updated_and_removed(stage: Stage, by: str, lea
         f'ETCD_INITIAL_ADVERTISE_PEER_URLS="{urls}"\nETCD_INITIAL_CLUSTER_STATE="existing"\n'
     )
     moved = f"--peer-urls=http://127.0.0.1:{free_port()}"
-    for format in FORMATS:
-        for hexadecimal in ([], ["--hex"]):
-            stage.both.same("member", "list", at, *format, *hexadecimal)
-            stage.both.same("member", "list", at, "--consistency=s", *format, *hexadecimal)
-            stage.both.same("member", "update", f"{new.ID:x}", moved, at, *format, *hexadecimal)
+    for command in (["list"], ["list", "--consistency=s"], ["update", f"{new.ID:x}", moved]):
+        stage.both.same("member", *command, at, "-w", "json")  # test_etcdctl_same_answers has every format
     if learner:
         out_of_sync = "etcdserver: can only promote a learner member which is in sync with leader"
         assert error(stage.both.same("member", "promote", f"{new.ID:x}", at)) == (1, out_of_sync)
