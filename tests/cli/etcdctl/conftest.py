@@ -9,6 +9,7 @@ from threading import Thread
 
 import pytest
 
+import pyetcd
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd, real_program
 from tests.go_programs import go_program
@@ -63,9 +64,9 @@ def real_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
 @pytest.fixture
 def ctl(real_etcd: RealEtcd) -> Iterator[Etcdctl]:
     """Our etcdctl against a real etcd. All keys are deleted after the test."""
-    etcdctl = Etcdctl(real_etcd.endpoint)
-    yield etcdctl
-    assert etcdctl("del", "", "--prefix").code == 0
+    yield Etcdctl(real_etcd.endpoint)
+    with pyetcd.connect(real_etcd.endpoint) as client:
+        client.delete("", prefix=True)
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
+import pyetcd
 from pyetcd.cli.etcdctl import main
 from pyetcd.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
 from pyetcd.explore import past
@@ -36,23 +37,19 @@ def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     member.close()
 
 
-def revision_after(ran: Ran) -> int:
-    assert ran.code == 0, ran.err
-    return int(json.loads(ran.out)["header"]["revision"])
-
-
 class Key:
     """A key that this test alone changes; each change returns its revision."""
 
-    def __init__(self, server: Etcdctl, name: str) -> None:
+    def __init__(self, server: Etcdctl, client: pyetcd.Client, name: str) -> None:
+        self.client = client
         self.server = server
         self.name = name
 
-    def put(self, value: bytes, *flags: str) -> int:
-        return revision_after(self.server("put", self.name, "-w", "json", *flags, stdin=value))
+    def put(self, value: bytes, lease: int | None = None) -> int:
+        return self.client.put(self.name, value, lease=lease).revision
 
     def delete(self) -> int:
-        return revision_after(self.server("del", self.name, "-w", "json"))
+        return self.client.delete(self.name).revision
 
     def history(self, *flags: str) -> Ran:
         return self.server("get", self.name, "--history", *flags)
@@ -63,14 +60,13 @@ class Key:
         return [json.loads(line) for line in ran.out.splitlines()]
 
     def compact(self, revision: int) -> None:
-        assert self.server("compaction", str(revision)).code == 0
+        self.client.compact(revision)
 
 
 @pytest.fixture
 def key(server: Etcdctl, request: pytest.FixtureRequest) -> Iterator[Key]:
-    found = Key(server, f"history/{request.node.name}")
-    yield found
-    found.delete()
+    with pyetcd.connect(server.endpoint) as client:
+        yield Key(server, client, f"history/{request.node.name}")
 
 
 def test_a_keys_lives_are_shown_newest_first_as_differences(key: Key) -> None:
@@ -79,7 +75,7 @@ def test_a_keys_lives_are_shown_newest_first_as_differences(key: Key) -> None:
     deleted = key.delete()
     again = key.put(b"one\ntwo")
     lease = key.server("lease", "grant", "600").text.split()[1]
-    leased = key.put(b"one\ntwo", f"--lease={lease}")
+    leased = key.put(b"one\ntwo", int(lease, 16))
     freed = key.put(b"one\nthree")
     ran = key.history()
     assert (ran.code, ran.err) == (0, b"")
@@ -126,7 +122,7 @@ def test_the_history_is_what_happened_as_far_as_it_is_kept(key: Key, seed: int) 
             version += 1
             happened.append((key.put(b"%d" % at), "create" if version == 1 else "put", version))
         if chance.random() < 0.3:
-            key.server("put", "history-of-others", str(at))
+            key.client.put("history-of-others", str(at))
     kept = len(happened)
     for count in (0, 7, 8, 9, 20, 29):
         if count:

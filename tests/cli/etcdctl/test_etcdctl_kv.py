@@ -7,13 +7,14 @@ from collections.abc import Callable
 
 import pytest
 
+import pyetcd
 from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd
 
 
 def fill(ctl: Etcdctl) -> None:
-    for key, value in (("a1", "x"), ("a2", "w"), ("a3", "v"), ("b", "u")):
-        assert ctl("put", key, value).out == b"OK\n"
-    assert ctl("put", "a2", "z").code == 0
+    with pyetcd.connect(ctl.endpoint) as client:
+        for key, value in (("a1", "x"), ("a2", "w"), ("a3", "v"), ("b", "u"), ("a2", "z")):
+            client.put(key, value)
 
 
 def test_what_is_put_is_got(ctl: Etcdctl) -> None:

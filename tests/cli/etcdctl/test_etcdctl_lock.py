@@ -9,12 +9,16 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 
+import grpc
 import pytest
 
 from pyetcd.cli.executables import UNNOTICED
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
+from tests.clusters.cluster_leases import leases, revoke
+from tests.clusters.rpc import Client
 
 PAIRS = [("real", "ours"), ("ours", "real"), ("ours", "ours")]
 STARTS = pytest.mark.parametrize("names", PAIRS, ids="-".join)
@@ -26,6 +30,7 @@ class Line:
     def __init__(self, ctl: Etcdctl, both: Both) -> None:
         self.ctl = ctl
         self._both = both
+        self._client = Client(ctl.endpoint)
         self._open: list[subprocess.Popen[bytes]] = []
 
     def open(self, name: str, *args: str) -> subprocess.Popen[bytes]:
@@ -51,8 +56,10 @@ class Line:
         for process in self._open:
             process.kill()
             process.communicate()
-        for lease in self.ctl("lease", "list").text.splitlines()[1:]:
-            self.ctl("lease", "revoke", lease)
+        for lease in leases(self._client):
+            with suppress(grpc.RpcError):  # it may have just expired
+                revoke(self._client, lease)
+        self._client.close()
 
     def await_line_of(self, prefix: str, count: int) -> list[str]:
         """Wait until so many keys stand below the prefix; returns them, the eldest first."""
