@@ -1,4 +1,4 @@
-"""Fixtures that give each test its own cluster of pyetcd members, real etcd members, or both.
+"""Fixtures that give a test a cluster of pyetcd members, real etcd members, or both.
 
 `CLUSTERS` selects the mixtures: ours, go, mixed. The default is ours, plus mixed for quick tests. Clusters of
 only real etcd validate the tests themselves. `CLUSTERS_ROUNDS` repeats the faults, and `CLUSTERS_SEED` seeds
@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster
+from tests.clusters.cluster_leases import leases, revoke
 from tests.clusters.programs import GO, OURS
 
 ROUNDS = int(os.environ.get("CLUSTERS_ROUNDS", "1"))
@@ -47,12 +48,14 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("mixture", WANTED or ["ours"])
     if "led" in metafunc.fixturenames:
         cases = [case for mixture in WANTED or ["ours", "mixed"] for case in LED[mixture]]
-        metafunc.parametrize("led", cases, ids=[name for name, _, _ in cases], indirect=True)
+        metafunc.parametrize(
+            "shared", cases, ids=[name for name, _, _ in cases], indirect=True, scope="module"
+        )
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
-        if {"start", "mixture"}.intersection(getattr(item, "fixturenames", ())):
+        if {"start", "mixture", "led"}.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.timeout(TEST_SECONDS + BUILD_SECONDS))
 
 
@@ -68,10 +71,22 @@ def start(tmp_path: Path) -> Iterator[Start]:
         yield started
 
 
-@pytest.fixture
-def led(start: Start, request: pytest.FixtureRequest) -> Cluster:
-    """Three members; those of a mixed cluster are led by either kind in turn."""
+@pytest.fixture(scope="module")
+def shared(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[tuple[Cluster, int]]:
+    """Three members for all tests of a file, and the place of the one that is to lead."""
     _, mixture, place = request.param
-    cluster = start(mixture, 3)
+    with Cluster(tmp_path_factory.mktemp("shared"), kinds_of(mixture, 3)) as cluster:
+        yield cluster, place
+
+
+@pytest.fixture
+def led(shared: tuple[Cluster, int]) -> Cluster:
+    """The shared cluster without leases. A mixed one is led by either kind in turn."""
+    cluster, place = shared
+    client = cluster.leader().client
+    for lease in leases(client):
+        revoke(client, lease)
     cluster.move_leader(cluster.members[place])
     return cluster
