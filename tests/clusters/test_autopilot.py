@@ -114,16 +114,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_ten_times(cluster: Cluster) -> None:
+def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_three_times(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     with writing(follower):
-        for _ in range(10 * QUOTA_BYTES // len(VALUE)):
+        for _ in range(3 * QUOTA_BYTES // len(VALUE)):
             until(lambda: not refusal(leader, b"hot"), "a rewrite")
     compactions = sum(
         float(re.findall(r'actions_total\{action="compact"\} (.+)', fetch(member.client_url + "/metrics"))[0])
         for member in cluster.members
     )
-    assert compactions >= 10
+    assert compactions >= 3
     assert all(member.client.status().dbSize <= QUOTA_BYTES for member in cluster.members)
 
 

@@ -92,7 +92,8 @@ def test_executables_of_the_version_before_take_over_and_ours_come_back(
     kinds: Sequence[str], start: Start
 ) -> None:
     cluster = started(start, kinds)
-    with Load(cluster, watching=False) as load:  # real etcd waits seconds for clients to end their watches
+    # Real etcd waits seconds for clients to end their watches.
+    with Load(cluster, clients=2, watching=False) as load:
         load.wait_writes(50)
         assert downgrade(cluster.members[1], ENABLE, "3.6") == "3.7"
         all_tell(cluster, "3.6.0", True, "3.6.0")

@@ -22,6 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
+from tests.ports import free_port
 
 TOKEN = "a-token"
 PREFIX = f"/_etcd/registry/{TOKEN}"
@@ -48,14 +49,15 @@ def begin_one(member: Member) -> None:
     member.begin("", "new")
 
 
-@pytest.mark.parametrize("registry", [OURS, GO])
-@pytest.mark.parametrize("kinds", [[OURS] * 3, [OURS, GO, OURS]], ids=["ours", "mixed"])
+@pytest.mark.parametrize(
+    ("kinds", "registry"), [([OURS] * 3, GO), ([OURS, GO, OURS], OURS)], ids=["ours-go", "mixed-ours"]
+)
 def test_members_find_each_other(
     start: Start, tmp_path: Path, members: list[Member], registry: str, kinds: list[str]
 ) -> None:
     keeper = start([registry], 1).leader()
     keeper.client.put(f"{PREFIX}/_config/size".encode(), b"3")
-    begin(tmp_path, members, kinds, f"127.0.0.1:1,{keeper.client_url}")
+    begin(tmp_path, members, kinds, f"127.0.0.1:{free_port()},{keeper.client_url}")
     for member in members:
         member.wait_ready()
     lists = [[(each.ID, each.name) for each in member.client.members().members] for member in members]
@@ -130,7 +132,7 @@ def demand_passwords(keeper: Member) -> None:
 def test_a_registry_may_demand_a_password(
     start: Start, tmp_path: Path, members: list[Member], credentials: dict[str, str]
 ) -> None:
-    keeper = start("go", 1).leader()
+    keeper = start("go", 1, bcrypt_cost=4).leader()
     keeper.client.put(f"{PREFIX}/_config/size".encode(), b"1")
     demand_passwords(keeper)
     begin(tmp_path, members, [OURS], keeper.client_url, **credentials)

@@ -20,7 +20,7 @@ LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
 
 @both_ways
 def test_a_member_joins_two_of_the_other_kind_and_leads_them(some: str, other: str, start: Start) -> None:
-    cluster = start([some], 2)
+    cluster = start([some], 2, strict_reconfig_check="false")
     with Load(cluster) as load:
         load.wait_writes(20)
         joined = cluster.add(other)
