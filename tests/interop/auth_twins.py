@@ -3,6 +3,7 @@ same users at the same moments."""
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from google.protobuf.message import Message
@@ -61,8 +62,10 @@ class AuthTwins(Twins):
     def __init__(self, executable: Path, directory: Path, **flags: object) -> None:
         (directory / "go").mkdir()
         (directory / "py").mkdir()
-        self.theirs = MainGoEtcd(executable, directory / "go", **flags)
-        self.ours = Etcd(directory / "py", **flags)
+        with ThreadPoolExecutor() as pool:  # real etcd waits up to a second for its election
+            theirs = pool.submit(MainGoEtcd, executable, directory / "go", **flags)
+            self.ours = Etcd(directory / "py", **flags)
+        self.theirs = theirs.result()
         self.diverged = False
         self.history = History()
         self.said = []

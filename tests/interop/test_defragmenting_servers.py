@@ -53,10 +53,10 @@ def _directories(tmp_path: Path) -> None:
         (tmp_path / name).mkdir()
 
 
-def fill(server: Etcd | GoEtcd, count: int = 3000) -> None:
+def fill(server: Etcd | GoEtcd, count: int = 300) -> None:
     """Then compact nearly all of it away."""
     for number in range(count):
-        server.put(b"key-%03d" % (number % 100), bytes(1000))
+        server.put(b"key-%03d" % (number % 10), bytes(10_000))
     server.call("KV/Compact", CompactionRequest(revision=count, physical=True), CompactionResponse)
 
 
@@ -150,8 +150,8 @@ def is_served_during_a_copy(etcd: Etcd, folder: Path, prefix: bytes) -> bool:
 
 
 def test_writes_and_reads_go_on_meanwhile(etcd: Etcd, tmp_path: Path) -> None:
-    for number in range(4_000):
-        etcd.put(b"key-%05d" % number, bytes(6000))
+    with ThreadPoolExecutor(16) as pool:  # so that the puts share syncs
+        list(pool.map(lambda number: etcd.put(b"key-%05d" % number, bytes(6000)), range(4_000)))
     assert any(is_served_during_a_copy(etcd, tmp_path, b"meanwhile-%d/" % number) for number in range(20))
     defragment(etcd)
     before = database_hash(etcd)
@@ -181,7 +181,7 @@ def test_the_health_service_says_so_where_the_gate_is_open(tmp_path: Path) -> No
 
 @pytest.mark.parametrize(("threshold", "is_done"), [(1, True), (1000, False)])
 def test_a_start_defragments_from_a_threshold_on(etcd: Etcd, threshold: int, is_done: bool) -> None:
-    fill(etcd, 4000)
+    fill(etcd, 400)
     before, hashed = status(etcd).dbSize, database_hash(etcd)
     etcd.flags["bootstrap-defrag-threshold-megabytes"] = str(threshold)
     etcd.restart()

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from importlib.resources import files
 from pathlib import Path
 
@@ -82,10 +83,11 @@ def test_with_authority_certificate_and_key_it_is_let_in_and_else_it_is_not(
     assert run(etcdctl, bare, ca, *own, *put) == (0, "OK\n")
     assert run(etcdctl, secured, "--insecure-skip-tls-verify", *own, *put) == (0, "OK\n")
     assert run(etcdctl, bare, "--insecure-transport=false", ca, *own, *put) == (0, "OK\n")
-    for wrong in ([secured, ca], [secured, foreign, *own], [bare], [secured, *own]):
-        code, printed = run(etcdctl, *wrong, *put, timeout="1s")
-        assert code != 0
-        assert printed == ""
+    wrong = ([secured, ca], [secured, foreign, *own], [bare], [secured, *own])
+    with ThreadPoolExecutor() as pool:  # each waits for its timeout
+        for code, printed in pool.map(lambda flags: run(etcdctl, *flags, *put, timeout="1s"), wrong):
+            assert code != 0
+            assert printed == ""
 
 
 @pytest.mark.timeout(900)

@@ -9,6 +9,7 @@ import re
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -165,8 +166,8 @@ def test_a_client_that_does_not_read_gets_every_event_in_the_end(ours: Etcd) -> 
 
 
 def test_a_long_batch_of_events_comes_whole(ours: Etcd) -> None:
-    for at in range(3_000):
-        ours.put(b"many/%d" % at, b"v")
+    with ThreadPoolExecutor(16) as pool:  # so that the puts share syncs
+        list(pool.map(lambda at: ours.put(b"many/%d" % at, b"v"), range(3_000)))
     with Lines(
         ours, "/v3/watch", watch(b"many/", range_end=b64(b"many0"), start_revision=1).encode()
     ) as lines:

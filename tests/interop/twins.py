@@ -8,6 +8,7 @@ more than twelve rows is not compared, since Go's sort leaves it to chance.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
@@ -119,8 +120,10 @@ class Twins:
         """`flags` are passed to both."""
         (directory / "go").mkdir()
         (directory / "py").mkdir()
-        self.theirs = GoEtcd(goetcd, directory / "go", **flags)
-        self.ours = Etcd(directory / "py", **flags)
+        with ThreadPoolExecutor() as pool:  # real etcd waits up to a second for its election
+            theirs = pool.submit(GoEtcd, goetcd, directory / "go", **flags)
+            self.ours = Etcd(directory / "py", **flags)
+        self.theirs = theirs.result()
         self.diverged = False
         self.history = History()
         self.said: list[str] = []  # what was asked, for the message of a failure
