@@ -167,6 +167,12 @@ def test_runs_are_traced_beside_compiled_modules_and_go_on_after_a_violation(
             "\nfrom tests.clusters.history import Violation\ndef go(self, go=Run.go):\n"
             "    if self.seed == 1: raise Violation('as planned')\n    go(self)\nRun.go = go\n"
         )
+    # Analysing takes seconds for each package, so the copy knows only one.
+    script = tmp_path / "tests/simulator/coverage_report.py"
+    script.write_text(re.sub(r"(?m)^PACKAGES = .*", 'PACKAGES = ("raft",)', script.read_text()))
+    with script.with_name("unreachable.py").open("a") as table:
+        table.write("UNREACHABLE = [each for each in UNREACHABLE if each.module.startswith('raft/')]\n")
+        table.write("DECIDE_NOTHING = ()\n")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "src"))
     tool = [sys.executable, "-m", "tests.simulator.coverage_report", "--package=raft"]
     first = subprocess.run(

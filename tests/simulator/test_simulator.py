@@ -57,7 +57,7 @@ def test_compiled_and_interpreted_code_give_the_same_run(
         missing("mypyc", "nothing is compiled: run `make test-all`")
     compiled = simulate("--seed", "7", "--run-seconds", "20")
     for source in (SOURCE, HERE.parent):
-        shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))
+        shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*.so"))
     monkeypatch.chdir(tmp_path)  # `python -m` imports from there first
     assert compiled == simulate("--seed", "7", "--run-seconds", "20")
 
