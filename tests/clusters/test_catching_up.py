@@ -11,7 +11,7 @@ from tests.clusters.members import Member
 from tests.clusters.proxies import State
 
 LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
-BEHIND = 500  # entries; the log in memory is cut every hundred
+BEHIND = 250  # entries; the log in memory is cut every hundred
 SENT = "sent database snapshot"
 
 

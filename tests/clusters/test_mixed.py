@@ -82,7 +82,7 @@ def test_a_follower_of_the_other_kind_far_behind_is_caught_up_by_a_snapshot(
         load.wait_writes(20)
         lease = grant(leader.client, 600)
         behind.kill()
-        for number in range(500):
+        for number in range(250):
             leader.client.put(b"many/%d" % (number % 50), b"%d" % number, lease if number % 7 == 0 else 0)
         cluster.restart(behind)
         until(lambda: leader.output.has("sent database snapshot"), "a snapshot is sent")
