@@ -2,8 +2,8 @@
 SHELL := /bin/bash
 PY := .venv/bin/python
 STAMP := .venv/.ready
-# Tests often wait for a member, so there are more workers than cores.
-WORKERS ?= $(shell echo $$(($$(nproc) + 1)))
+# Tests often wait for a member, so each core gets two workers.
+WORKERS ?= $(shell echo $$(($$(nproc) * 2)))
 SECONDS ?= 600
 ENGINE ?= docker
 ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
@@ -62,10 +62,11 @@ test-all: simulator  ## run all tests on the full-speed build, also beside Go et
 	@$(PYTEST) $(ARGS)
 
 lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
-	.venv/bin/ruff check src tests bench scripts
-	.venv/bin/ruff format --check src tests bench scripts
+	.venv/bin/ruff check src tests bench scripts packaging
+	.venv/bin/ruff format --check src tests bench scripts packaging
 	.venv/bin/mypy
 	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
+	.venv/bin/mypy packaging/helm/pyetcd/files/steward
 	@scripts/lint-native
 
 coverage: interpreted  ## run the tests, or those in ARGS, and report the lines and branches that they miss
@@ -88,7 +89,7 @@ test-packages: deb current  ## test the tarball, the package and the image in ch
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
 test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
-	$(PY) -m pytest tests/chart/proof_chart.py --timeout=900 $(ARGS)
+	$(PY) -m pytest tests/chart/proof_*.py --timeout=900 $(ARGS)
 
 raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see docs/testing.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)

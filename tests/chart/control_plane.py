@@ -6,16 +6,13 @@ The API server listens on the loopback only, and the controllers nowhere.
 from __future__ import annotations
 
 import json
-import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from unittest import mock
 
 from pyetcd.testing import Server
 from tests.chart.helm import Object
-from tests.clusters import kube_apiserver
 from tests.clusters.kube_apiserver import TOKEN, ApiServer
 from tests.conda_programs import conda_program
 
@@ -91,7 +88,7 @@ class Namespace:
 def control_plane(directory: Path) -> Iterator[tuple[ApiServer, Path]]:
     """Yield the API server and a kubeconfig for it."""
     manager = conda_program("kube-controller-manager")
-    with Server(directory / "etcd") as etcd, _checking_roles(directory, etcd.endpoint) as server:
+    with Server(directory / "etcd") as etcd, ApiServer(directory / "api", [etcd.endpoint]) as server:
         for kind, group in OPERATORS.items():
             _define(server, kind, group)
         kubeconfig = _kubeconfig(directory, server)
@@ -105,14 +102,6 @@ def control_plane(directory: Path) -> Iterator[tuple[ApiServer, Path]]:
                 yield server, kubeconfig
             finally:
                 process.kill()
-
-
-def _checking_roles(directory: Path, etcd_url: str) -> ApiServer:
-    real, program = shlex.quote(str(conda_program("kube-apiserver"))), directory / "kube-apiserver"
-    program.write_text(f'#!/bin/sh\nexec setsid {real} --authorization-mode=RBAC "$@"\n')
-    program.chmod(0o755)
-    with mock.patch.object(kube_apiserver, "conda_program", return_value=program):
-        return ApiServer(directory / "api", [etcd_url])
 
 
 def _create(server: ApiServer, path: str, thing: Object) -> None:

@@ -49,6 +49,7 @@ class ApiServer:
             "service-account-key-file": directory / "sa.pub",
             "service-cluster-ip-range": "10.0.0.0/24",
             "token-auth-file": directory / "tokens",
+            "authorization-mode": "RBAC",
             "disable-admission-plugins": "ServiceAccount",
         }
         command = [conda_program("kube-apiserver"), *(f"--{name}={value}" for name, value in flags.items())]

@@ -25,7 +25,7 @@ def play():
     """Return a schedule's verdict. All share one import of the product, which costs more than most runs."""
     command = [sys.executable, "-m", "tests.simulator.schedules", "-"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(command, **pipes, text=True, start_new_session=True) as player:
+    with subprocess.Popen(command, **pipes, text=True, process_group=0) as player:
 
         def verdict(name: str) -> str:
             print(name, file=player.stdin, flush=True)
