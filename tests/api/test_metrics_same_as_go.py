@@ -310,6 +310,7 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
     assert missing == set()
     extra = {name for name in ours.names() - go.names() if not name.startswith("etcd_grpc_proxy_")}
     assert extra <= {
+        "pyetcd_commit_stall_seconds",
         "pyetcd_database_damaged",
         "pyetcd_internal_errors_total",
         "pyetcd_loop_lag_seconds",

@@ -43,6 +43,20 @@ def damage_page(member: Member) -> None:
             file.write(b"THE")
 
 
+def preload(member: Member, name: str) -> None:
+    """Replace the syncs of a member, which has not started, with those of a C file."""
+    source, library = Path(__file__).with_name(f"{name}.c"), member.directory / f"{name}.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+    member.kind, member.variables["LD_PRELOAD"] = OURS, str(library)
+    member.flags["unsafe-no-fsync"] = "false"
+
+
+def hang_disk(member: Member) -> Callable[[], None]:
+    """Return the function that ends the hang. The member needs `hanging_syncs`."""
+    (mark := member.directory / f"hang-{member.process.pid}").touch()
+    return mark.unlink
+
+
 @dataclass
 class Condition:
     """The first member leads and stays sound. `mend` does what the comments of a cure ask of a person."""
@@ -125,10 +139,7 @@ class SlowDisk(Condition):
     checks = frozenset({"disk"})
 
     def prepare(self) -> None:
-        source, library = Path(__file__).with_name("slow_syncs.c"), self.cluster.directory / "slow_syncs.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
-        self.victim.kind, self.victim.variables["LD_PRELOAD"] = OURS, str(library)
-        self.victim.flags["unsafe-no-fsync"] = "false"
+        preload(self.victim, "slow_syncs")
         self.undo.append(lambda: self.victim.flags.update({"unsafe-no-fsync": "true"}))
         self.restart_later()
 
@@ -231,6 +242,21 @@ class CutOff(Condition):
         self.undo.append(self.cluster.heal)
 
 
+class Lagging(Condition):
+    """The victim stays connected, but stores no entry. It is out of reach, so only the leader can tell."""
+
+    checks, costs_a_voter = frozenset({"lag"}), True
+
+    def prepare(self) -> None:
+        preload(self.victim, "hanging_syncs")
+        self.victim.flags["advertise-client-urls"] = f"http://127.0.0.1:{free_port()}"
+        self.endpoints.remove(self.victim.client_url)
+
+    def bring_about(self) -> None:
+        self.undo.append(hang_disk(self.victim))
+        self.connect(self.cluster.members[0]).delete("nothing")  # NOSPACE would refuse a put
+
+
 class Down(Condition):
     checks, costs_a_voter, is_replaced = frozenset({"quorum"}), True, True
 
@@ -276,6 +302,7 @@ class DamagedPage(Down):
         self.victim.kind = OURS
 
     def bring_about(self) -> None:
+        self.connect(self.victim).maintenance.defragment()  # a commit under way could leave the page unused
         damage_page(self.victim)
 
     def mend(self) -> None:
@@ -311,5 +338,5 @@ class AlarmCorrupt(OtherData):
 CONDITIONS = (
     *(OldVersion, EndingCertificate, SlowNetwork, SlowDisk, FailingArchive, FullPrefix, DeadEndpoint),
     *(OtherCluster, DeadShadow, UnstartedLearner, FullDatabase, CutOff, Down, AwaitsHealing),
-    *(AwaitsHealingOfItsLog, AwaitsHealingOfAPage, DamagedPage, OtherData, AlarmCorrupt),
+    *(AwaitsHealingOfItsLog, AwaitsHealingOfAPage, DamagedPage, OtherData, AlarmCorrupt, Lagging),
 )

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 from contextlib import ExitStack, closing, suppress
+from itertools import count
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -18,13 +19,15 @@ from pyetcd.archive.layout import Timeline, timeline_name, timelines
 from pyetcd.archive.objects import open_objects
 from pyetcd.doctor import Effort, examine, observing
 from pyetcd.explore.metrics import fetch
+from pyetcd.explore.observer import _status_in
 from pyetcd.proto.errors import DAMAGED
 from tests.clusters.cluster import Cluster, until
-from tests.clusters.conditions import PRECIOUS, damage_page, metrics_of
+from tests.clusters.conditions import PRECIOUS, damage_page, hang_disk, metrics_of, preload
 from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, FOUND_SECONDS, found, report_on, shell
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, GO35, OURS
+from tests.clusters.test_autopilot import refusal
 from tests.clusters.test_corruption import changed_behind_its_back, with_history
 from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
@@ -42,8 +45,12 @@ def test_a_healthy_cluster_has_no_finding_and_stays_unchanged(start: Start) -> N
     cluster.members[0].client.put(b"a", b"b")
     cluster.same_hashes()
     assert set(found(cluster)) == {"migration"}
-    index = cluster.leader().client.status().raftIndex
-    done = shell(cluster, "etcdctl doctor -w json")
+    # A new cluster adds entries of its own, such as its version. The doctor's would come with every run.
+    for _ in range(5):
+        index = cluster.leader().client.status().raftIndex
+        done = shell(cluster, "etcdctl doctor -w json")
+        if not (added := cluster.leader().client.status().raftIndex - index):
+            break
     report = json.loads(done.stdout)
     assert (done.returncode, report["state"], report["findings"], report["unchecked"]) == (
         0,
@@ -54,7 +61,7 @@ def test_a_healthy_cluster_has_no_finding_and_stays_unchanged(start: Start) -> N
     [note] = report["notes"]
     assert note["summary"] == "This cluster can move to pyetcd member by member, without downtime."
     assert [line.split()[0] for line in note["evidence"]] == ["m1", "m3"]
-    assert cluster.leader().client.status().raftIndex == index
+    assert added == 0
 
 
 def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> None:
@@ -117,6 +124,75 @@ def test_the_leader_tells_whether_a_member_out_of_reach_keeps_up(tmp_path: Path,
         leader.client.put(b"k", b"v")
         [finding] = report_on(cluster).findings
         assert finding.check in ("lag", "quorum")  # the leader drops a silent connection after five seconds
+
+
+@pytest.mark.parametrize("kinds", [[OURS], [GO, OURS, OURS]], ids=["alone", "go leads"])
+def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[str]) -> None:
+    cluster = Cluster(tmp_path, kinds, unsafe_no_fsync=True)
+    leader, victims = cluster.members[0], cluster.members[-2:]
+    for member in victims:
+        preload(member, "hanging_syncs")
+    with cluster, pyetcd.connect(leader.client_url, timeout=FOUND_SECONDS) as client:
+        cluster.move_leader(leader)
+        client.put("a", "b")
+        cluster.same_hashes()
+        ends = list(map(hang_disk, victims))
+        with pytest.raises(pyetcd.OutcomeUnknown):
+            client.put("a", "c", timeout=1)
+        assert [each.check for each in examine(client).findings] == ["commits"]
+        for end in ends:
+            end()
+        client.put("a", "d")
+        assert report_on(cluster).state == "healthy"
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_hashes_are_compared_after_a_compaction_at_the_latest_revision(start: Start, kind: str) -> None:
+    cluster = start([GO, GO, kind], 3, unsafe_no_fsync=True)
+    with pyetcd.connect(cluster.members[2].client_url, timeout=FOUND_SECONDS) as client:
+        client.put("a", "b")
+        client.compact(2, physical=True)
+    cluster.members[2].stop()  # it forgets the compaction's hash
+    cluster.restart(cluster.members[2])
+    assert report_on(cluster).verdict == "No problem found."
+
+
+def test_a_proxy_is_not_taken_for_a_member_that_is_down(start: Start) -> None:
+    cluster, address = start([GO], 1, unsafe_no_fsync=True), f"127.0.0.1:{free_port()}"
+    command = [go_program("etcd"), "grpc-proxy", "start", f"--endpoints={cluster.members[0].client_url}"]
+    command += [f"--listen-addr={address}", f"--advertise-client-url={address}"]
+    with ExitStack() as stack:
+        stack.callback(stack.enter_context(subprocess.Popen(command, cwd=cluster.directory)).kill)
+        client = stack.enter_context(pyetcd.connect(address, timeout=FOUND_SECONDS))
+        client.put("a", "b")
+        [finding] = examine(client, seconds=0).findings
+        assert finding.summary == "The quorum's margin is unknown."
+        shown = shell(cluster, f"ETCDCTL_ENDPOINTS={address} etcdctl top --once --interval=100ms").stdout
+        assert "\nrevision 2 " in shown
+
+
+def test_what_the_autopilot_refuses_is_found_with_its_reason(start: Start) -> None:
+    cluster = start([OURS], 1, autopilot=True, quota_backend_bytes=8_000_000, unsafe_no_fsync=True)
+    [member], numbers = cluster.members, count()
+
+    def refused() -> str:
+        findings = examine(client, Effort.LIGHT, seconds=0).findings
+        return " ".join(each.summary for each in findings if each.check == "refusals")
+
+    def is_full() -> bool:
+        """No prefix is to blame for these keys, so they may take all the room."""
+        key = b"%c/%d" % (ord("a") + (number := next(numbers)) % 26, number)
+        return "space exceeded" in refusal(member, key, VALUE) and "nearly full" in refused()
+
+    def is_throttled() -> bool:
+        is_full()
+        told = [refusal(member, b"hot", VALUE) for _ in range(2)]
+        return "too many requests" in told[-1] and "rewritten faster" in refused()
+
+    with pyetcd.connect(member.client_url, timeout=FOUND_SECONDS) as client:
+        client.put("hot", VALUE)
+        until(is_full, "the reason `space`", FOUND_SECONDS)
+        until(is_throttled, "the reason `history`", FOUND_SECONDS)
 
 
 def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
@@ -236,6 +312,7 @@ def test_a_damaged_member_says_so_until_its_database_is_replaced(start: Start) -
         assert [each.check for each in report_on(cluster).findings] == ["damage"]
         assert (failing(), client.maintenance.status().errors) == (["/readyz", "/health"], [DAMAGED])
         assert metrics_of(member).value("pyetcd_database_damaged") == 1
+        assert _status_in(metrics_of(member)).errors == [DAMAGED], "where nobody can log in"
         with database.open("r+b") as file:  # the fault was a passing one
             file.seek(file.read().index(b"THE precious"))
             file.write(PRECIOUS)

@@ -13,6 +13,8 @@ from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
 from pyetcd.explore.facts import Certificate, Sample, Seen
 from pyetcd.explore.metrics import Scrape
 from pyetcd.proto.errors import DAMAGED, DOES_NOT_VOTE
+from pyetcd.ui.cluster import FAILURE_SECONDS, report_on
+from pyetcd.ui.context import Context
 
 NOW, DAY, MB = 2_000_000_000, 86400, 1_000_000
 HEALTHY = Status(0, 0xC1, 50, "3.7.5", 1, 10 * MB, 9 * MB, 2000 * MB, 2, 70, 70, False, [], "3.7.0")
@@ -27,7 +29,7 @@ def member(id: int, metrics: str = "", *, name: str = "", **status: Any) -> Seen
         Scrape.parse(f"etcd_server_has_leader 1\n{metrics}", NOW),
         read_seconds=None if told.is_learner else 0.001,
     )
-    return Seen(Member(id, name or f"m{id}", [], [], told.is_learner), f"m{id}:2379", sample, sample)
+    return Seen(Member(id, name or f"m{id}", [], [], told.is_learner), f"m{id}:2379", sample, replace(sample))
 
 
 def three(metrics: str = "", **status: Any) -> tuple[Seen, ...]:
@@ -304,3 +306,26 @@ def test_a_damaged_member_is_not_replaced_without_a_sound_majority() -> None:
 def test_a_member_is_replaced_before_another_cure_waits_for_it() -> None:
     members = three(errors=["alarm:NOSPACE"])
     assert list(problems(*members, unreadable=(3,))) == ["damage", "alarms"]
+
+
+def test_one_sample_does_not_show_that_a_member_is_at_rest() -> None:
+    members = (*three()[:2], member(3, revision=49))
+    assert not problems(*(replace(seen, first=seen.last) for seen in members))
+
+
+def test_a_load_balancer_may_give_the_metrics_of_a_member_out_of_reach() -> None:
+    report = judge(Observed(NOW, (member(1, 'etcd_server_id{server_id="3"} 1'), member(2), HIDDEN)))
+    assert report.verdict.startswith("No problem found. The metrics of m1 were not read. m3 was seen only")
+
+
+def test_an_entry_that_others_have_committed_is_no_stall() -> None:
+    stall = "pyetcd_commit_stall_seconds 3"
+    assert only(*three()[:2], member(3, stall)).check == "commits"
+    assert not problems(*three()[:2], member(3, stall, raft_index=69))
+
+
+def test_a_check_that_failed_once_does_not_keep_the_ui_degraded() -> None:
+    context = Context(None, None, False, thorough=Observed(NOW, three(), failed=("No hashes: too large.",)))
+    assert report_on(context, Observed(NOW, three()))["state"] == "warning"
+    later = report_on(context, Observed(NOW + FAILURE_SECONDS + 1, three()))
+    assert later["verdict"] == "No problem found. No hashes."

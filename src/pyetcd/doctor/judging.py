@@ -13,6 +13,7 @@ from pyetcd.explore.facts import Observed
 CHECKS = (
     serving.clusters,
     members.quorum,
+    serving.commits,
     serving.refusals,
     serving.endpoints,
     members.learners,
@@ -60,5 +61,5 @@ def _gaps(observed: Observed) -> Iterator[str]:
     for seen in observed.members:
         if not seen.status and observed.takes_part(seen):
             yield f"{seen.name} was seen only through its peers: {seen.last.error}."
-        elif seen.status and not seen.metrics.families:
-            yield f"{seen.endpoint} serves no metrics: its refusals, disk, history and archive are unknown."
+        elif seen.status and (not seen.metrics.families or seen.metrics.member_id not in (0, seen.member.id)):
+            yield f"The metrics of {seen.name} were not read: {seen.endpoint} serves none, or another's."

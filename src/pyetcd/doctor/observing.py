@@ -11,7 +11,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from pyetcd import explore
-from pyetcd.client.admin_results import KvHash, Status
+from pyetcd.client.admin_results import KvHash
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, Compacted, EtcdError, PermissionDenied
 from pyetcd.doctor import handshakes
@@ -24,7 +24,7 @@ from pyetcd.proto.errors import CORRUPT
 WATCH_SECONDS = 2.0
 HASH_BYTES_MAX = 1_000_000_000
 HASH_SECONDS = 600.0
-HASH_ROUNDS = 3
+HASH_ROUNDS = 4
 SCAN_SECONDS = 5.0
 SCAN_BYTES_MAX = 256_000_000
 NOT_HASHED = "The hashes were not compared"
@@ -32,9 +32,7 @@ NOT_HASHED = "The hashes were not compared"
 
 class Effort(Enum):
     LIGHT = auto()  # asks only for status, metrics and one key, so it may be repeated every few seconds
-    BOUNDED = (
-        auto()
-    )  # hashes up to HASH_BYTES_MAX, and reads the latest history and first keys of a crowded database
+    BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads a part of a crowded database
     FULL = auto()
 
 
@@ -66,12 +64,10 @@ def unhashed(observed: Observed) -> Observed:
     return replace(observed, unchecked=(gap,)) if len(observed.voters) > 1 else observed
 
 
-def _current(observed: Observed) -> list[tuple[Seen, Status]]:
+def _current(observed: Observed) -> list[Seen]:
     """Return the voters that can be asked for data, the leader last."""
-    current = [
-        each for each in observed.responding if each[0].serves and not observed.entries_behind(each[0])
-    ]
-    return sorted(current, key=lambda each: each[1].leader == each[1].member_id)
+    current = [seen for seen, _ in observed.responding if seen.serves and not observed.entries_behind(seen)]
+    return sorted(current, key=lambda seen: seen.role == "leader")
 
 
 def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Observed:
@@ -80,22 +76,22 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
     A single voter is hashed too, because that makes pyetcd verify its pages.
     """
     current = _current(observed)
-    if not current or (len(current) == 1 and current[0][0].is_go):
+    if not current or (len(current) == 1 and current[0].is_go):
         return observed
-    size = max(status.db_size_in_use for _, status in current)
+    size = max(seen.status.db_size_in_use for seen in current if seen.status)
     if size > HASH_BYTES_MAX and effort is not Effort.FULL:
-        raise explore.Refused(
-            f"each member would read {decimal_size(size)}; `etcdctl doctor --full` does that"
-        )
-    asked = {seen.member.id: observer.client_at(seen.endpoint) for seen, _ in current}
-    has_differed = False
+        raise explore.Refused(f"each member would read {decimal_size(size)}, which needs `doctor --full`")
+    asked = {seen.member.id: observer.client_at(seen.endpoint) for seen in current}
+    has_differed, revision = False, min(seen.status.revision for seen in current if seen.status)
     for _ in range(HASH_ROUNDS):
-        revision = min(client.maintenance.status().revision for client in asked.values())
+        latest = {client.maintenance.status().revision for client in asked.values()}
+        # An idle cluster may be compacted at its latest revision. Only 0 then gives a fresh hash.
+        is_idle, revision = latest == {revision}, min(latest)
         with suppress(Compacted):
-            told = {id: _hash(each, revision) for id, each in asked.items()}
+            told = {id: _hash(each, 0 if is_idle else revision) for id, each in asked.items()}
             found = {id: each for id, each in told.items() if each}
             observed = replace(observed, unreadable=tuple(told.keys() - found.keys()))
-            if len({each.compact_revision for each in found.values()}) > 1:
+            if len({(each.revision, each.compact_revision) for each in found.values()}) > 1:
                 continue
             if len(set(found.values())) < 2:
                 return replace(observed, hashes=found)
@@ -104,7 +100,7 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
                 has_keys = any(_may_have_keys(each, revision) for each in asked.values())
                 return replace(observed, hashes=found) if has_keys else observed
             has_differed = True
-    raise explore.Refused("the members were at different compactions each time")
+    raise explore.Refused("the members were at different revisions or compactions each time")
 
 
 def _hash(client: Client, revision: int) -> KvHash | None:
@@ -128,7 +124,7 @@ def _may_have_keys(client: Client, revision: int) -> bool:
 
 def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Observed:
     """Read history and keys from a follower, if a finding will show them. The progress is in keys."""
-    current = [seen for seen, _ in _current(observed) if seen.member.id not in observed.unreadable]
+    current = [seen for seen in _current(observed) if seen.member.id not in observed.unreadable]
     if not current or not any(seen.is_crowded for seen, _ in observed.responding):
         return observed
     began, scan = time.monotonic(), None

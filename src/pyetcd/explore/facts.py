@@ -103,9 +103,8 @@ class Seen:
 
     def per_second(self, growth: float) -> float | None:
         """Return the rate of a growth between the samples. It is unknown after a restart."""
-        return (
-            growth / (self.last.at - self.first.at) if growth >= 0 and self.last.at > self.first.at else None
-        )
+        seconds = self.last.at - self.first.at
+        return growth / seconds if growth >= 0 and seconds > 0 else None
 
     def rate(self, counter: str, **labels: str) -> float | None:
         old, new = (sample.metrics.value(counter, **labels) for sample in (self.first, self.last))
@@ -178,6 +177,7 @@ class Observed:
         """Whether a member responds here, or is connected to a witness. By default, every member is one."""
         return seen.status is not None or any(
             other.metrics.whole("etcd_network_active_peers", Remote=seen.hex_id) > 0
+            or 0 < other.metrics.member_id == seen.member.id
             for other in witnesses or self.members
         )
 

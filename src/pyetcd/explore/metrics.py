@@ -7,6 +7,7 @@ import math
 import re
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -49,12 +50,9 @@ class Scrape:
     def parse(cls, text: str, at: float) -> Scrape:
         families: dict[str, list[Series]] = {}
         for name, labels, number in _LINE.findall(text):
-            try:
-                value = float(number)
-            except ValueError:
-                continue
-            if math.isfinite(value):
-                families.setdefault(name, []).append((_labels(labels), value))
+            with suppress(ValueError):
+                if math.isfinite(value := float(number)):
+                    families.setdefault(name, []).append((_labels(labels), value))
         return cls(families, at)
 
     def series(self, name: str, **wanted: str) -> list[Series]:
@@ -69,6 +67,11 @@ class Scrape:
 
     def label(self, name: str, label: str) -> str:
         return next((labels.get(label, "") for labels, _ in self.series(name)), "")
+
+    @property
+    def member_id(self) -> int:
+        """Whose metrics these are, or 0. A load balancer may send HTTP and gRPC to different members."""
+        return int(self.label("etcd_server_id", "server_id") or "0", 16)
 
     def slower_than(self, histogram: str, seconds: float, **wanted: str) -> int:
         """Count the observations in the buckets that begin at `seconds` or later."""
@@ -93,10 +96,7 @@ class Scrape:
 
 
 def _labels(text: str) -> dict[str, str]:
-    found = dict(_LABEL.findall(text))
-    if "\\" not in text:
-        return found
-    return {name: _ESCAPE.sub(_unescaped, value) for name, value in found.items()}
+    return {name: _ESCAPE.sub(_unescaped, value) for name, value in _LABEL.findall(text)}
 
 
 def _unescaped(escape: re.Match[str]) -> str:

@@ -21,6 +21,7 @@ from pyetcd.client.errors import AuthenticationFailed, EtcdError, PermissionDeni
 from pyetcd.explore.facts import Observed, Sample, Seen
 from pyetcd.explore.metrics import Scrape, Unknown, debug_variables, scrape
 from pyetcd.net.endpoints import Target
+from pyetcd.proto.errors import DAMAGED
 
 WAIT_SECONDS = 0.5
 REQUEST_SECONDS = 2.0
@@ -132,9 +133,8 @@ class Observer:
     def _member_at(self, endpoint: _Endpoint) -> Member:
         """An endpoint that is no listed member's gets a stand-in, which is named after it."""
         url, status = endpoint.url, endpoint.last.status
-        stand_in = Member(
-            status.member_id if status else 0, url, [], [url], bool(status and status.is_learner)
-        )
+        id, is_learner = (status.member_id, status.is_learner) if status else (0, False)
+        stand_in = Member(id, url, [], [url], is_learner)
         return next((each for each in self._members if self._is_at(each, endpoint)), stand_in)
 
     def _seen(self, member: Member) -> Seen:
@@ -175,13 +175,14 @@ class _Endpoint:
             metrics = Scrape()
         sample = Sample(_status_in(metrics), metrics, at=time.monotonic())
         is_closed = metrics.value("etcd_server_has_leader") == 0 or metrics.whole("etcd_server_is_learner")
-        if config.user and not self._token and is_closed:
+        if config.user and not self._token and sample.status and is_closed:
             return sample
         try:
             sample = replace(sample, status=self._status(sample.status))
             self._token = self.client.auth.token()
             if sample.status and not sample.status.is_learner:  # a learner serves none of the rest
-                sample = replace(sample, members=self.client.cluster.members(serializable=True))
+                listed = self.client.cluster.members(serializable=True)  # a proxy lists itself, without an ID
+                sample = replace(sample, members=[each for each in listed if each.id])
                 if with_progress and metrics.whole("etcd_server_is_leader"):
                     sample = replace(sample, progress=self._progress(seconds))
                 sample = self._with_read(sample, seconds)
@@ -220,7 +221,7 @@ class _Endpoint:
 
 
 def _status_in(metrics: Scrape) -> Status | None:
-    if not (id := int(metrics.label("etcd_server_id", "server_id") or "0", 16)):
+    if not (id := metrics.member_id):
         return None
     leader = id if metrics.whole("etcd_server_is_leader") else SOME_LEADER
     return Status(
@@ -236,6 +237,6 @@ def _status_in(metrics: Scrape) -> Status | None:
         raft_index=metrics.whole("etcd_server_proposals_committed_total"),
         raft_applied_index=metrics.whole("etcd_server_proposals_applied_total"),
         is_learner=bool(metrics.whole("etcd_server_is_learner")),
-        errors=[],
+        errors=[DAMAGED] if metrics.whole("pyetcd_database_damaged") else [],
         storage_version="",
     )

@@ -84,7 +84,7 @@ def overview_of(observed: Observed) -> Overview:
         max(status.revision for status in statuses),
         max(puts, default=None),  # every member applies every put
         sum(reads) if reads else None,
-        sorted({text.strip() for status in statuses for text in status.errors if "alarm:" in text}),
+        sorted({" ".join(text.split()) for status in statuses for text in status.errors if "alarm:" in text}),
         members,
     )
 

@@ -17,6 +17,7 @@ from pyetcd.ui.values import preview
 DEFRAGMENT_SECONDS: Final = 600.0
 LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
+FAILURE_SECONDS: Final = 60.0  # a failed check warns this long, and is then only named in the verdict
 THOROUGH_FACTS: Final = ("hashes", "space", "certificates", "unchecked", "failed", "unreadable")
 
 
@@ -32,6 +33,8 @@ def report_on(context: Context, observed: doctor.Observed) -> dict[str, object]:
         observed = unhashed(observed)
     else:
         observed = replace(observed, **{name: getattr(context.thorough, name) for name in THOROUGH_FACTS})
+        if observed.now - context.thorough.now > FAILURE_SECONDS:
+            observed = replace(observed, failed=(), unchecked=observed.unchecked + observed.failed)
     thorough_at = context.thorough and context.thorough.now
     return doctor.judge(observed, context.variables).as_dict() | {"thorough_at": thorough_at}
 

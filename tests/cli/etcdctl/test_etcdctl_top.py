@@ -104,7 +104,8 @@ def test_what_is_not_known_yet_is_a_dash() -> None:
 
 def test_alarms_and_the_want_of_a_leader_stand_out() -> None:
     alarm = "memberID:161 alarm:NOSPACE "
-    shown = view_of([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[alarm])], None, "t")
+    in_go = alarm.replace(" ", "  ")  # some builds print two spaces
+    shown = view_of([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[in_go])], None, "t")
     lines = shown.lines(*FULL)
     assert lines[0][1].startswith("etcdctl top  t  no leader  ")
     assert [text for style, text in lines if style == "bad"] == [

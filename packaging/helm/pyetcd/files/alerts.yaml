@@ -60,6 +60,11 @@ EtcdLoopStalls:
   for: 10m
   severity: warning
   summary: The event loop stalls, which delays every request.
+EtcdCommitsStalled:
+  expr: pyetcd_commit_stall_seconds{} > 5
+  for: 1m
+  severity: critical
+  summary: Writes are not committed. If there is a leader, look for hanging disks.
 EtcdDatabaseDamaged:
   expr: pyetcd_database_damaged{} == 1
   for: 1m

@@ -50,9 +50,8 @@ def alarms(observed: Observed) -> Iterator[Finding]:
 
 
 def damage(observed: Observed) -> Iterator[Finding]:
-    damaged = [
-        s for s, st in observed.responding if DAMAGED in st.errors or s.member.id in observed.unreadable
-    ]
+    ids = observed.unreadable
+    damaged = [seen for seen, st in observed.responding if DAMAGED in st.errors or seen.member.id in ids]
     has_sound_quorum = len(observed.voters) - _votes(damaged) > len(observed.voters) // 2
     for seen in damaged:
         cure = [f"# Once the other members work, stop {seen.name}. Then:", *replacing(observed, [seen])]
@@ -65,20 +64,13 @@ def damage(observed: Observed) -> Iterator[Finding]:
 
 
 def hashes(observed: Observed) -> Iterator[Finding]:
-    hashed = [
-        (seen, observed.hashes[seen.member.id])
-        for seen in observed.voters
-        if seen.member.id in observed.hashes
-    ]
+    hashed = [(seen, found) for seen in observed.voters if (found := observed.hashes.get(seen.member.id))]
     yield from _differences(observed, [(s, f"hash {h.hash} at revision {h.revision}") for s, h in hashed])
     # A member that has lost the last write has the same hash as the others, up to its own revision.
     resting = at_rest(seen for seen, _ in observed.responding)
     newest = max((status.raft_applied_index for _, status in resting), default=0)
-    told = [
-        (s, f"revision {st.revision} at index {newest}")
-        for s, st in resting
-        if st.raft_applied_index == newest
-    ]
+    level = [(seen, status) for seen, status in resting if status.raft_applied_index == newest]
+    told = [(seen, f"revision {status.revision} at index {newest}") for seen, status in level]
     if len({each for _, each in hashed}) < 2:
         yield from _differences(observed, told)
 
@@ -89,7 +81,7 @@ def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
     return [
         (seen, last)
         for seen in members
-        if (first := seen.first.status) and (last := seen.status)
+        if seen.first is not seen.last and (first := seen.first.status) and (last := seen.status)
         if (first.revision, first.raft_applied_index) == (last.revision, last.raft_applied_index)
     ]
 
@@ -145,12 +137,10 @@ def _contents(observed: Observed) -> Iterator[str]:
         return
     found = scan.result
     keys = counted(found.total.keys, "key")
-    if scan.done < scan.total or found.restricted:
-        keys = (
-            f"the first {keys} of {scan.total:,}"
-            if scan.done < scan.total
-            else f"the {keys} that you may read"
-        )
+    if scan.done < scan.total:
+        keys = f"the first {keys} of {scan.total:,}"
+    elif found.restricted:
+        keys = f"the {keys} that you may read"
     yield f"current values: {decimal_size(found.total.size)} in {keys}"
     about = "" if found.replayed is None or found.replayed.is_whole else "about "
     if found.total.history:
@@ -165,10 +155,8 @@ def _contents(observed: Observed) -> Iterator[str]:
 
 def _making_room(observed: Observed) -> Iterator[str]:
     """Yield only the steps that would gain something."""
-    in_use = max(
-        (st.db_size_in_use / seen.quota for seen, st in observed.responding if seen.quota), default=1.0
-    )
-    if in_use >= CROWDED_SHARE:
+    shares = [status.db_size_in_use / seen.quota for seen, status in observed.responding if seen.quota]
+    if (in_use := max(shares, default=1.0)) >= CROWDED_SHARE:
         if in_use * _current_share(observed) > ROOMY_SHARE:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
@@ -210,10 +198,8 @@ def compaction(observed: Observed) -> Iterator[Finding]:
     is_large = 0 < HISTORY_SHARE * seen.quota <= status.db_size_in_use and history > 2 * keys + 1
     if is_long or (is_large and (not compacted or rest_seconds > DAY)):
         when = f"not been compacted for {period(rest_seconds)}" if compacted else "never been compacted"
-        evidence = (
-            f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}",
-            *_sizes([(seen, status)]),
-        )
+        kept = f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}"
+        evidence = (kept, *_sizes([(seen, status)]))
         flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
         cure = (
             *_compacting(observed, status.revision - min(REVISIONS_KEPT, history // 10)),

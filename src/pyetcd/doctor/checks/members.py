@@ -50,9 +50,8 @@ def learners(observed: Observed) -> Iterator[Finding]:
             continue
         if not observed.takes_part(seen):
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
-            yield Finding(
-                "learners", "warning", summary, (absence(seen),), ("# Start it, or:", removal(seen))
-            )
+            choice = ("# Start it, or:", removal(seen))
+            yield Finding("learners", "warning", summary, (absence(seen),), choice)
         elif seen.status and not observed.entries_behind(seen):
             evidence = (f"{seen.name} is a learner",)
             cure = (repeatable(f"etcdctl member promote {seen.hex_id}", "promote a learner member[^ ]*$"),)

@@ -44,11 +44,8 @@ def migration(observed: Observed) -> Iterator[Finding]:
         cure = (_BACKUP, "#   etcdutl snapshot restore backup.db")
     elif len(observed.voters) < 3:
         summary = "This cluster can move to pyetcd with a restart, during which it serves nothing."
-        cure = (
-            *trial_first,
-            "# To move, take a backup, and start pyetcd with the same flags and data:",
-            _BACKUP,
-        )
+        how = "# To move, take a backup, and start pyetcd with the same flags and data:"
+        cure = (*trial_first, how, _BACKUP)
     else:
         summary = "This cluster can move to pyetcd member by member, without downtime."
         how = "# To move, take a backup, and restart each member in turn as pyetcd, with its flags and data:"
@@ -64,9 +61,8 @@ def trial(observed: Observed) -> Iterator[Finding]:
         elif seen.member.name.startswith(shadows.PREFIX):
             summary = f"{seen.name} was promoted, but still withholds its hashes from the other members."
             evidence = (f"{seen.name} is a voter, and was started with --shadow",)
-            yield Finding(
-                "trial", "warning", summary, evidence, ("# Restart it without --shadow, or:", removal(seen))
-            )
+            cure = ("# Restart it without --shadow, or:", removal(seen))
+            yield Finding("trial", "warning", summary, evidence, cure)
 
 
 def _verdict(observed: Observed, shadow: Seen) -> Finding:
@@ -107,9 +103,7 @@ def _verdict(observed: Observed, shadow: Seen) -> Finding:
 def _revision_mismatch(observed: Observed, shadow: Seen) -> list[str]:
     voters = at_rest(observed.voters)
     for _, own in at_rest([shadow]):
-        level = [
-            (seen, status) for seen, status in voters if status.raft_applied_index == own.raft_applied_index
-        ]
+        level = [(seen, st) for seen, st in voters if st.raft_applied_index == own.raft_applied_index]
         if level and all(status.revision != own.revision for _, status in level):
             theirs = f"{names(seen for seen, _ in level)} at {level[0][1].revision}"
             return [f"at index {own.raft_applied_index} it is at revision {own.revision}, and {theirs}"]

@@ -1,13 +1,13 @@
-"""Checks what clients get: one cluster behind all endpoints, and no refused writes."""
+"""Checks what clients get: one cluster behind all endpoints, and no refused or stalled writes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import combinations
 
-from pyetcd.doctor.checks.wording import absence, moment
+from pyetcd.doctor.checks.wording import absence, moment, period
 from pyetcd.doctor.findings import Finding
-from pyetcd.explore.facts import Observed, Sample, Seen
+from pyetcd.explore.facts import PROMPT_SECONDS, Observed, Sample, Seen
 
 _REFUSALS = {  # by the label `reason`: the cause, and the flag that sets the limit
     "prefix-quota": ("the prefix has reached its quota", "--prefix-quota"),
@@ -37,7 +37,7 @@ def _are_apart(a: Sample, b: Sample) -> bool:
         return False
     both_serve = a.read_seconds is not None and b.read_seconds is not None
     has_forked = both_serve and a.status.leader != b.status.leader and a.members != b.members
-    ids = {each.metrics.label("etcd_server_id", "server_id") for each in (a, b)}
+    ids = {each.metrics.member_id for each in (a, b)}
     starts = {each.metrics.value("process_start_time_seconds") for each in (a, b)}
     runs_twice = all(ids) and len(ids) < len(starts)
     return a.status.cluster_id != b.status.cluster_id or has_forked or runs_twice
@@ -51,6 +51,17 @@ def endpoints(observed: Observed) -> Iterator[Finding]:
         summary = f"Clients cannot write through {', '.join(seen.endpoint for seen in useless)}."
         cure = ("# Mend the connection, or take the endpoint out of every client's list.",)
         yield Finding("endpoints", "warning", summary, tuple(map(absence, useless)), cure)
+
+
+def commits(observed: Observed) -> Iterator[Finding]:
+    """A read does not prove that writes work, because pyetcd answers heartbeats while its disk hangs."""
+    newest = max((status.raft_index for _, status in observed.responding), default=0)
+    current = [seen for seen, status in observed.responding if seen.serves and status.raft_index == newest]
+    seconds = max((seen.metrics.whole("pyetcd_commit_stall_seconds") for seen in current), default=0)
+    if seconds >= PROMPT_SECONDS:
+        evidence = (f"a log entry has waited for at least {period(seconds)}",)
+        cure = ("# Look for hanging disks. A majority of the voters must be able to sync the log.",)
+        yield Finding("commits", "critical", "The cluster commits no writes.", evidence, cure)
 
 
 def refusals(observed: Observed) -> Iterator[Finding]:
