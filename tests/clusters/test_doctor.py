@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import subprocess
 from contextlib import ExitStack, closing, suppress
 from itertools import count
@@ -33,6 +32,7 @@ from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.missing import missing, need_program
 from tests.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
@@ -196,8 +196,7 @@ def test_what_the_autopilot_refuses_is_found_with_its_reason(start: Start) -> No
 
 
 def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
-    if not shutil.which("strace"):
-        pytest.skip("needs strace")
+    need_program("strace", "strace")
     cluster = start([GO, GO, GO], 3)
     leader = cluster.leader()
     assert leader.process is not None
@@ -208,7 +207,7 @@ def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
         stack.callback(tracer.terminate)
         assert tracer.stderr is not None
         if "attached" not in tracer.stderr.readline():
-            pytest.skip("needs permission to trace a process")
+            missing("root", "tracing a process needs root")
         for _ in range(25):
             leader.client.put(b"k", b"v")
         leader = cluster.leader()
