@@ -2,8 +2,8 @@
 SHELL := /bin/bash
 PY := .venv/bin/python
 STAMP := .venv/.ready
-# Tests often wait for a member, so each core gets two workers.
-WORKERS ?= $(shell echo $$(($$(nproc) * 2)))
+# Tests often wait for a member, so each core gets two workers, up to 16.
+WORKERS ?= $(shell echo $$(($$(nproc) < 8 ? $$(nproc) * 2 : 16)))
 SECONDS ?= 600
 ENGINE ?= docker
 ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
@@ -11,6 +11,7 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
+PART = $(findstring tests,$(ARGS))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
 .PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
@@ -46,16 +47,16 @@ interpreted: $(STAMP)  ## remove the compiled modules, for a debugger or a profi
 
 clean:  ## remove what was built (never data directories)
 	rm -rf .venv native/target .pytest_cache .mypy_cache .ruff_cache .hypothesis build
-	find src -name '*.so' -delete
+	find src tests -name '*.so' -delete
 	find src tests bench -name __pycache__ -prune -exec rm -rf {} +
 
 ## Test
 
-test: $(if $(ARGS),current)  ## run the quick tests, which need only what `make run` needs; ARGS=tests/mvcc runs any others
+test: $(if $(PART),current)  ## run the quick tests, which need only what `make run` needs; ARGS=tests/mvcc runs any others
 	@scripts/setup --quick-tests
 	@$(PY) scripts/compile.py --remove-stale
 	@$(BYTECODE)
-	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(or $(ARGS),@tests/quick.txt)
+	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(if $(PART),,@tests/quick.txt) $(ARGS)
 
 test-all: simulator  ## run all tests on the full-speed build, also beside Go etcd; WAIVE="go chromium" excuses what you lack
 	@$(PY) -m tests.go_programs

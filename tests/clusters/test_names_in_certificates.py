@@ -4,7 +4,6 @@ are verified by lookup. Each scene has its own network and name server."""
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.programs import GO, OURS, executable
-from tests.missing import missing
+from tests.missing import missing, need_program
 
 WORLD = Path(__file__).parent / "named_world.py"
 SECONDS = 120
@@ -27,8 +26,9 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
     mounts = " && ".join(f"mount --bind {directory / file} /etc/{file}" for file in ("resolv.conf", "hosts"))
     begin = f"{mounts} && ip link set lo up"
     apart = ["unshare", "--net", "--mount", "sh", "-c"]
-    if shutil.which("unshare") is None or subprocess.run([*apart, begin]).returncode:
-        missing("root", "network namespaces need root, and Debian's packages util-linux and iproute2")
+    need_program("ip", "iproute2")
+    if subprocess.run([*apart, begin]).returncode:
+        missing("root", "network namespaces need root")
     command = f'{begin} && exec "$@"'
     ran = subprocess.run(
         [*apart, command, "sh", sys.executable, str(WORLD), str(directory), name, *kinds],

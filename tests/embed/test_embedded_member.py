@@ -246,7 +246,7 @@ def test_a_member_serves_without_the_calls_that_macos_lacks(
     with embed.Member(tmp_path / "data") as member:
         assert put(member, b"k", b"v") == 2
         with urllib.request.urlopen(f"{member.client_url}/metrics", timeout=SECONDS) as answer:
-            assert b"\nprocess_resident_memory_bytes NaN\n" in answer.read()
+            assert b"\nprocess_resident_memory_bytes 0\n" in answer.read()
     assert member.failure is None
 
 

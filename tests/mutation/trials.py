@@ -135,7 +135,8 @@ class Copy:
         (self.root / "order.json").write_text(json.dumps(order))
         (self.root / "step").write_text(START)
         path = os.pathsep.join(str(self.root / name) for name in ("src", "."))
-        environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0", "WAIVE": "mypyc"}
+        environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0"}
+        environment["WAIVE"] = f"mypyc {os.environ.get('WAIVE', '')}"
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "TMPDIR": str(self.root / "tmp")}
         environment.setdefault("RAFT_VECTORS", str(self._vectors))
         with (self.root / "output").open("w") as output:
