@@ -22,6 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
+from tests.missing import need_program
 from tests.ports import free_port
 
 TOKEN = "a-token"
@@ -145,6 +146,7 @@ def test_a_registry_may_demand_a_password(
 
 def made_certificates(directory: Path) -> dict[str, str]:
     """An authority, and one certificate of it for both sides, by openssl."""
+    need_program("openssl", "openssl")
     run = partial(subprocess.run, cwd=directory, check=True, capture_output=True)
     new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1"]
     run([*new, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt"])

@@ -15,6 +15,7 @@ import pytest
 
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
+from tests.missing import need_program
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
@@ -48,6 +49,8 @@ def steps_of(page: Path) -> list[Step]:
 @pytest.mark.parametrize("page", SHOWN, ids=name_of)
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) -> None:
     text = page.read_text()
+    for name in re.findall(r"\b(curl|openssl) ", text):
+        need_program(name, name)
     programs = {name: BIN / name for name in ("etcd", "etcdctl", "etcdutl", "python")}
     if re.search(r"\bgo-etcd\b", text):
         programs["go-etcd"] = go_program("etcd")

@@ -1,4 +1,4 @@
-"""Draws the mutants, has each tried by its room's tests and then by seeds, and lists the survivors."""
+"""Draws the mutants, has each tried by its package's tests and then by seeds, and lists the survivors."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--sample", type=int, default=1, help="another number draws other mutants and seeds")
     parser.add_argument("--seeds", type=int, default=3, help="the most runs for a survivor of the tests")
     parser.add_argument("--test-seconds", type=float, default=30.0, help="of tests, for each mutant")
-    parser.add_argument("--tests", action="append", help="a file or folder, instead of the room's tests")
+    parser.add_argument("--tests", action="append", help="a file or folder, instead of the package's tests")
     parser.add_argument("--workers", type=int, default=os.cpu_count())
     return parser
 

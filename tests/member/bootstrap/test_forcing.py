@@ -1,4 +1,4 @@
-"""`--force-new-cluster`: one member goes on alone. `tests/clusters/test_forcing_one.py` has the comparison."""
+"""`--force-new-cluster`: one member goes on alone. `tests/clusters/test_forcing_one.py` compares with Go."""
 
 from __future__ import annotations
 

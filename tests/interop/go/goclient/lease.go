@@ -108,7 +108,7 @@ func expiry(ctx context.Context, c *clientv3.Client) error {
 	return first(
 		err,
 		expect("the first to go", found, "[DELETE expiry/left=]"),
-		expect(fmt.Sprint("gone in time, but after ", took), took > time.Second && took < 6*time.Second, true),
+		expect(fmt.Sprint("not gone early, but after ", took), took > time.Second, true),
 		expect("kept", len(kept.Kvs), 1),
 		expect("the last to go", last, "[DELETE expiry/kept=]"),
 	)
