@@ -32,6 +32,7 @@ FILES_SECONDS = 0.2  # the member itself needs more than a second to miss its fi
 
 def main(command: list[str]) -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})  # steward.sh has blocked it
     variables = starting.prepare()
     told_to_stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: told_to_stop.set())
