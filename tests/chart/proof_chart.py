@@ -78,7 +78,7 @@ def test_one_member_grows_to_three_even_if_it_is_down_and_a_rollback_shrinks_it(
     site.apply({"replicas": 2})
     site.settle(2)
     assert site.value("store-1", "greeting") == "again"
-    assert (site.folder("data-store-1") / "data.removed/member/snap/db").exists()
+    assert any(site.folder("data-store-1").glob("data/member.aside-*/snap/db"))
 
 
 def test_snapshots_and_the_archive_restore_into_new_releases(site: Site) -> None:

@@ -6,7 +6,6 @@ pods only join.
 """
 
 import os
-import shutil
 import time
 from collections.abc import Collection
 from glob import glob
@@ -70,11 +69,15 @@ def has_data() -> bool:
 
 
 def _move_aside() -> None:
-    for folder in (DATA, LOG):
-        if folder.exists():
-            shutil.rmtree(aside := f"{folder}.removed", ignore_errors=True)
-            folder.rename(aside)
-            say(f"moved {folder} to {aside}, because its member has been removed; the pod joins anew")
+    """Delete nothing, because the peers may be another cluster, and this the last copy of the data.
+
+    Both folders may be mount points. The log goes last, so the next start finishes an interrupted move.
+    """
+    suffix = f".aside-{time.time_ns()}"  # a member overlooks such names
+    for path in (DATA / "seen-cluster", DATA / "member", *LOG.glob("*.broken"), *LOG.glob("*.wal")):
+        if path.exists():
+            path.rename(f"{path}{suffix}")
+    say(f"moved the data to {DATA}/member{suffix}, because the cluster does not list its member")
 
 
 def _names(count: int) -> list[str]:
