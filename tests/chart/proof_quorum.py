@@ -137,3 +137,22 @@ def test_a_release_of_an_earlier_chart_upgrades_in_place(
 
 def ready_pods(site: Site) -> int:
     return site.api.get("statefulsets/store")["status"].get("readyReplicas", 0)
+
+
+def test_a_replaced_record_and_a_reinstall_without_one_volume_keep_the_cluster(site: Site) -> None:
+    site.apply({})
+    site.settle(3)
+    site.ctl("store-0", "put", "greeting", "hello")
+    site.api.delete("configmaps/store-founding")
+    site.apply({})
+    site.until(lambda: "served" in site.api.get("configmaps/store-founding").get("data", {}), "the record")
+
+    site.helm("uninstall", "store")
+    site.kubectl("delete", "pods", "--all")  # no garbage collector runs here
+    shutil.rmtree(site.folder("data-store-0") / "data")
+    site.kubelet.held |= {"store-1", "store-2"}
+    site.apply({})
+    site.until(lambda: "store-0" in site.api.get("configmaps/store-founding").get("data", {}), "its entry")
+    site.kubelet.held.clear()
+    site.settle(3)
+    assert site.value("store-0", "greeting") == "hello"
