@@ -75,7 +75,9 @@ def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> Non
                 client.put("/app/busy/key", VALUE)
         findings = found(cluster, "alarms", "size", "compaction")
         *_, under, most = findings["size"].evidence
-        assert re.fullmatch(r"under /app/busy/: 100 kB in 1 key, and [4-8]\.\d MB of history", under)
+        history = re.fullmatch(r"under /app/busy/: 100 kB in 1 key, and ([\d.]+) MB of history", under)
+        written = client.get("/app/busy/key").version * len(VALUE)  # a fast writer overshoots the quota
+        assert 4 <= float(history[1]) <= written / 1e6 + 0.5
         assert most.startswith("most history: /app/busy/key, ")
         assert shell(cluster, "etcdctl doctor").returncode == 2
         assert shell(cluster, *findings["alarms"].cure, *findings["size"].cure).returncode == 0
@@ -121,6 +123,7 @@ def test_the_leader_tells_whether_a_member_out_of_reach_keeps_up(tmp_path: Path,
         cluster.same_hashes()
         assert report_on(cluster).verdict == "No problem found. m3 was seen only through its peers."
         hidden.freeze()
+        os.waitid(os.P_PID, hidden.process.pid, os.WSTOPPED | os.WNOWAIT)  # or it may still take the put
         leader.client.put(b"k", b"v")
         [finding] = report_on(cluster).findings
         assert finding.check in ("lag", "quorum")  # the leader drops a silent connection after five seconds
