@@ -13,10 +13,20 @@ from pathlib import Path
 import pytest
 
 from pyetcd.api.plain_http.metrics_port import CONNECTIONS_MAX
+from pyetcd.proto.rpc_pb2 import RangeRequest, RequestOp, TxnRequest
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, RealEtcd, Server, free_port
 from tests.interop.tls_servers import TlsServer, context
-from tests.native.wire_harness import GOAWAY, HEADERS, PING, Raw, frame
+from tests.native.wire_harness import (
+    GOAWAY,
+    HEADERS,
+    PING,
+    REFUSED_STREAM,
+    RST_STREAM,
+    WINDOW_UPDATE,
+    Raw,
+    frame,
+)
 
 
 def chunks(server: Server, path: str, body: bytes) -> Iterator[bytes]:
@@ -90,3 +100,16 @@ def test_a_probe_gets_past_idle_connections_to_the_metrics_port(tmp_path: Path) 
             stack.enter_context(link)
         links[-1].sendall(b"GET /livez HTTP/1.1\r\nHost: h\r\n\r\n")
         assert links[-1].recv(100).startswith(b"HTTP/1.1 200")
+
+
+def test_a_read_whose_whole_response_nobody_takes_ends_so_that_its_client_repeats_it(tmp_path: Path) -> None:
+    request = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=b"a", range_end=b"z"))])
+    with closing(Etcd(tmp_path, memory_budget_bytes=16 << 20)) as etcd, closing(Raw(etcd.port)) as raw:
+        for number in range(10):
+            etcd.put(b"k%d" % number, bytes(1 << 20))
+        raw.socket.settimeout(None)
+        raw.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
+        raw.request(1, "/etcdserverpb.KV/Txn", request.SerializeToString())
+        raw.until(HEADERS, 1)
+        end = next(each for each in iter(raw.frame, None) if each.kind in (HEADERS, RST_STREAM))
+        assert (end.kind, end.error) == (RST_STREAM, REFUSED_STREAM)

@@ -58,6 +58,8 @@ from pyetcd.proto.errors import (
 )
 from pyetcd.storage.bolt import DatabaseError
 
+MESSAGE_BYTES_MAX: Final = (1 << 31) - 1  # gRPC's limit
+FIRST_WINDOW_BYTES: Final = 65_535 - 5  # of a message, which HTTP/2 clients take without reading it
 Body = bytes | Sequence[bytes]
 Unary = Callable[[int, bytes, Meta], Body | None]
 AsyncUnary = Callable[[int, bytes, Meta], Coroutine[None, None, Body]]
@@ -139,6 +141,21 @@ class Outbox:
         self.replies.append((call, body))
         if not self._scheduled:
             self._schedule()
+
+    def reply_to_read(self, call: int, parts: list[bytes]) -> None:
+        """Like `reply`, for a call that has changed nothing.
+
+        The wire's last resort lets a client repeat its call only if the response is sent in parts.
+        """
+        size = 0
+        for part in parts:
+            size += len(part)
+        if call < 0 or not FIRST_WINDOW_BYTES < size <= MESSAGE_BYTES_MAX:
+            self.reply(call, parts)
+            return
+        self._server.reply_in_parts(call, size)
+        self._server.send_many([(call, parts)])
+        self.finish_parts(call, parts)
 
     def reply_in_parts(self, call: int, size: int, sender: Stream) -> None:
         """Begin a unary response of `size` bytes. `sender` goes on as with a stream, up to `finish_parts`."""

@@ -193,7 +193,7 @@ class Read:
         else:
             times.ranged(ended - self._asked)
         if left_out is None or not left_out.size_bytes:
-            self._outbox.reply(self._call, member.encode(answer))
+            self._outbox.reply_to_read(self._call, [member.header(answer.revision), *answer.body])
         else:
             outbox, readers = self._outbox, SlowReaders(member, self._outbox)
             reply = ReplyInPieces(member.jobs, outbox, self._call, self._meta, left_out, answer.body, readers)

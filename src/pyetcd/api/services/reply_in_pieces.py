@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pyetcd._native import Meta
-from pyetcd.api.dispatch import Outbox
+from pyetcd.api.dispatch import MESSAGE_BYTES_MAX, Outbox
 from pyetcd.api.services.range_stream import BACKLOG_BYTES
 from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.api.telemetry.request_stats import Abridged
@@ -21,7 +21,6 @@ from pyetcd.mvcc.listing import LeftOut
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
-MESSAGE_BYTES_MAX: Final = (1 << 31) - 1  # gRPC's limit
 LOOK_SECONDS = 0.25  # between two looks for a compaction
 URGENT_LOOKS = 120  # for which even a nearly full database waits
 _FILLER: Final = bytes(LIGHT_BYTES)
