@@ -7,6 +7,8 @@ use pyo3::exceptions::PyBufferError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+const RUN_BYTES: usize = 8 << 10;
+
 /// CRC-32C (Castagnoli) of `data`, continued from `crc`.
 #[pyfunction]
 #[pyo3(signature = (data, crc = 0))]
@@ -19,6 +21,22 @@ pub fn crc32c(py: Python<'_>, data: &Bound<'_, PyAny>, crc: u32) -> PyResult<u32
     // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
     let bytes = unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<u8>(), cells.len()) };
     Ok(::crc32c::crc32c_append(crc, bytes))
+}
+
+/// CRC-32C of the keys and values of `rows`, one after the other, continued from `crc`.
+#[pyfunction]
+pub fn crc_of_rows(rows: Vec<(Bound<'_, PyBytes>, Bound<'_, PyBytes>)>, mut crc: u32) -> u32 {
+    // The instruction reaches its speed only on long runs of bytes, so short items are joined.
+    let mut joined = Vec::with_capacity(RUN_BYTES);
+    for item in rows.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]) {
+        if joined.len() + item.len() < RUN_BYTES {
+            joined.extend_from_slice(item);
+        } else {
+            crc = ::crc32c::crc32c_append(::crc32c::crc32c_append(crc, &joined), item);
+            joined.clear();
+        }
+    }
+    ::crc32c::crc32c_append(crc, &joined)
 }
 
 /// The CRC-32C of each page in `data`.

@@ -25,6 +25,7 @@ mod map;
 mod numbers;
 mod pages;
 mod pem;
+mod scans;
 mod server;
 mod socket;
 mod system;
@@ -68,6 +69,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Calls>()?;
     module.add("RpcError", py.get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
+    module.add_function(wrap_pyfunction!(crc::crc_of_rows, module)?)?;
     module.add_function(wrap_pyfunction!(crc::fnv64a, module)?)?;
     module.add_function(wrap_pyfunction!(crc::sums_of, module)?)?;
     module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;
@@ -89,5 +91,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(pages::is_plain_leaf, module)?)?;
     module.add_function(wrap_pyfunction!(pages::branch_items, module)?)?;
     module.add_function(wrap_pyfunction!(pages::leaf_items, module)?)?;
+    module.add_function(wrap_pyfunction!(scans::scan_rows, module)?)?;
+    module.add_function(wrap_pyfunction!(scans::take_leaves, module)?)?;
     Ok(())
 }

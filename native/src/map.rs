@@ -137,8 +137,12 @@ impl Map {
     /// Read up to `length` bytes without the GIL. Call this from a worker thread.
     fn read<'py>(slf: &Bound<'py, Self>, offset: usize, length: usize) -> PyResult<Bound<'py, PyBytes>> {
         let file = slf.borrow().file.try_clone()?;
-        let data = slf.py().detach(|| read_at(&file, offset, length))?;
-        Ok(PyBytes::new(slf.py(), &data))
+        let (py, mut got) = (slf.py(), 0);
+        let data = PyBytes::new_with(py, length, |data| {
+            got = py.detach(|| read_at(&file, offset, data))?;
+            Ok(())
+        })?;
+        Ok(if got == length { data } else { PyBytes::new(py, &data.as_bytes()[..got]) })
     }
 
     /// Load `pages` into memory without the GIL. Call this from a worker thread.
@@ -150,7 +154,7 @@ impl Map {
                 // Start all reads before waiting for the first.
                 system::read_ahead(&file, offset, length);
             }
-            reads.iter().try_for_each(|&(offset, length)| read_at(&file, offset, length).map(drop))
+            reads.iter().try_for_each(|&(offset, length)| read_at(&file, offset, &mut vec![0; length]).map(drop))
         })?;
         Ok(())
     }
@@ -258,10 +262,10 @@ fn reads_of(mut pages: Vec<usize>, page_bytes: usize) -> Vec<(usize, usize)> {
     reads
 }
 
-fn read_at(file: &File, offset: usize, length: usize) -> std::io::Result<Vec<u8>> {
-    let mut data = vec![0; length];
+/// Fill `data` as far as the file reaches, and return how far that is.
+fn read_at(file: &File, offset: usize, data: &mut [u8]) -> std::io::Result<usize> {
     let mut got = 0;
-    while got < length {
+    while got < data.len() {
         match file.read_at(&mut data[got..], (offset + got) as u64) {
             Ok(0) => break,
             Ok(count) => got += count,
@@ -269,8 +273,7 @@ fn read_at(file: &File, offset: usize, length: usize) -> std::io::Result<Vec<u8>
             Err(error) => return Err(error),
         }
     }
-    data.truncate(got);
-    Ok(data)
+    Ok(got)
 }
 
 fn system_page_bytes() -> usize {

@@ -20,14 +20,14 @@ pub const ELEMENT_BYTES: usize = 16;
 pub const BRANCH: u16 = 1;
 pub const LEAF: u16 = 2;
 const TOO_MANY_ELEMENTS: &str = "the elements do not fit on the page";
-const DEPTH_MAX: usize = 64;
+pub const DEPTH_MAX: usize = 64;
 const LINE_BYTES: usize = 64;
 /// How much of a page and of a value is loaded ahead. The processor follows longer runs by itself.
 const ELEMENTS_TOUCHED_BYTES: usize = 4 * LINE_BYTES;
 const TOUCHED_BYTES: usize = 6 * LINE_BYTES;
 /// Corrupt elements can name the same bytes again and again. All items together may be this many times as long as their
 /// page, so that one bad element does not hide the others.
-const OVERLAP_MAX: usize = 2;
+pub const OVERLAP_MAX: usize = 2;
 
 pub type Items<'py> = Vec<Bound<'py, PyBytes>>;
 
@@ -99,8 +99,7 @@ pub fn find_many<'py>(
 ) -> PyResult<Option<Bound<'py, PyList>>> {
     let map = PyBuffer::<u8>::get(map)?;
     let sums = sums.map(PyBuffer::<u32>::get).transpose()?;
-    let tree =
-        Tree { map: bytes_of(py, &map)?, page_bytes, sums: sums.as_ref().map(|sums| bytes_of(py, sums)).transpose()? };
+    let tree = Tree::of(py, &map, page_bytes, sums.as_ref())?;
     let sought: Vec<&[u8]> = keys.iter().map(|key| key.as_bytes()).collect();
     let Some(values) = tree.find_many(root, &sought) else { return Ok(None) };
     PyList::new(py, values.into_iter().map(|value| value.map(|bytes| PyBytes::new(py, bytes)))).map(Some)
@@ -109,14 +108,14 @@ pub fn find_many<'py>(
 /// The content of a buffer, valid while it stays exported.
 fn bytes_of<'a, T: pyo3::buffer::Element>(py: Python<'a>, buffer: &'a PyBuffer<T>) -> PyResult<&'a [T]> {
     let cells = buffer.as_slice(py).ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
-    // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
-    // A concurrent commit writes only pages that are unreachable from `root`.
+    // SAFETY: `cells` covers the buffer, which stays exported. No Python code writes to it: the map is read-only, and
+    // checksums are read with the GIL held. A concurrent commit writes only pages that are unreachable from `root`.
     Ok(unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<T>(), cells.len()) })
 }
 
-struct Tree<'a> {
-    map: &'a [u8],
-    page_bytes: usize,
+pub struct Tree<'a> {
+    pub map: &'a [u8],
+    pub page_bytes: usize,
     sums: Option<&'a [u32]>,
 }
 
@@ -130,10 +129,10 @@ struct Element {
 
 /// A branch or leaf page with its overflow pages.
 #[derive(Clone, Copy)]
-struct Page<'a> {
-    kind: u16,
-    count: usize,
-    bytes: &'a [u8],
+pub struct Page<'a> {
+    pub kind: u16,
+    pub count: usize,
+    pub bytes: &'a [u8],
 }
 
 /// A binary search for the key number `at` among the elements `first..last` of a leaf.
@@ -159,6 +158,15 @@ fn touch<'a>(bytes: impl Iterator<Item = Option<&'a u8>>) {
 }
 
 impl<'a> Tree<'a> {
+    pub fn of(
+        py: Python<'a>,
+        map: &'a PyBuffer<u8>,
+        page_bytes: usize,
+        sums: Option<&'a PyBuffer<u32>>,
+    ) -> PyResult<Self> {
+        Ok(Self { map: bytes_of(py, map)?, page_bytes, sums: sums.map(|sums| bytes_of(py, sums)).transpose()? })
+    }
+
     fn find_many(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<Option<&'a [u8]>>> {
         let mut values = vec![None; keys.len()];
         let mut searches = self.leaves(root, keys)?;
@@ -227,7 +235,7 @@ impl<'a> Tree<'a> {
         None
     }
 
-    fn page(&self, id: u64) -> Option<Page<'a>> {
+    pub fn page(&self, id: u64) -> Option<Page<'a>> {
         let number = usize::try_from(id).ok()?;
         let start = number.checked_mul(self.page_bytes)?;
         let head = self.proved(number)?;
@@ -259,7 +267,7 @@ impl<'a> Tree<'a> {
 
 impl<'a> Page<'a> {
     /// The number of the child of a branch that would hold `key`.
-    fn place_of(&self, key: &[u8]) -> Option<usize> {
+    pub fn place_of(&self, key: &[u8]) -> Option<usize> {
         // Skip the first separator: smaller keys also belong to the first child.
         let (mut first, mut last) = (1, self.count);
         while first < last {
@@ -285,6 +293,12 @@ impl<'a> Page<'a> {
         })
     }
 
+    /// A key of a leaf, and its value.
+    pub fn item(&self, at: usize) -> Option<(&'a [u8], &'a [u8])> {
+        let element = self.element(at)?;
+        Some((self.bytes.get(element.key..element.value)?, self.bytes.get(element.value..element.end)?))
+    }
+
     fn separator(&self, at: usize) -> Option<&'a [u8]> {
         self.bytes.get(self.separator_place(at)?)
     }
@@ -295,7 +309,7 @@ impl<'a> Page<'a> {
         Some(start..start + word(self.bytes, element + 4)? as usize)
     }
 
-    fn child(&self, at: usize) -> Option<u64> {
+    pub fn child(&self, at: usize) -> Option<u64> {
         let element = HEADER_BYTES + ELEMENT_BYTES * at;
         Some(u64::from_le_bytes(self.bytes.get(element + 8..element + 16)?.try_into().ok()?))
     }

@@ -492,6 +492,9 @@ def fnv64a(data: bytes) -> int:
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
 
+def crc_of_rows(rows: Sequence[tuple[bytes, bytes]], crc: int) -> int:
+    """CRC-32C of the keys and values of `rows`, one after the other, continued from `crc`."""
+
 def sums_of(data: bytes, page_size: int) -> list[int]:
     """The CRC-32C of each page in `data`."""
 
@@ -519,6 +522,31 @@ class Map:
         """Load these pages into memory without the GIL. Call this from a worker thread."""
     def read(self, offset: int, length: int) -> bytes:
         """Read up to `length` bytes without the GIL. Call this from a worker thread."""
+
+def scan_rows(
+    map: Map,
+    page_bytes: int,
+    root: int,
+    range: tuple[bytes, bytes | None],
+    limit: int,
+    bytes_max: int,
+    sums: array[int] | None,
+) -> list[tuple[bytes, bytes]] | int:
+    """Do the work of `Pages.scan` in a bbolt B+tree. Return the number of a page if that is corrupt."""
+
+def take_leaves(
+    map: Map,
+    page_bytes: int,
+    visits: list[tuple[int, bytes, bytes | None]],
+    used: bytearray,
+    sums: array[int],
+    are_known: bool,
+) -> tuple[list[tuple[int, bytes, bytes | None]], int]:
+    """Mark the pages (number, low, high) in `used` that are new and pass `is_plain_leaf`.
+
+    Return the others, and the number of marks.
+    Checksums must match `sums` if they `are_known`, and are else stored there. This releases the GIL.
+    """
 
 def find_many(
     map: Map, page_bytes: int, root: int, keys: Sequence[bytes], sums: array[int] | None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from pyetcd._native import Map, find_many
+from pyetcd._native import Map, find_many, scan_rows
 from pyetcd.storage.bolt import tree
 from pyetcd.storage.bolt.absence import absent
 from pyetcd.storage.bolt.tree import Bucket, Pages
@@ -51,14 +51,20 @@ class ColdMap(Map):
 
 @contextmanager
 def watched_lookups() -> Iterator[None]:
-    """Also record the pages that native look-ups touch, which bypass `ColdMap.__getitem__`."""
+    """Also record the pages that native look-ups and scans touch, which bypass `ColdMap.__getitem__`."""
 
     def watched(map: ColdMap, page_bytes: int, root: int, keys: Sequence[bytes], sums: object) -> object:
         map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
         return find_many(map, page_bytes, root, keys, sums)  # type: ignore[arg-type]
 
-    tree.find_many = watched
+    def watched_scan(map: ColdMap, page_bytes: int, root: int, range: tuple, *bounds: object) -> object:
+        rows = scan_rows(map, page_bytes, root, range, *bounds)
+        keys = [range[0], *(key for key, _ in rows)]
+        map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
+        return rows
+
+    tree.find_many, tree.scan_rows = watched, watched_scan
     try:
         yield
     finally:
-        tree.find_many = find_many
+        tree.find_many, tree.scan_rows = find_many, scan_rows

@@ -273,3 +273,21 @@ def test_a_page_of_an_impossible_shape_is_not_decoded_beyond_its_bytes() -> None
     assert (keys, values, list(flags)) == ([b"a", b"b"], [b"1", b"2"], [0, 0])
     with pytest.raises(ValueError, match="do not fit on the page"):
         pages.decode_leaf(data[:40], 2)
+
+
+def test_a_scan_names_the_page_that_has_changed_since_the_opening(good, tmp_path: Path) -> None:
+    files, states = good
+    path = place(tmp_path, files)
+    database = Database.open(OsFiles(), str(path), grow_bytes=GROW)
+    pin, named = database.pin(), {}
+    with path.open("r+b", buffering=0) as file:
+        for number in range(2, pin.size // PAGE):
+            file.seek(0)
+            file.write(flipped(files["db"], number * PAGE + 37 * number % PAGE))
+            try:
+                assert dict(pin.scan(b"key")) == states[-1][b"key"], "the page is of no use to this bucket"
+            except DatabaseCorrupt as error:
+                named[number] = error.page
+    database.close()
+    assert len(named) >= 70
+    assert list(named) == list(named.values())

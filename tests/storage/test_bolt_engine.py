@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from pyetcd._native import crc32c, crc_of_rows
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.bolt import database as database_module
 from pyetcd.storage.bolt import page as pages
@@ -271,3 +272,8 @@ def test_a_commit_that_has_made_the_file_longer_is_installed_without_a_change_to
     assert (path.stat().st_ctime_ns, path.stat().st_mtime_ns) == (made.st_ctime_ns, made.st_mtime_ns)
     assert content(database) == {b"key": values}
     database.close()
+
+
+@given(st.lists(st.tuples(st.binary(max_size=20), st.sampled_from([0, 1, 500, 8191, 9000]).map(bytes))))
+def test_the_checksum_of_rows_is_that_of_their_joined_bytes(rows: list[tuple[bytes, bytes]]) -> None:
+    assert crc_of_rows(rows, 7) == crc32c(b"".join(key + value for key, value in rows), 7)

@@ -1,19 +1,21 @@
 //! Fuzzes the readers of database pages. The input is a file of small pages, with the root of a tree first.
 //!
-//! If a plain walk finds the tree sound, the search must find each of its keys.
+//! If a plain walk finds the tree sound, the search and the scan must find each of its keys.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::{env, process, thread};
 
+use pyo3::buffer::PyBuffer;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyMemoryView};
+use pyo3::types::{PyByteArray, PyBytes, PyMemoryView};
 
 use super::{records, Cost, FuzzTarget};
 use crate::encode::{branch_page, leaf_page};
 use crate::map::Map;
 use crate::pages::{branch_items, find_many, is_plain_leaf, leaf_items, overflow_of, BRANCH, LEAF};
+use crate::scans::{scan_rows, take_leaves, Scanned};
 
 pub const TARGET: FuzzTarget = FuzzTarget {
     name: "pages",
@@ -69,9 +71,17 @@ fn read_as_tree(py: Python<'_>, file: &[u8]) -> PyResult<()> {
     let keys = walk.items.iter().map(|(key, _)| key.as_slice()).filter(|_| is_sound).chain(strangers);
     let keys: Vec<_> = keys.map(|key| PyBytes::new(py, key)).collect();
     let sums: Vec<u8> = file.chunks(PAGE_BYTES).flat_map(|page| crc32c::crc32c(page).to_ne_bytes()).collect();
-    let sums = PyMemoryView::from(&PyBytes::new(py, &sums))?.call_method1("cast", ("I",))?;
+    let sums = PyMemoryView::from(&PyByteArray::new(py, &sums))?.call_method1("cast", ("I",))?;
     let found = find_many(py, &map, PAGE_BYTES, 0, keys.clone(), (file.len() % 2 == 0).then_some(&sums))?;
+    let scanned = scan_rows(&map, PAGE_BYTES, 0, (Vec::new(), None), 0, 0, None)?;
+    let visits = (0..=pages as u64).map(|id| (id, PyBytes::new(py, b""), None)).collect();
+    let used = PyByteArray::new(py, &vec![0; pages]);
+    let (_, marks) = take_leaves(&map, PAGE_BYTES, visits, PyBuffer::get(&used)?, PyBuffer::get(&sums)?, true)?;
+    assert_eq!(marks, used.to_vec().into_iter().map(usize::from).sum::<usize>());
     if is_sound {
+        let Scanned::Rows(rows) = scanned else { panic!("a sound tree") };
+        let rows = rows.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+        assert!(rows.eq(walk.items.iter().map(|(key, value)| (key.as_slice(), value.as_slice()))));
         for (key, value) in keys.iter().zip(found.expect("a sound tree")) {
             let at = walk.items.binary_search_by(|item| item.0.as_slice().cmp(key.as_bytes()));
             assert_eq!(value.extract::<Option<&[u8]>>()?, at.ok().map(|at| walk.items[at].1.as_slice()));

@@ -21,10 +21,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
 from typing import NamedTuple, Protocol
 
-from pyetcd._native import crc32c
+from pyetcd._native import crc32c, crc_of_rows
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import key_of
@@ -34,6 +33,7 @@ from pyetcd.mvcc.revision import (
     bound_of,
     main_of,
     parse_bucket_key,
+    parse_bucket_keys,
 )
 from pyetcd.mvcc.scans import slices
 from pyetcd.storage import schema
@@ -79,16 +79,13 @@ class Hasher:
         self._crc = crc32c(schema.KEY)
 
     def add(self, rows: Sequence[tuple[bytes, bytes]]) -> None:
-        """Add records up to the hashed revision, in order.
-
-        Each costs 0.3 us, or 2 us at or before the compacted revision.
-        """
+        """Add records up to the hashed revision, in order."""
         if rows and main_of(parse_bucket_key(rows[0][0])) <= self._compacted:
-            rows = [row for row in rows if self._counts(row[0], row[1])]
-        self._crc = crc32c(b"".join(chain.from_iterable(rows)), self._crc)
+            numbers = parse_bucket_keys([row[0] for row in rows])
+            rows = [row for at, row in enumerate(rows) if self._counts(numbers[at], row[1])]
+        self._crc = crc_of_rows(rows, self._crc)
 
-    def _counts(self, bucket: bytes, record: bytes) -> bool:
-        number = parse_bucket_key(bucket)
+    def _counts(self, number: int, record: bytes) -> bool:
         if number >> SHIFT > self._compacted:
             return True
         key = key_of(record)
@@ -183,7 +180,7 @@ def hash_database(
             counted = (
                 [row for row in rows if row[0] not in schema.NOT_HASHED] if bucket == schema.META else rows
             )
-            crc = crc32c(b"".join(chain.from_iterable(counted)), crc)
+            crc = crc_of_rows(counted, crc)
             if rows and bucket == schema.KEY:
                 revision = max(revision, main_of(parse_bucket_key(rows[-1][0])))
             yield

@@ -37,7 +37,7 @@ from pyetcd.storage.bolt.rewrite import (
     write_root,
 )
 from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
-from pyetcd.storage.bolt.walk import Walk
+from pyetcd.storage.bolt.walk import Advance, Walk
 from pyetcd.storage.checksums import SumFile, SumWrites
 from pyetcd.storage.files import Files, named
 
@@ -74,6 +74,7 @@ class Database:
         sync: bool,
         grow_bytes: int,
         rest: Callable[[], object] | None,
+        advance: Advance | None = None,
     ) -> None:
         self.path = path
         self.read_only = read_only
@@ -87,7 +88,7 @@ class Database:
         view = files.mmap(fd, self._file_size)
         self.pages = Pages(path, first.page_size, view)
         known = sums.load(first) if sums is not None else None
-        walk = Walk(path, view, first, known, rest)
+        walk = Walk(path, view, first, known, rest, advance)
         buckets, above = walk.run(first)
         self.state = State(first, buckets, above)
         self.free = FreePages(walk.used)
@@ -99,7 +100,7 @@ class Database:
         self._bucket_values: dict[bytes, tuple[Bucket, bytes]] = {}
         self._count_size()
         if sums is not None:
-            sums.start(walk.sums if known is None else known, known is not None)
+            sums.start(walk.sums, known is not None)
             self.pages.sums = sums.sums
 
     @classmethod
@@ -113,6 +114,7 @@ class Database:
         sync: bool = True,
         grow_bytes: int | None = None,
         rest: Callable[[], object] | None = None,
+        advance: Advance | None = None,
     ) -> Database:
         """Open the file, or create it unless `read_only`, and verify every page in use.
 
@@ -121,7 +123,7 @@ class Database:
 
         `checksums` maintains `<path>.sum`. Turning `sync` off skips every fsync, which is unsafe. The file
         grows by `grow_bytes` more than needed. When opening in a thread, pass `rest`: it is called
-        periodically to let other threads run.
+        periodically to let other threads run. `advance` is told the progress.
         """
         fd = files.open(path, write=not read_only, create=not read_only)
         try:
@@ -131,7 +133,7 @@ class Database:
                 _create(files, fd, path, sync)
             sums = SumFile(files, path + ".sum") if checksums else None
             grow = GROW_BYTES if grow_bytes is None else grow_bytes
-            return cls(files, path, fd, sums, read_only, sync, grow, rest)
+            return cls(files, path, fd, sums, read_only, sync, grow, rest, advance)
         except OSError as error:
             files.close(fd)
             raise named(error, path) from None

@@ -1,17 +1,16 @@
 """Reads a B+tree through the memory map, with point lookups and ordered scans.
 
-Decoded branch pages are kept in a bounded cache. Leaf pages are copied from the map on each read, so they
+Decoded branch pages are kept in a bounded cache. Leaf pages are read from the map each time, so they
 occupy only the operating system's page cache.
 
-Each copy is verified against its checksum before use. Bytes that changed on disk are therefore never served,
+Each page is verified against its checksum before use. Bytes that changed on disk are therefore never served,
 and never rewritten under a fresh checksum. The tree's structure was either verified by `walk` at opening or
 written by this process. Without checksums, two checks limit the harm of a damaged page: the depth is bounded,
 and a page must be a branch or a leaf. Every lookup verifies anew, because the kernel may have evicted a page
 and read it again since the last one.
 
-Lookups are native (`find_many`), because they dominate large ranges. Python repeats a failed lookup only to
-report the damaged page. With 256-byte records, a random lookup in `get_many` takes 1.4 us (6.5 us in Python
-on the same machine), and `scan` takes 0.45 us per item.
+Lookups and scans are native (`find_many`, `scan_rows`), and copy only the items that they return. Python
+reads again after a failure, to name the damage.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyetcd._native import Map, crc32c, find_many, sums_of
+from pyetcd._native import Map, crc32c, find_many, scan_rows, sums_of
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
@@ -185,22 +184,14 @@ class Pages:
 
         An `end` of None, or a `limit` or `bytes_max` of 0, is unbounded.
         """
-        found: list[tuple[bytes, bytes]] = []
-        size = 0
-        for keys, values in self.leaves(bucket, start):
-            first = bisect_left(keys, start) if keys and keys[0] < start else 0
-            last = len(keys)
-            done = end is not None and last > 0 and keys[-1] >= end
-            if done:
-                assert end is not None
-                last = bisect_left(keys, end)
-            if limit and len(found) + last - first >= limit:
-                last, done = first + limit - len(found), True
-            found += zip(keys[first:last], values[first:last], strict=True)
-            for at in range(first, last):
-                size += len(values[at])
-            if done or 0 < bytes_max <= size:
-                break
+        if bucket.inline is not None:
+            keys, values = bucket.inline.keys, bucket.inline.values
+            places = range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end))
+            return [(keys[at], values[at]) for at in places][: limit or len(keys)]
+        found = scan_rows(self.map, self.page_size, bucket.root, (start, end), limit, bytes_max, self.sums)
+        if isinstance(found, int):
+            self.read(found)  # names most kinds of damage
+            raise self.corrupt(found, "its elements are unsound, or it is referred to twice")
         return found
 
     def leaves(self, bucket: Bucket, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:

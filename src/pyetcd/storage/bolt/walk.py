@@ -8,7 +8,7 @@ checksums.
 A page that is reached twice, a page outside the file or a cycle raises `DatabaseCorrupt`. The walk is
 iterative, so a hostile file cannot exhaust the stack.
 
-A page costs 1.5 us with known checksums and little more without.
+Nearly all pages are sound leaves, which the crate checks without the GIL. This module checks the rest.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Sequence
 
-from pyetcd._native import Map, is_plain_leaf, sums_of
+from pyetcd._native import Map, sums_of, take_leaves
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
@@ -26,6 +26,7 @@ REST_PAGES = 64  # visited between two rests, a millisecond at most
 
 # A page to visit, with the range [low, high) that its keys must lie in. None means no upper bound.
 _Visit = tuple[int, bytes, bytes | None]
+Advance = Callable[[int, int], None]  # is told how many bytes are done, and of how many
 
 
 class Walk:
@@ -44,15 +45,18 @@ class Walk:
         meta: Meta,
         known: Sequence[int] | None,
         rest: Callable[[], object] | None = None,
+        advance: Advance | None = None,
     ) -> None:
         self.used = bytearray(meta.high_water)
         self.used[0:2] = b"\1\1"
-        self.sums = array("I", bytes(4 * meta.high_water))
+        self.sums = array("I", bytes(4 * meta.high_water) if known is None else known)
         self._path = path
         self._map = view
         self._size = meta.page_size
         self._known = known
         self._rest = rest
+        self._advance = advance
+        self._done_pages = 0
 
     def corrupt(self, page_id: int, reason: str) -> DatabaseCorrupt:
         return DatabaseCorrupt(self._path, page_id, self._size, reason)
@@ -120,11 +124,26 @@ class Walk:
             if pages is not None:
                 pages.append((page_id, overflow + 1))
             if kind == page.BRANCH:
-                visits += self._check_branch(page_id, data, count, low, high)
-                before_rest = 0
+                children = self._check_branch(page_id, data, count, low, high)
+                if pages is None:
+                    children = self._without_leaves(children)
+                if children:
+                    visits += children
+                    before_rest = 0
             elif known is None or pages is not None or page_id == root:
                 items += self._leaf_items(page_id, data, count, low, high, pages is not None)
         return items
+
+    def _without_leaves(self, visits: list[_Visit]) -> list[_Visit]:
+        """Visit the plain, sound leaves in the order of their keys, and return the other pages."""
+        if self._rest is not None:
+            self._fetch([visit[0] for visit in visits])
+        are_known = self._known is not None
+        others, pages = take_leaves(self._map, self._size, visits[::-1], self.used, self.sums, are_known)
+        self._done_pages += pages
+        if self._advance is not None:
+            self._advance(self._done_pages * self._size, len(self.used) * self._size)
+        return others[::-1]
 
     def _fetch(self, pages: Sequence[int]) -> int:
         """Page in `pages`, and return their number."""
@@ -136,11 +155,7 @@ class Walk:
     def _leaf_items(
         self, page_id: int, data: bytes, count: int, low: bytes, high: bytes | None, everything: bool
     ) -> list[tuple[bytes, bytes, int]]:
-        if not everything and is_plain_leaf(data, count, low, high):
-            return []
-        keys, values, flags = self._check_leaf(page_id, data, count, low, high)  # names the damage
-        if not everything and not any(flags):
-            return []
+        keys, values, flags = self._check_leaf(page_id, data, count, low, high)
         return [item for item in zip(keys, values, flags, strict=True) if everything or item[2]]
 
     def _take(self, page_id: int) -> tuple[int, int, int, bytes]:
