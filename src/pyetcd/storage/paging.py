@@ -157,7 +157,6 @@ class PagingOf:
 
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool:
         pages, found = self._source.pages, self._source.state.buckets.get(bucket)
-        # Asking for one leaf per row usually reads too far, but the scan needs those leaves next.
         return found is None or self._are_read(pages, absent_after(pages, found, start, rows))
 
 

@@ -10,6 +10,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 
 from pyetcd._native import sorted_bytes
+from pyetcd.storage.bolt.page import HEADER_SIZE, header
 from pyetcd.storage.bolt.tree import MAX_DEPTH, SCAN_BYTES, Bucket, Pages
 
 
@@ -51,25 +52,32 @@ def _below(pages: Pages, level: list[int], ends: list[int], keys: list[bytes]) -
 
 
 def absent_after(pages: Pages, bucket: Bucket, start: bytes, leaves: int) -> list[int]:
-    """Return the next absent pages that one slice of a scan needs: up to `leaves` leaves from `start` on."""
+    """Return the next absent pages that one slice of a scan needs: up to `leaves` leaves from `start` on.
+
+    Once a leaf is in memory, it counts as often as it has rows.
+    """
     at: bytes | None = start
     tail_pages = 2 * SCAN_BYTES // pages.page_size + 1  # keys and padding take room too
     while at is not None and leaves > 0 and tail_pages > 0:
         missing = absent(pages, bucket, (at,))
         if missing or bucket.inline is not None:
             return missing
+        first = int(at == start)  # the leaf of `start` may have no row after it
         siblings, at = _siblings(pages, bucket.root, at)
-        siblings = siblings[:leaves]
+        siblings = siblings[first : first + leaves]
         missing = pages.map.absent(siblings, pages.page_size)
         if missing:
             return missing
         tails: list[int] = []
-        for sibling in siblings[1:]:  # `absent` has seen to the first
-            if len(tails) < tail_pages:
-                tails += pages.map.tails((sibling,), pages.page_size)
+        for sibling in siblings:
+            if leaves > 0 and len(tails) < tail_pages:
+                offset = sibling * pages.page_size
+                _, _, count, overflow = header.unpack(pages.map[offset : offset + HEADER_SIZE])
+                leaves -= max(count, 1)
+                if overflow:
+                    tails += pages.map.tails((sibling,), pages.page_size)
         if tails and (missing := pages.map.absent(tails, pages.page_size)):
             return missing
-        leaves -= len(siblings)
         tail_pages -= len(tails)
     return []
 
@@ -78,13 +86,14 @@ def _siblings(pages: Pages, root: int, key: bytes) -> tuple[Sequence[int], bytes
     """Return the leaf of `key` with its right siblings, and the first key after them."""
     found: Sequence[int] = (root,)
     behind: bytes | None = None
+    behind_page: bytes | None = None
     page_id = root
     while (branch := pages.branch(page_id)) is not None:
         separators, children = branch
         at = bisect_right(separators, key)
-        found, page_id = children[at:], children[at]
+        found, page_id, behind = children[at:], children[at], behind_page
         if at < len(separators):
-            behind = separators[at]
+            behind_page = separators[at]
     return found, behind
 
 
