@@ -16,10 +16,13 @@ before Python starts, and holds signals back until their actions are set here.
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
 from collections.abc import Callable
+
+from pyetcd.runtime.collector import COLLECTED_AFTER
 
 UNNOTICED = (
     signal.SIGUSR1,
@@ -37,6 +40,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
+    gc.set_threshold(COLLECTED_AFTER)
     from pyetcd.cli.etcd import main
 
     return main()

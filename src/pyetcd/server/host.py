@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
+from pyetcd.runtime.collector import COLLECTED_AFTER
 from pyetcd.server.descriptors import raise_limit
 from pyetcd.server.systemd import notify_ready, passed_sockets
 
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from pyetcd.peer.wire import PeerWire
 
 End = Callable[[int], None]
-
-COLLECTED_AFTER = 20_000  # GC threshold; with Python's 700, a put in a cluster costs 2% more CPU
 
 
 class Host(Protocol):
