@@ -17,7 +17,7 @@ class SnapshotDigest:
 
     def update(self, blob: bytes) -> None:
         held = self._tail + blob
-        self._digest.update(held[:-HASH_BYTES])
+        self._digest.update(memoryview(held)[:-HASH_BYTES])
         self._tail = held[-HASH_BYTES:]
 
     def mismatch(self) -> str | None:

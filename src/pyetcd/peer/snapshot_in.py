@@ -14,7 +14,6 @@ The streamed body holds a framed MsgSnap followed by the database. Rules that ho
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from typing import Final
 
 from pyetcd import logs
@@ -94,7 +93,7 @@ class _Reception:
         self._counters = counters
         self._headers = headers
         self._started = receiver.loop.time()
-        self._chunks: deque[bytes] = deque()
+        self._chunks: list[bytes] = []
         self._ended = False
         self._torn = False
         self._writing = False  # a write to the sink is in progress
@@ -251,7 +250,7 @@ class _Reception:
             self._writing = False
 
     async def _chunk(self) -> bytes | None:
-        """The next piece of the body; None when there is no more. Raises _Torn."""
+        """All that has arrived of the body since the last call; None when there is no more. Raises _Torn."""
         while not self._chunks:
             if self._ended or self._torn:
                 return None
@@ -263,7 +262,8 @@ class _Reception:
                 raise _Torn("i/o timeout") from None
             finally:
                 self._news = None
-        return self._chunks.popleft()
+        chunks, self._chunks = self._chunks, []
+        return b"".join(chunks)
 
     def _credit(self, chunk: bytes) -> None:
         if not self._torn and chunk:

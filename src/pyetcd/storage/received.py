@@ -12,9 +12,8 @@ from __future__ import annotations
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Database, DatabaseError, meta
 from pyetcd.storage.files import Files, named
+from pyetcd.storage.streaming import StreamedFile
 from pyetcd.storage.threads import rest
-
-WRITE_BACK_BYTES = 4 << 20  # so the disk works during the transfer, and the final sync is short
 
 
 class NotTheSnapshot(Exception):
@@ -35,23 +34,21 @@ class ReceivedDatabase:
         self._directory = directory
         self._index = index
         self._head = b""  # the start of the first meta page
-        self._written_back = 0  # bytes that the disk was asked to write
         self._whole = 0  # the expected size in bytes, once known
         self._unfinished = f"{directory}/tmp{index:016x}-{attempt}.snap.db"
-        self._fd: int | None = files.open(self._unfinished, create=True, truncate=True)
+        fd = files.open(self._unfinished, create=True, truncate=True)
+        self._fd: int | None = fd
+        self._file = StreamedFile(files, fd)
 
     def write(self, chunk: bytes) -> None:
         """Append a chunk. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is not None, "the end has been written"
         self._look_at(chunk)
         try:
-            self._files.pwrite(self._fd, chunk, self.size)
+            self._file.write(chunk)
         except OSError as error:
             raise named(error, self._unfinished) from None
         self.size += len(chunk)
-        if self.size - self._written_back >= WRITE_BACK_BYTES:
-            self._files.write_back(self._fd, self._written_back, self.size - self._written_back)
-            self._written_back = self.size
 
     def _look_at(self, chunk: bytes) -> None:
         if not self._whole:

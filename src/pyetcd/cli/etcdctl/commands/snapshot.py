@@ -84,9 +84,11 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
     """Write the stream's blobs to `fd`. Return the byte count and the server's version. Raises Exit."""
     from pyetcd.cli.progress_bar import ProgressBar
     from pyetcd.client.snapshots import HASH_BYTES, SnapshotDigest
+    from pyetcd.storage.files import OsFiles
+    from pyetcd.storage.streaming import StreamedFile
 
     bar = ProgressBar(0, in_bytes=True)
-    digest = SnapshotDigest()
+    digest, file = SnapshotDigest(), StreamedFile(OsFiles(), fd)
     size, version, first = 0, "", True
     try:
         for message in messages(client, SNAPSHOT, lite.Message("etcdserverpb.SnapshotRequest"), deadline):
@@ -96,7 +98,10 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
                 notes.info("opened snapshot stream; downloading", {}, caller=f"{READER}:236", logger="client")
                 notes.info("fetching snapshot", {"endpoint": endpoint}, caller=f"{SAVER}:96")
             blob = answer.data("blob")
-            _write_all(fd, blob)
+            try:
+                file.write(blob)
+            except OSError as error:
+                raise Exit(INTERRUPTED, f"could not write snapshot: {os_error(error)}") from None
             size += len(blob)
             digest.update(blob)
             bar.expect(size + answer.number("remaining_bytes"))
@@ -116,16 +121,6 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
     if mismatch := digest.mismatch():
         raise Exit(INTERRUPTED, mismatch)
     return size, version
-
-
-def _write_all(fd: int, data: bytes) -> None:
-    rest = memoryview(data)
-    while rest:
-        try:
-            written = os.write(fd, rest)
-        except OSError as error:
-            raise Exit(INTERRUPTED, f"could not write snapshot: {os_error(error)}") from None
-        rest = rest[written:]
 
 
 def _rename(part: str, path: str) -> None:
