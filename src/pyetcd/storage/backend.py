@@ -19,7 +19,7 @@ Rules that hold here:
   stay correct.
 
 Measured (2.6 GHz virtual core): `append` 0.35 us and 0.9 us more to build its page, `get_many` 2 us a key
-at random, `scan` 0.45 us a row.
+at random.
 """
 
 from __future__ import annotations
@@ -246,6 +246,11 @@ class Backend:
             self._timer = loop.call_later(self._interval, self.commit_soon)
 
     # Reads
+
+    @property
+    def last_key(self) -> bytes:
+        """The greatest key that the bucket `key` has had since it was opened, or an empty one."""
+        return self._last_key
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         """The value of a key, or None."""

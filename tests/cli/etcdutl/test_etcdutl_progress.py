@@ -9,6 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.cli.etcdutl.progress import LONG_BYTES
+from pyetcd.proto.splice import key_value
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.files import OsFiles
+from pyetcd.storage.schema import parse_revision_key, revision_key
 from tests.cli.etcdutl.utl_runner import Made
 
 ETCDUTL = Path(sys.executable).parent / "etcdutl"
@@ -54,3 +59,21 @@ def test_a_pipe_has_nothing_of_it(made: Made, tmp_path: Path) -> None:
     assert done.returncode == 0
     assert "%" not in done.stderr
     assert "\r" not in done.stderr
+
+
+def test_commands_that_read_draw_a_bar_for_each_pass_over_a_large_database(
+    made: Made, tmp_path: Path
+) -> None:
+    on_terminal(tmp_path, None, "snapshot", "restore", str(made.path), "--data-dir=data")
+    path = str(tmp_path / "data/member/snap/db")
+    passes = {("snapshot", "status", path): 2, ("hashkv", path): 2, ("check", "--data-dir=data"): 3}
+    assert "%" not in on_terminal(tmp_path, "xterm", "snapshot", "status", path)
+    backend = Backend.open(OsFiles(), path, None, sync=False)
+    first = parse_revision_key(backend.last_key)[0] + 1
+    for main in range(first, first + 64):
+        backend.append(revision_key(main), key_value(b"%d" % main, main, main, 1, bytes(LONG_BYTES // 64), 0))
+    backend.commit_now()
+    backend.discard()
+    for command, count in passes.items():
+        lines = on_terminal(tmp_path, "xterm", *command).split("\r\n")
+        assert ["100.00%" in line for line in lines if "%" in line] == [True] * count, lines

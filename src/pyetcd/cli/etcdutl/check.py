@@ -20,10 +20,10 @@ from pyetcd.cli.etcdutl.checks.log import LogState, check_entries, check_log, ch
 from pyetcd.cli.etcdutl.checks.pages import RESTORE, check_pages, open_pages
 from pyetcd.cli.etcdutl.checks.together import check_together
 from pyetcd.cli.etcdutl.output import chosen_format
-from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said
+from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cluster.datadir import DataDir, forgotten_remedy, read_doubt, why_forgotten
-from pyetcd.storage.bolt import Database, DatabaseError, DatabaseLocked
+from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.wal import exists
 
@@ -106,7 +106,7 @@ def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> 
         if not check_pages(report, inspected):
             return None
         try:
-            database = Database.open(files, path, read_only=True)
+            database = verified(files, path, read_only=True)
         except DatabaseError as error:
             report.damage(path, reason(error), RESTORE)
             return None

@@ -6,12 +6,13 @@ unfinished compaction counts as finished: the hash omits the revisions that it w
 
 from __future__ import annotations
 
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
+from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.hash import KeyValueHash
@@ -20,6 +21,7 @@ from pyetcd.mvcc.seams import NoLeases
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.bolt import DatabaseError, Pin
+from pyetcd.storage.bolt.tree import value_bytes
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.write_buffer import Rows
 
@@ -60,9 +62,10 @@ def hash_kv(call: Invocation) -> None:
 
 def hash_of(pin: Pin, revision: int) -> KeyValueHash:
     """Return HashKV up to `revision` (0: the latest). Raise EtcdError for a compacted or future revision."""
-    backend = _ReadOnly(pin)
-    store = Store(backend, NoLeases(), _run_now, finish(restore(backend)))
-    return finish(store.hash_kv(revision))
+    with reading("hashing the keys") as advance:  # which are read for the index, and then for the hash
+        backend = _ReadOnly(pin, lambda done: advance(done // 2, pin.size))
+        store = Store(backend, NoLeases(), _run_now, finish(restore(backend)))
+        return finish(store.hash_kv(revision))
 
 
 def _run_now(job: Generator[None, None, None]) -> None:
@@ -76,8 +79,10 @@ class _ReadOnly:
     full = False
     paging = None
 
-    def __init__(self, pin: Pin) -> None:
+    def __init__(self, pin: Pin, on_scanned: Callable[[int], None]) -> None:
         self._pin = pin
+        self._on_scanned = on_scanned
+        self._scanned_bytes = 0
 
     @property
     def size_bytes(self) -> int:
@@ -94,7 +99,10 @@ class _ReadOnly:
     def scan(
         self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
     ) -> list[tuple[bytes, bytes]]:
-        return self._pin.scan(bucket, start, end, limit, bytes_max)
+        rows = self._pin.scan(bucket, start, end, limit, bytes_max)
+        self._scanned_bytes += value_bytes(rows)
+        self._on_scanned(self._scanned_bytes)
+        return rows
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         raise AssertionError("hashkv does not write")

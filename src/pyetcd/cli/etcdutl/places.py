@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl.mangled import with_cause
+from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, PANIC, Exit
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.backend import Backend
@@ -47,10 +48,16 @@ def check_is_there(files: Files, path: str) -> str | None:
     return None
 
 
+def verified(files: Files, path: str, *, read_only: bool = False) -> Database:
+    """Call `Database.open`, and show its progress."""
+    with reading("verifying the pages") as advance:
+        return Database.open(files, path, read_only=read_only, advance=advance)
+
+
 def open_to_read(files: Files, path: str, call: Invocation) -> Database:
     """Open the database read-only. Raise Exit if it is invalid or stays locked too long."""
     try:
-        return patiently(lambda: Database.open(files, path, read_only=True), call.number("timeout"))
+        return patiently(lambda: verified(files, path, read_only=True), call.number("timeout"))
     except (DatabaseLocked, OSError) as error:
         raise Exit(ERROR, reason(error)) from None
     except DatabaseError as error:
@@ -60,7 +67,7 @@ def open_to_read(files: Files, path: str, call: Invocation) -> Database:
 def open_to_write(files: Files, path: str, call: Invocation) -> Backend:
     """Open and lock the database. Log and raise Exit if it is invalid or stays locked too long."""
     try:
-        return patiently(lambda: Backend.open(files, path, None), call.number("timeout"))
+        return patiently(lambda: Backend(verified(files, path), None), call.number("timeout"))
     except (DatabaseError, OSError) as error:
         _log.fatal("failed to open database", {"path": path, "error": reason(error)})
         raise Exit(PANIC) from None

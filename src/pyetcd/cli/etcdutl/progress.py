@@ -12,6 +12,7 @@ from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.former_names import renamed
 
 EVERY_SECONDS: Final = 10.0
+LONG_BYTES = 64 << 20
 
 _log = logs.get("etcdutl")
 
@@ -61,6 +62,25 @@ def advancing(what: str) -> Iterator[Callable[[int, int], None]]:
     finally:
         if progress is not None:
             progress.close()
+
+
+@contextmanager
+def reading(what: str) -> Iterator[Callable[[int, int], None]]:
+    """Like `advancing`, for one pass over a database. It is silent about a small one.
+
+    The total may include bytes that the pass skips, such as free pages. They count as done at its end.
+    """
+    whole = 0
+
+    def advance_if_long(done: int, total: int) -> None:
+        nonlocal whole
+        if total >= LONG_BYTES:
+            whole = total
+            advance(done, total)
+
+    with advancing(what) as advance:
+        yield advance_if_long
+        advance_if_long(whole, whole)
 
 
 __getattr__ = renamed(globals(), Progress="ByteProgress")

@@ -16,6 +16,7 @@ from __future__ import annotations
 import glob
 import hashlib
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
@@ -24,7 +25,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause, with_shortfall
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
-from pyetcd.cli.etcdutl.places import database_in, join, reason, said
+from pyetcd.cli.etcdutl.places import database_in, join, reason, said, verified
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
@@ -38,6 +39,7 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
+from pyetcd.storage.streaming import StreamedFile
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
 from pyetcd.storage.wal.segments import OF_THE_FILE_SYSTEM
 
@@ -217,16 +219,20 @@ class Restoration:
             raise self._bad_snapshot(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
 
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
-        """Copy `length` bytes and return their SHA-256."""
+        """Copy `length` bytes and return their SHA-256, which a second thread computes meanwhile."""
         files, digest = self._files, hashlib.sha256()
         progress = ByteProgress("copying the snapshot", length)
         copy = files.open(target, create=True, truncate=True)
         try:
-            for at in range(0, length, COPY_BYTES):
-                data = files.pread(source, min(COPY_BYTES, length - at), at)
-                digest.update(data)
-                files.pwrite(copy, data, at)
-                progress.reached(at + len(data))
+            file = StreamedFile(files, copy)
+            with ThreadPoolExecutor(1) as thread:
+                hashing = thread.submit(digest.update, b"")
+                for at in range(0, length, COPY_BYTES):
+                    data = files.pread(source, min(COPY_BYTES, length - at), at)
+                    previous, hashing = hashing, thread.submit(digest.update, data)
+                    file.write(data)
+                    previous.result()
+                    progress.reached(file.size)
             files.fdatasync(copy)
         finally:
             progress.close()
@@ -235,7 +241,7 @@ class Restoration:
 
     def _change(self, path: str) -> None:
         """Write the new cluster's membership into the database, in one commit."""
-        backend = Backend.open(self._files, path, None)
+        backend = Backend(verified(self._files, path), None)
         try:
             _log.info("Trimming membership information from the backend...")
             for bucket in (MEMBERS, REMOVED):
@@ -282,14 +288,7 @@ def bump_revision(backend: Backend, amount: int) -> None:
 
     Watchers of the old cluster then learn that they missed events. Like etcd, this writes an empty record.
     """
-    latest = 0
-    at = b""
-    while True:
-        rows = backend.scan(schema.KEY, at, None, 10_000, 16 << 20)
-        if not rows:
-            break
-        latest = schema.parse_revision_key(rows[-1][0])[0]
-        at = rows[-1][0] + b"\0"
+    latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
     fields = {"latest-revision": latest, "bump-amount": amount, "new-latest-revision": latest + amount}
     _log.info("bumping latest revision", fields)
     backend.put(schema.KEY, schema.revision_key(latest + amount), b"")

@@ -7,14 +7,14 @@ contents of all buckets. It is neither HashKV nor the Maintenance service's Hash
 from __future__ import annotations
 
 from dataclasses import dataclass
-from itertools import chain
 
-from pyetcd._native import crc32c
+from pyetcd._native import crc32c, crc_of_rows
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
+from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.versions import Version
 from pyetcd.former_names import renamed
@@ -72,12 +72,11 @@ def status_of(pin: Pin) -> SnapshotSummary:
     alive: set[bytes] = set()
     for bucket in pin.buckets():
         crc = crc32c(bucket, crc)
-        for keys, values in pin.leaves(bucket):
-            rows = zip(keys, values, strict=True)
-            crc = crc32c(b"".join(chain.from_iterable(rows)), crc)
+        for rows in scan_bucket(pin, bucket):
+            crc = crc_of_rows(rows, crc)
             if bucket != schema.KEY:
                 continue
-            for stored, record in zip(keys, values, strict=True):
+            for stored, record in rows:
                 revision, tombstone = _revision_of(stored)
                 if tombstone:
                     alive.discard(_key_of(stored, record))

@@ -13,6 +13,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
+from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.former_names import renamed
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage import schema
@@ -134,8 +135,8 @@ def check_history(report: Report, pin: Pin, leases: Iterable[int]) -> None:
     if scheduled > compacted:
         report.note(WHERE, f"a compaction to {scheduled} is not finished", "The next start goes on with it.")
     history = HistoryCheck(report, compacted, scheduled, leases)
-    for keys, values in pin.leaves(schema.KEY):
-        for stored, record in zip(keys, values, strict=True):
+    for rows in scan_bucket(pin, schema.KEY):
+        for stored, record in rows:
             history.take(stored, record)
     report.fact("history", "revision", max(history.revision, compacted, scheduled, 1))
     report.fact("history", "compacted revision", max(compacted, scheduled))

@@ -6,6 +6,7 @@ from typing import Final
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
+from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt.meta import Meta
 from pyetcd.storage.files import Files
@@ -30,7 +31,13 @@ def check_pages(report: Report, inspected: Inspection) -> bool:
         where = f"page {problem.page} at offset {problem.page * meta.page_size}"
         report.damage(path, f"{where}: {problem.reason}", RESTORE, "pages that are damaged")
 
-    walked = inspected.walk(on_problem, _nothing)
+    def on_page(visit: Visit) -> None:
+        nonlocal done
+        advance(done := done + len(visit.view.data), needed)
+
+    done = 0
+    with reading("checking the pages") as advance:
+        walked = inspected.walk(on_problem, on_page)
     if walked.has_freelist:
         _check_freelist(report, path, walked, bool(problems))
     used = walked.used_count
@@ -48,10 +55,6 @@ def check_pages(report: Report, inspected: Inspection) -> bool:
         free = gotext.bytes_size(size - in_use)
         report.note(path, f"{free} of it are free pages", "Give them back: etcdutl defrag or etcdctl defrag.")
     return whole and not problems
-
-
-def _nothing(visit: Visit) -> None:
-    return
 
 
 def _check_metas(report: Report, inspected: Inspection) -> None:
