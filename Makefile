@@ -145,6 +145,8 @@ bench: setup  ## compare speed and memory with Go etcd, and write bench/results 
 	$(if $(ARGS),,$(PY) -m bench.large_values)
 	$(if $(ARGS),,$(PY) -m bench.clients)
 	$(if $(ARGS),,$(PY) -m bench.stalls)
+	$(if $(ARGS),,$(PY) -m bench.waits)
+	$(if $(ARGS),,$(PY) -m bench.waits --megabytes 8192 --rounds 1 --out bench/results/waits-8gib.md)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 
 bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`

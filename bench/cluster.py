@@ -34,6 +34,7 @@ class Member(Server):
         self.name = name
         self.port, self.peer_port = ports
         self.initial_cluster = ""
+        self.flags: list[str] = []
         channel = grpc.insecure_channel(
             self.endpoint,
             options=[("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 100)],
@@ -63,6 +64,7 @@ class Member(Server):
             f"--quota-backend-bytes={QUOTA_BYTES}",
             f"--snapshot-count={SNAPSHOT_COUNT}",
             "--log-level=warn",
+            *self.flags,
         ]
 
     def status(self) -> StatusResponse | None:

@@ -39,9 +39,9 @@ def _some_of(known: Collection[str]) -> Callable[[str], list[str]]:
     return parse
 
 
-def programs_of(options: argparse.Namespace) -> Programs:
+def programs_of(options: argparse.Namespace, tools: Sequence[str] = ()) -> Programs:
     try:
-        programs = build()
+        programs = build(tools)
     except NotBuilt as error:
         raise SystemExit(str(error)) from None
     return replace(programs, pyetcd=options.pyetcd or programs.pyetcd)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -33,8 +34,8 @@ class Programs:
     pyetcd: Path = REPOSITORY / ".venv" / "bin"
 
 
-def build(*, with_etcdctl: bool = False) -> Programs:
-    """Build all programs, which is quick if nothing has changed. Raises NotBuilt."""
+def build(tools: Sequence[str] = ()) -> Programs:
+    """Build the programs, and Go's `tools` such as etcdctl. That is quick the next time. Raises NotBuilt."""
     if shutil.which("go") is None:
         raise NotBuilt(
             "The benchmark needs Go 1.26 or later to build real etcd and the load that drives both servers: "
@@ -43,8 +44,8 @@ def build(*, with_etcdctl: bool = False) -> Programs:
     version = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
     BUILT.mkdir(parents=True, exist_ok=True)
     modules = {GO_MODULE: "./cmd/..."}
-    if with_etcdctl:
-        modules[REPOSITORY / "tests" / "cli" / "etcdctl" / "go"] = "go.etcd.io/etcd/etcdctl/v3"
+    for tool in tools:
+        modules[REPOSITORY / "tests" / "cli" / tool / "go"] = f"go.etcd.io/etcd/{tool}/v3"
     for module, packages in modules.items():
         command = ["go", "build", "-o", f"{BUILT}/", packages]
         built = subprocess.run(command, cwd=module, capture_output=True, text=True)

@@ -84,7 +84,7 @@ def main() -> None:
         parser.error("--rounds and --seconds must be positive")
     if not (UNPACKED / "etcd").exists():
         sys.exit("There is no tarball yet: run `make tarball`.")
-    programs = build(with_etcdctl=True)
+    programs = build(["etcdctl"])
     contestants = {
         "Go etcd": (GO, programs),
         "checkout": (PYETCD, programs),

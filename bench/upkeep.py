@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from bench.databases import KEPT_ENTRIES, objects_in, write_objects
 from bench.kubernetes import MIB, UPDATES, failed_calls
 from bench.load import LoadFailed
 from bench.memory_limit import evict, limited
@@ -24,16 +25,10 @@ from bench.recovery import RECEIVED
 from bench.rounds import progress
 from bench.servers import ServerFailed, free_ports
 from bench.tls_cluster import TlsCluster, TlsMember, certificates
-from pyetcd.mvcc.revision import bucket_key, revision_of
-from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.storage.backend import COMMIT_BYTES, Backend
-from pyetcd.storage.files import OsFiles
 
 PODS = 150_000  # about so many of the objects, spread over the whole file, are those that the load uses
 POD_BYTES = 10_000
 STORED_BYTES = 10_300  # of an object in the database
-HISTORY_EVERY = 9  # every ninth object has an older version, so a compaction frees a tenth of the database
-KEPT_ENTRIES = 5000  # of the log; a new member needs a snapshot once there were more
 QUIET_SECONDS = 10.0
 CATCH_UP_SECONDS = 3600.0
 REVISION = "etcd_debugging_mvcc_current_revision"
@@ -41,33 +36,12 @@ QUIET, CATCH_UP = "quiet", "catch-up"
 STEPS = (QUIET, "compact", "hash", "snapshot", CATCH_UP, "defragment")
 
 
-def write_objects(path: Path, objects: int, pod_every: int) -> None:
-    """Add objects to an empty store, which is much cheaper than puts. Pods have the load generator's keys."""
-    backend = Backend.open(OsFiles(), str(path), None, sync=False)
-    value = b"x" * POD_BYTES
-    for revision, number in enumerate([*range(objects), *range(0, objects, HISTORY_EVERY)], 2):
-        pod, other = divmod(number, pod_every)
-        prefix = b"/registry/others-%d/" % other if other else b"/registry/pods/"
-        record = KeyValue(
-            key=prefix + b"namespace-%02d/pod-%08d" % (pod % 50, pod),
-            create_revision=number + 2,
-            mod_revision=revision,
-            version=1 if revision == number + 2 else 2,
-            value=value,
-        )
-        backend.append(bucket_key(revision_of(revision)), record.SerializeToString())
-        if revision % (COMMIT_BYTES // POD_BYTES) == 0:
-            backend.commit_now()
-    backend.commit_now()
-    backend.discard()
-
-
 class Upkeep:
     """The steps on one kind of server. Each returns a row of the table."""
 
     def __init__(self, kind: str, programs: Programs, tls: Path, options: argparse.Namespace) -> None:
         self._kind, self._programs, self._tls, self._options = kind, programs, tls, options
-        self._objects = options.megabytes * MIB // STORED_BYTES * HISTORY_EVERY // (HISTORY_EVERY + 1)
+        self._objects = objects_in(options.megabytes * MIB, STORED_BYTES)
         self._pod_every = max(1, round(self._objects / PODS))
 
     def rows(self) -> Iterator[list[str]]:
@@ -91,7 +65,7 @@ class Upkeep:
         member.begin()
         member.wait_healthy()
         member.stop()
-        write_objects(member.database, self._objects, self._pod_every)
+        write_objects(member.database, self._objects, POD_BYTES, self._pod_every)
         progress(f"{self._objects:,} objects in {member.database.stat().st_size / MIB:,.0f} MiB")
         evict(member.database)
         member.begin()
