@@ -45,7 +45,7 @@ from pyetcd._native import (
 )
 from pyetcd.api.failures import Failures
 from pyetcd.api.interceptors.held_stream import HeldStream
-from pyetcd.api.local.calls import CallRouter, LocalCalls
+from pyetcd.api.local.calls import CallRouter, LocalCalls, ignore_slow
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto import errors
 from pyetcd.proto.errors import (
@@ -107,14 +107,22 @@ class Outbox:
     """Collects responses. During a turn, which `begin_turn` announces, the turn flushes them at its end.
     Outside a turn the outbox schedules its own flush."""
 
-    def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self,
+        server: Server,
+        loop: asyncio.AbstractEventLoop,
+        slow_seconds: float = 0.0,
+        on_slow: OnSlow = ignore_slow,
+        on_stream_end: OnStreamEnd | None = None,
+    ) -> None:
+        """`slow_seconds` is the threshold for local calls. `server` has its own."""
         self._server = server
-        self.local = LocalCalls(loop.time)
+        self.local = LocalCalls(loop.time, slow_seconds, on_slow)
         self.server = CallRouter(server, self.local)  # for the messages of streams
         self.streams: dict[int, Stream] = {}  # open ones: the dispatcher adds, `finish` removes
         self.replies: list[tuple[int, Body]] = []
-        self.on_slow: OnSlow = lambda event, body, seconds, code, message: None
-        self.on_stream_end: OnStreamEnd | None = None
+        self.on_slow = on_slow
+        self.on_stream_end = on_stream_end
         self.on_damage: Callable[[BaseException], None] = lambda error: None
         self.failures = Failures()
         self._loop = loop

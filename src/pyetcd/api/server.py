@@ -113,10 +113,9 @@ class ClientServer:
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
             threads=_lanes(),
         )
-        self._outbox = outbox = Outbox(self._server, loop)
-        outbox.on_slow = outbox.local.on_slow = observers.unary_ended
-        outbox.on_stream_end = observers.stream_ended
-        outbox.local.slow_seconds = observers.slow_seconds
+        self._outbox = outbox = Outbox(
+            self._server, loop, observers.slow_seconds, observers.unary_ended, observers.stream_ended
+        )
         self._health = Health(outbox)
         self._leadership = Leadership(member)
         self._leadership_seconds = config.election_ticks * config.heartbeat_interval_ms / 1000

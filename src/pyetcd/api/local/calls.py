@@ -20,6 +20,10 @@ Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | N
 OnSlow = Callable[[Event, Body | None, float, int, str], None]
 
 
+def ignore_slow(event: Event, body: Body | None, seconds: float, code: int, message: str) -> None:
+    """The `OnSlow` of a server that does not report slow calls."""
+
+
 class LocalReceiver(Protocol):
     """Receives the output of a local call. The call no longer exists after `ended`."""
 
@@ -63,14 +67,16 @@ class _Open:
 class LocalCalls:
     """The open local calls, by ID.
 
-    `clock` returns loop time. `counts` and `on_slow` are set once the methods are known. As on the wire,
+    `clock` returns loop time. `counts` is set once the methods are known. As on the wire,
     unary calls that take longer than `slow_seconds` are reported to `on_slow`; 0 disables this.
     """
 
-    def __init__(self, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, clock: Callable[[], float], slow_seconds: float = 0.0, on_slow: OnSlow = ignore_slow
+    ) -> None:
         self.counts = LocalCounts(0)
-        self.slow_seconds = 0.0
-        self.on_slow: OnSlow = lambda event, body, seconds, code, message: None
+        self.slow_seconds = slow_seconds
+        self.on_slow = on_slow
         self._clock = clock
         self._open: dict[int, _Open] = {}
         self._last = 0
