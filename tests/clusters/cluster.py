@@ -142,6 +142,15 @@ class Cluster:
             f"no leader that all agree on within {seconds} s: {seen}, logs in {self.directory}"
         )
 
+    def term(self) -> int:
+        """Wait until all responsive members have applied an entry of the leader's term. Return that term.
+
+        A status has the term of the last applied entry, so members can agree on a new leader and the old
+        term. A linearizable read waits for the leader's first entry.
+        """
+        self.retried(lambda: self.leader().client.members())
+        return self.leader().client.status().raftTerm
+
     def follower(self) -> Member:
         """Some running member that does not lead."""
         return self.follower_but()
@@ -152,10 +161,12 @@ class Cluster:
         return next(member for member in self.answering if member is not leader and member not in others)
 
     def move_leader(self, target: Member) -> None:
+        """Return once `target` leads, and all responsive members report its term."""
         leader = self.leader()
         if leader is not target:
             leader.client.move_leader(self.id_of(target))
             until(lambda: self.leader() is target, f"leadership at {target!r}")
+        self.term()
 
     # Changes of members
 
@@ -171,6 +182,13 @@ class Cluster:
     def add(self, kind: str, *, learner: bool = False, ready_seconds: float = READY_SECONDS) -> Member:
         """Add a member and start it."""
         member = self.announce(kind, learner=learner)
+
+        def is_listed(by: Member) -> bool:
+            listed = by.client.members(linearizable=False).members
+            return any(member.peer_url in each.peerURLs for each in listed)
+
+        # It may ask any of them for the list, and etcd exits if it is not on it.
+        until(lambda: all(map(is_listed, self.voters)), f"the addition of {member!r} on all voters")
         self.join(member, ready_seconds)
         return member
 

@@ -110,7 +110,7 @@ def test_a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back
     """It asks first whether it would be elected (pre-vote), so no term begins."""
     cluster = start(mixture, 3, proxied=True)
     leader, follower = cluster.leader(), cluster.follower()
-    term = leader.client.status().raftTerm
+    term = cluster.term()
     campaign = "is starting a new election"
     before = follower.output.count(campaign)
     cluster.isolate(follower, State.STALLED)
@@ -118,7 +118,7 @@ def test_a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back
     until(lambda: follower.output.count(campaign) >= before + 2, "it tries a second election")
     cluster.heal()
     assert cluster.leader() is leader
-    assert leader.client.status().raftTerm == term
+    assert cluster.term() == term
 
 
 def test_five_members_serve_on_without_two_and_again_after_a_loss_of_three(
@@ -169,7 +169,7 @@ def test_all_members_killed_at_once_come_back_with_all_that_was_acknowledged(
 def test_a_slow_network_costs_time_and_nothing_else(mixture: str, start: Start) -> None:
     cluster = start(mixture, 3, proxied=True)
     assert cluster.network is not None
-    term = cluster.leader().client.status().raftTerm
+    term = cluster.term()
     names = [member.name for member in cluster.members]
     with Load(cluster) as load:
         load.wait_writes(20)
@@ -177,5 +177,5 @@ def test_a_slow_network_costs_time_and_nothing_else(mixture: str, start: Start) 
         load.wait_writes(30)
         cluster.heal()
         load.wait_writes(20)
-    assert cluster.leader().client.status().raftTerm == term
+    assert cluster.term() == term
     cluster.same_hashes()

@@ -125,6 +125,7 @@ class World:
         """Whoever leads, all follow, and have heard so after what was said."""
         elapsed = time.monotonic() + HEARTBEAT_SECONDS
         until(lambda: self.cluster.leader() is not None and time.monotonic() > elapsed, "a leader")
+        self.cluster.term()
 
     def led(self) -> tuple[int, int]:
         status = self.cluster.members[0].client.status()

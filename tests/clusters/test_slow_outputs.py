@@ -63,7 +63,7 @@ def test_a_leader_whose_log_file_hangs_leads_and_serves_on(start: Start, tmp_pat
         member.flags["log-outputs"] = f"stderr,{file.path}"
         cluster.restart(member)
         cluster.move_leader(member)
-        term = member.client.status().raftTerm
+        term = cluster.term()
         file.read()
         file.hang()
         with pytest.raises(grpc.RpcError, match="lease not found"):
@@ -71,6 +71,6 @@ def test_a_leader_whose_log_file_hangs_leads_and_serves_on(start: Start, tmp_pat
         for number in range(PUTS):
             member.client.put(b"%d" % number, b"")
         assert cluster.leader() is member
-        assert member.client.status().raftTerm == term
+        assert cluster.term() == term
         assert member.output.has("failed to apply request"), "the other output has it"
         until(lambda: b"failed to apply request" in file.read(), "what it had to say is in the file")

@@ -23,16 +23,14 @@ def test_a_leader_that_is_stopped_hands_over_at_once(mixture: str, start: Start)
 
 
 def stop_leader(cluster: Cluster, *, restart: bool = True) -> None:
+    term = cluster.term()
     leader, follower = cluster.leader(), cluster.follower()
     status = follower.client.status()
     leader.signal(signal.SIGTERM)
     until(lambda: follower.client.status().leader not in (0, status.leader), "another leads")
     code = leader.wait_end()
-    # Members tell the term of the last applied entry. The new leader's first one comes after it is known.
-    until(lambda: follower.client.status().raftTerm > status.raftTerm, "the new leader's entry is applied")
-    term = follower.client.status().raftTerm
     assert leader.output.has("leadership transfer finished")
-    assert term == status.raftTerm + 1, "leadership is transferred, nobody waits for a timeout"
+    assert cluster.term() == term + 1, "leadership is transferred, nobody waits for a timeout"
     assert code in (0, -signal.SIGTERM)
     if restart:
         cluster.restart(leader)

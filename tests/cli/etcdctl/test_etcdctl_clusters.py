@@ -169,6 +169,7 @@ def test_a_downgrade_is_enabled(stage: Stage) -> None:
         until(lambda: stage.leader.client.status().storageVersion == "3.7.0", "the cluster at 3.7", 30)
         ran = run("downgrade", "enable", "3.6", stage.at(stage.follower))
         assert (ran.code, ran.text) == (0, "Downgrade enable success, cluster version 3.7\n")
+        stage.settled()
         status = run("endpoint", "status", stage.at(stage.leader)).text
         assert status.endswith(", 3.6.0, true\n")
         assert run("downgrade", "cancel", stage.at(stage.follower)).code == 0
@@ -184,6 +185,7 @@ def test_the_leadership_is_moved(stage: Stage, format: list[str]) -> None:
         stage.cluster.move_leader(old)
         rans.append(run("move-leader", stage.id(new), everybody, *format))
         until(lambda: stage.leader is new, "the leadership at its new place")
+    stage.cluster.term()  # later tests compare headers
     assert rans[1] == rans[0]
     if format[1] == "simple":
         assert rans[0].text == f"Leadership transferred from {stage.id(old)} to {stage.id(new)}\n"
