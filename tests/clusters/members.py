@@ -26,6 +26,12 @@ READY_SECONDS = 30.0
 STOP_SECONDS = 20.0
 
 
+def freeze(process: subprocess.Popen[str]) -> None:
+    """Send SIGSTOP, and wait until all threads have stopped. Until then they may still answer a request."""
+    process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
 class Output:
     """Collects the output of one run of a process, for waiters and for the log file."""
 
@@ -174,8 +180,9 @@ class Member:
 
     def freeze(self) -> None:
         """SIGSTOP: connections stay open and nobody answers."""
+        assert self.process is not None
         self._frozen = True
-        self.signal(signal.SIGSTOP)
+        freeze(self.process)
 
     def thaw(self) -> None:
         self.signal(signal.SIGCONT)

@@ -123,7 +123,6 @@ def test_the_leader_tells_whether_a_member_out_of_reach_keeps_up(tmp_path: Path,
         cluster.same_hashes()
         assert report_on(cluster).verdict == "No problem found. m3 was seen only through its peers."
         hidden.freeze()
-        os.waitid(os.P_PID, hidden.process.pid, os.WSTOPPED | os.WNOWAIT)  # or it may still take the put
         leader.client.put(b"k", b"v")
         [finding] = report_on(cluster).findings
         assert finding.check in ("lag", "quorum")  # the leader drops a silent connection after five seconds

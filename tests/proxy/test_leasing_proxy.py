@@ -21,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.clusters.members import freeze
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, Server
 from tests.proxy.running import OURS, SECONDS, Proxy, proxy
@@ -160,7 +161,7 @@ def test_held_keys_are_read_without_the_cluster(tmp_path: Path) -> None:
             client = Client(started, FLAG)
             client.put(b"k", b"v")
             assert client.get(b"k") == [(b"v", 1)]
-            server.process.send_signal(signal.SIGSTOP)
+            freeze(server.process)
             assert client.get(b"k") == [(b"v", 1)]
             server.process.send_signal(signal.SIGCONT)
             client.close()

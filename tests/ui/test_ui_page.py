@@ -14,6 +14,7 @@ from playwright.sync_api import Browser, Error, expect
 from pyetcd import Client
 from pyetcd.explore import IMPORT_BYTES_MAX
 from tests.clusters.cluster import until
+from tests.clusters.members import freeze
 from tests.clusters.programs import OURS
 from tests.interop.tls_servers import context
 from tests.ui.browser import Tab
@@ -157,7 +158,7 @@ def test_the_editor_asks_before_it_discards_text(tab: Tab) -> None:
 
 def test_long_work_can_be_stopped_and_repeated(tab: Tab, root: Client) -> None:
     root.put("found", "")
-    tab.ui.process.send_signal(signal.SIGSTOP)
+    freeze(tab.ui.process)
     try:
         tab.visit("space")
         expect(tab.main.get_by_role("progressbar")).to_be_visible()
