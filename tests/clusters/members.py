@@ -24,6 +24,7 @@ from tests.ports import free_port
 READY = "ready to serve client requests"
 READY_SECONDS = 30.0
 STOP_SECONDS = 20.0
+LINE_SECONDS = 20.0
 
 
 def freeze(process: subprocess.Popen[str]) -> None:
@@ -56,6 +57,7 @@ class Output:
             self._changed.notify_all()
 
     def has(self, text: str) -> bool:
+        """Whether such a line has been read yet. A line may follow its response, so `wait` to expect one."""
         with self._changed:
             return any(text in line for line in self._lines)
 
@@ -63,13 +65,13 @@ class Output:
         with self._changed:
             return sum(text in line for line in self._lines)
 
-    def wait(self, text: str, seconds: float) -> bool:
-        """True once a line has `text`; False when the time is over or the process has ended without it."""
+    def wait(self, text: str, seconds: float = LINE_SECONDS, *, unless: str | None = None) -> bool:
+        """True once a line has `text`; False if the time-out, the exit or a line with `unless` is first."""
         with self._changed:
             self._changed.wait_for(
-                lambda: self._ended or any(text in line for line in self._lines), timeout=seconds
+                lambda: self._ended or self.has(text) or (unless is not None and self.has(unless)), seconds
             )
-            return any(text in line for line in self._lines)
+            return self.has(text)
 
     def end(self) -> None:
         self._thread.join(STOP_SECONDS)

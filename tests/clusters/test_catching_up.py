@@ -46,7 +46,7 @@ def test_a_follower_far_behind_is_caught_up_by_a_snapshot_under_load(
         load.wait_writes(20)
         cluster.move_leader(behind)
         load.wait_writes(20)
-    assert behind.output.has("applied snapshot")
+    assert behind.output.wait("applied snapshot")
     cluster.same_hashes()
 
 

@@ -126,8 +126,8 @@ def test_compactions_of_other_data_are_found(start: Start, kinds: list[str]) -> 
     cluster.move_leader(leader)
     leader.client.ask("KV/Compact", CompactionRequest(revision=KEYS // 2), CompactionResponse)
     found(cluster, cluster.id_of(victim))
-    assert leader.output.has("finished compaction hash check")
-    assert leader.output.has("Detected compaction hash mismatch")
+    assert leader.output.wait("finished compaction hash check")
+    assert leader.output.wait("Detected compaction hash mismatch")
 
 
 def test_equal_members_raise_no_alarm(start: Start) -> None:

@@ -6,7 +6,7 @@ import time
 
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
 from tests.clusters.conftest import Start
-from tests.clusters.members import READY_SECONDS
+from tests.clusters.members import READY, READY_SECONDS
 
 LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
 RECEIVING, SAVED, APPLYING = (
@@ -16,7 +16,6 @@ RECEIVING, SAVED, APPLYING = (
 )
 # What it is killed at, and how much later. It needs the snapshot until its log has the marker.
 KILLS = ((RECEIVING, 0.0), (RECEIVING, 0.02), (SAVED, 0.0), (APPLYING, 0.0), (APPLYING, 0.03))
-STEP_SECONDS = 5.0
 
 
 def large(first: int) -> TxnRequest:
@@ -38,8 +37,8 @@ def test_a_follower_killed_while_it_installs_a_snapshot_goes_on(start: Start) ->
     kills = 0
     for step, later in KILLS:
         cluster.begin_restart(behind)
-        assert behind.output.wait("started to purge file", READY_SECONDS)
-        if not behind.output.wait(step, STEP_SECONDS):
+        if not behind.output.wait(step, READY_SECONDS, unless=READY):
+            behind.wait_ready()
             behind.kill()  # it has all it needs
             break
         time.sleep(later)  # into the midst of it

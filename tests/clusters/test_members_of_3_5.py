@@ -50,6 +50,6 @@ def test_the_snapshot_of_an_old_leader_does_not_demote_its_voters(tmp_path: Path
         with ThreadPoolExecutor(50) as writers:  # it keeps 5,000 entries for members that lag
             list(writers.map(lambda _: leader.client.put(b"k", b"v"), range(5300)))
         joined = cluster.add(OURS)
-        assert joined.output.has("applied snapshot")
+        assert joined.output.wait("applied snapshot")
         theirs, _, ours = listed(cluster)
         assert ours == theirs

@@ -87,7 +87,7 @@ def test_a_follower_of_the_other_kind_far_behind_is_caught_up_by_a_snapshot(
         cluster.restart(behind)
         until(lambda: leader.output.has("sent database snapshot"), "a snapshot is sent")
         load.wait_writes(20)
-    assert behind.output.has("applied snapshot")
+    assert behind.output.wait("applied snapshot")
     cluster.same_hashes()
     cluster.move_leader(behind)
     assert sorted(time_to_live(leader.client, lease).keys) == sorted(time_to_live(behind.client, lease).keys)

@@ -72,5 +72,5 @@ def test_a_leader_whose_log_file_hangs_leads_and_serves_on(start: Start, tmp_pat
             member.client.put(b"%d" % number, b"")
         assert cluster.leader() is member
         assert cluster.term() == term
-        assert member.output.has("failed to apply request"), "the other output has it"
+        assert member.output.wait("failed to apply request"), "the other output has it"
         until(lambda: b"failed to apply request" in file.read(), "what it had to say is in the file")

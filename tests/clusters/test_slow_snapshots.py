@@ -130,7 +130,7 @@ def test_two_followers_are_sent_snapshots_at_once(mixture: str, start: Start) ->
             member.wait_ready()
         puts.wait(20)
     unharmed(cluster, leader, puts, memory)
-    assert all(member.output.has("applied snapshot") for member in behind)
+    assert all(member.output.wait("applied snapshot") for member in behind)
 
 
 def test_a_follower_that_takes_its_snapshot_slowly_holds_nobody_up(mixture: str, start: Start) -> None:

@@ -148,7 +148,7 @@ def test_learners_are_promoted_unasked(start: Start) -> None:
     added = [cluster.add(OURS, learner=True) for _ in range(2)]
     for member in added:
         until(lambda member=member: not member.client.status().isLearner, "it votes")  # type: ignore[misc]
-    assert any(member.output.has("auto-promoted a learner") for member in cluster.members)
+    until(lambda: any(each.output.has("auto-promoted a learner") for each in cluster.members), "its log line")
     cluster.same_hashes()
 
 

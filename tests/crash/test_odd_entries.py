@@ -228,4 +228,5 @@ def test_a_compaction_in_the_log_behind_an_unfinished_one_is_taken_up(placed: Cr
     with pytest.raises(grpc.RpcError, match="required revision has been compacted"):
         placed.call("KV/Range", RangeRequest(key=b"a", revision=899), RangeResponse)
     placed.call("KV/Compact", CompactionRequest(revision=901, physical=True), CompactionResponse)
+    placed.stop()  # so that all its lines have been read
     assert placed.printed.text().count("finished scheduled compaction") == 3

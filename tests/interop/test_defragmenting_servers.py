@@ -25,6 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
     StatusResponse,
 )
 from pyetcd.storage.defrag import PREFIX
+from tests.clusters.cluster import until
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, GoEtcd, RealEtcd
 
@@ -104,6 +105,7 @@ def test_the_answer_the_log_and_the_metric_are_etcds(etcd: Etcd, goetcd: Path, t
             asked = Asked("/v3/maintenance/defragment", b"{}")
             told = ask(server, asked)
             assert (told.status, told.body) == (200, b"{}")
+        until(lambda: len(lines(etcd, "finished defragment")) >= 2, "the log has both")
         done = lines(etcd, "finished defragmenting directory")[0]
         assert [name for name in done if name not in ("level", "ts", "caller", "msg")] == FIELDS
         assert len(lines(etcd, "starting defragment")) == len(lines(etcd, "finished defragment")) == 2
