@@ -25,8 +25,10 @@ def test_a_lease_is_granted_by_one_member_kept_alive_by_others_and_ends_on_all(l
     while time.monotonic() < deadline:
         for member in led.members:
             for lease in granted.values():
+                renewed = time.monotonic()
                 assert keep_alive(member.client, lease) == seconds, member
-                assert 0 < time_to_live(member.client, lease).TTL <= seconds, member
+                left = time_to_live(member.client, lease).TTL
+                assert int(seconds - (time.monotonic() - renewed)) <= left <= seconds, member
         time.sleep(0.3)
     assert all(member.client.range(b"leased/", b"leased0").count == 3 for member in led.members)
     for member in led.members:

@@ -43,9 +43,10 @@ def test_streams_neither_keep_a_leader_nor_end_with_it_elsewhere(mixture: str, s
     seconds = 2
     with ExitStack() as stack:
         watches = {m: stack.enter_context(Watching(m, b"watched/")) for m in cluster.members}
-        leases = {m: grant(m.client, seconds) for m in cluster.members}
-        alive = {m: stack.enter_context(KeepingAlive(m, leases[m], 0.1)) for m in cluster.members}
-        for member, lease in leases.items():
+        alive = {}
+        for member in cluster.members:
+            lease = grant(member.client, seconds)
+            alive[member] = stack.enter_context(KeepingAlive(member, lease, 0.1))
             member.client.put(b"leased/" + member.name.encode(), b"x", lease)
             alive[member].wait(0)
         leader.client.put(b"watched/a", b"before")

@@ -145,9 +145,6 @@ def test_a_lease_that_is_kept_alive_keeps_its_keys_and_one_that_is_not_loses_the
 
 
 def test_a_watcher_sees_the_keys_of_a_lease_go_under_one_revision(etcd: Etcd) -> None:
-    lease = grant(etcd, MIN_TTL).ID
-    for key in (b"w3", b"w1", b"w2"):
-        put(etcd, key, lease)
     create = WatchRequest(create_request=WatchCreateRequest(key=b"w", range_end=b"x", prev_kv=True))
     requests: queue.SimpleQueue[WatchRequest | None] = queue.SimpleQueue()
     requests.put(create)
@@ -158,6 +155,10 @@ def test_a_watcher_sees_the_keys_of_a_lease_go_under_one_revision(etcd: Etcd) ->
     )
     call = method(iter(requests.get, None), timeout=DEADLINE_SECONDS)
     assert next(call).created
+    lease = grant(etcd, MIN_TTL).ID
+    puts = [RequestOp(request_put=PutRequest(key=key, lease=lease)) for key in (b"w3", b"w1", b"w2")]
+    etcd.call("KV/Txn", TxnRequest(success=puts), TxnResponse)
+    assert [event.type for event in next(call).events] == [Event.PUT] * 3
     events: list[Event] = []
     while len(events) < 3:
         events += next(call).events
