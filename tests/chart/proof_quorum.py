@@ -135,6 +135,27 @@ def test_a_release_of_an_earlier_chart_upgrades_in_place(
         site.settle(2)
 
 
+@pytest.mark.parametrize("commit", ["1eedfd3", "1afb54e"])
+def test_a_rollback_to_an_earlier_chart_waits_for_a_member_that_is_down(
+    site: Site, tmp_path: Path, commit: str
+) -> None:
+    site.apply({}, chart=earlier_chart(commit, tmp_path / "earlier"))
+    members = site.settle(3)
+    site.until(lambda: ready_pods(site) == 3, "three ready pods")
+    site.apply({})
+    site.settle(3)
+    with witnessed(site) as witness:
+        site.crash("store-0")
+        site.helm("rollback", "store", "1")
+        site.until(lambda: witness.outages or WAITS in site.log("store-2"), "store-2 to wait")
+        witness.await_write()
+        site.until_said("store-2", "updating store-0 first")  # its ConfigMaps are gone
+        site.kubelet.held.clear()
+        assert site.settle(3) == members
+    site.until(lambda: ready_pods(site) == 3, "three ready pods")
+    site.apply({})  # Helm takes back what it has kept
+
+
 def ready_pods(site: Site) -> int:
     return site.api.get("statefulsets/store")["status"].get("readyReplicas", 0)
 
@@ -156,3 +177,14 @@ def test_a_replaced_record_and_a_reinstall_without_one_volume_keep_the_cluster(s
     site.kubelet.held.clear()
     site.settle(3)
     assert site.value("store-0", "greeting") == "hello"
+
+
+def test_the_pods_of_an_uninstalled_release_end_though_it_is_installed_again(site: Site) -> None:
+    site.apply({})
+    members = site.settle(3)
+    site.crash("store-0")
+    site.helm("uninstall", "store")
+    site.apply({})
+    site.kubectl("delete", "pods", "--all")  # as a garbage collector that is late
+    site.kubelet.held.clear()
+    assert site.settle(3) == members

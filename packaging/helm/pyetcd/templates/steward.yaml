@@ -14,11 +14,13 @@ metadata:
   name: {{ $name }}-founding
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 ---
+# Helm keeps the account and its rights, because the stewards need them during a rollback to a chart that has none.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}-steward
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
+  annotations: {helm.sh/resource-policy: keep}
 {{- if include "pyetcd.isOn" (.Values.rbac).create }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,6 +28,7 @@ kind: Role
 metadata:
   name: {{ $name }}-steward
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
+  annotations: {helm.sh/resource-policy: keep}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $name }}], verbs: [get]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-founding], verbs: [get, patch]}
@@ -45,6 +48,7 @@ kind: RoleBinding
 metadata:
   name: {{ $name }}-steward
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
+  annotations: {helm.sh/resource-policy: keep}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-steward}
 subjects:
   {{- range list (printf "%s-steward" $name) .Values.serviceAccountName | compact | uniq }}

@@ -28,6 +28,7 @@ class Gone(OSError):
 
 
 class StatefulSet(NamedTuple):
+    uid: str
     replicas: int
     is_protected: bool
     selector: str
@@ -45,6 +46,7 @@ def stateful_set() -> StatefulSet:
     found = _ask("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{SET}")
     metadata, spec = found["metadata"], found["spec"]
     return StatefulSet(
+        metadata["uid"],
         0 if "deletionTimestamp" in metadata else spec["replicas"],
         metadata.get("annotations", {}).get("pyetcd/protect-quorum") != "false",
         ",".join(map("=".join, spec["selector"]["matchLabels"].items())),
@@ -53,8 +55,18 @@ def stateful_set() -> StatefulSet:
 
 
 def pods(owner: StatefulSet) -> dict[str, Pod]:
+    """Leave out the pods of an uninstalled release that had the same name."""
     found = _ask("GET", f"{_CORE}/pods?labelSelector={owner.selector}")["items"]
-    return {each["metadata"]["name"]: _pod(each["metadata"], each["status"], owner) for each in found}
+    return {
+        each["metadata"]["name"]: _pod(each["metadata"], each["status"], owner)
+        for each in found
+        if not _has_other_owner(each["metadata"], owner)
+    }
+
+
+def _has_other_owner(metadata: Any, owner: StatefulSet) -> bool:
+    references = metadata.get("ownerReferences", ())
+    return any(each.get("controller") and each["uid"] != owner.uid for each in references)
 
 
 def _pod(metadata: Any, status: Any, owner: StatefulSet) -> Pod:

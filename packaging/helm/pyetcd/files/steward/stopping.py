@@ -61,7 +61,7 @@ def _protected_view() -> rules.View | None:
         say(f"stopping without regard to the quorum, because the release seems to be gone: {error}")
         return None
     own = pods.get(POD)
-    if own is None or own.uid != os.environ["STEWARD_POD_UID"]:  # it was deleted by force
+    if own is None or own.uid != os.environ["STEWARD_POD_UID"]:  # it was deleted by force, or uninstalled
         return None
     # Without a deadline, a probe has failed or the node shuts down.
     if own.deadline is None or own.deadline - time.time() < STOP_SECONDS:
