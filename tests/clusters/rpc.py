@@ -121,7 +121,7 @@ class Client:
         found = self.range(key, serializable=serializable, seconds=seconds).kvs
         return found[0].value if found else None
 
-    def status(self, seconds: float = CALL_SECONDS) -> StatusResponse:
+    def status(self, seconds: float = 2.0) -> StatusResponse:
         return self.ask("Maintenance/Status", StatusRequest(), StatusResponse, seconds)
 
     def hash_kv(self, revision: int) -> HashKVResponse:
