@@ -25,6 +25,7 @@ def check_pages(report: Report, inspected: Inspection) -> bool:
         ends = f"it ends at byte {inspected.file_size}, the database has {needed} bytes"
         report.damage(path, f"the file is truncated: {ends}", RESTORE)
     problems: list[BadPage] = []
+    done = 0
 
     def on_problem(problem: BadPage) -> None:
         problems.append(problem)
@@ -35,7 +36,6 @@ def check_pages(report: Report, inspected: Inspection) -> bool:
         nonlocal done
         advance(done := done + len(visit.view.data), needed)
 
-    done = 0
     with reading("checking the pages") as advance:
         walked = inspected.walk(on_problem, on_page)
     if walked.has_freelist:
