@@ -22,8 +22,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.storage.bolt import Database, page
 from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, revision_key
+from pyetcd.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, parse_revision_key, revision_key
 from pyetcd.storage.snap import Snapshots
 from pyetcd.storage.wal import LogEntry, read_only
 from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
@@ -304,3 +305,20 @@ def test_a_full_disk_leaves_nothing_behind_before_the_log_is_begun(small: Path, 
         with pytest.raises(OSError, match="No space"):
             _restore(small, tmp_path / "cut", StepFiles(last, full))
         assert not (tmp_path / "cut").exists(), steps[last]
+
+
+def test_a_bump_counts_from_the_latest_revision_if_the_last_leaf_is_empty(utl: Utl, tmp_path: Path) -> None:
+    path = tmp_path / "damaged.db"
+    make_database(path, {KEY: {revision_key(main): bytes(500) for main in range(2, 50)}})
+    database = Database.open(OsFiles(), str(path), read_only=True)
+    branch = database.pages.branch(database.state.buckets[KEY].root)
+    assert branch is not None
+    *_, before, last = branch[1]
+    latest = parse_revision_key(database.pages.leaf(before)[0][-1])[0]
+    database.close()
+    with path.open("r+b") as file:
+        file.seek(last * database.pages.page_size)
+        file.write(page.header.pack(last, page.LEAF, 0, 0))
+    flags = ("--skip-hash-check", "--bump-revision=10", "--mark-compacted", f"--data-dir={tmp_path}/data")
+    assert utl("snapshot", "restore", str(path), *flags).code == 0
+    assert max(content(tmp_path / "data/member/snap/db")[KEY]) == revision_key(latest + 10)

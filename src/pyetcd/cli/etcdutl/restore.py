@@ -288,7 +288,10 @@ def bump_revision(backend: Backend, amount: int) -> None:
 
     Watchers of the old cluster then learn that they missed events. Like etcd, this writes an empty record.
     """
-    latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
+    latest, at = 0, backend.last_key  # which is empty if the last leaf is, whatever the others hold
+    while rows := backend.scan(schema.KEY, at, None, 10_000, 16 << 20):
+        latest = schema.parse_revision_key(rows[-1][0])[0]
+        at = rows[-1][0] + b"\0"
     fields = {"latest-revision": latest, "bump-amount": amount, "new-latest-revision": latest + amount}
     _log.info("bumping latest revision", fields)
     backend.put(schema.KEY, schema.revision_key(latest + amount), b"")
