@@ -184,6 +184,16 @@ def test_a_directory_is_not_replaced(stage: Stage) -> None:
     assert [ran.code for ran in runs] == [5, 5]
 
 
+def test_a_failed_write_names_the_file(stage: Stage) -> None:
+    stage.backups.blobs = [DATABASE, HASH]
+    path = stage.directory / "s"
+    for program in (stage.both.real, stage.both.ours):
+        Path(f"{path}.part").symlink_to("/dev/full")
+        ran = program("snapshot", "save", str(path), f"--endpoints={stage.endpoint}")
+        error = f"Error: could not write snapshot: write {path}.part: no space left on device"
+        assert (ran.code, ran.err.decode().splitlines()[-1]) == (5, error)
+
+
 def test_without_a_server_only_the_command_timeout_ends_it(both: Both, tmp_path: Path) -> None:
     line = ["snapshot", "save", str(tmp_path / "s"), "--endpoints=127.0.0.1:1", "--command-timeout=1s"]
     for program in (both.real, both.ours):

@@ -63,11 +63,11 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     try:
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
-        size, version = _receive(client, endpoint, fd, deadline)
+        size, version = _receive(client, endpoint, part, fd, deadline)
         try:
             os.fsync(fd)
         except OSError as error:
-            raise Exit(INTERRUPTED, f"could not fsync snapshot: {os_error(error)}") from None
+            raise Exit(INTERRUPTED, f"could not fsync snapshot: sync {part}: {os_error(error)}") from None
     finally:
         os.close(fd)
     fields: dict[str, str | int] = {
@@ -80,7 +80,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     return version
 
 
-def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tuple[int, str]:
+def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadline) -> tuple[int, str]:
     """Write the stream's blobs to `fd`. Return the byte count and the server's version. Raises Exit."""
     from pyetcd.cli.progress_bar import ProgressBar
     from pyetcd.client.snapshots import HASH_BYTES, SnapshotDigest
@@ -101,7 +101,8 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
             try:
                 file.write(blob)
             except OSError as error:
-                raise Exit(INTERRUPTED, f"could not write snapshot: {os_error(error)}") from None
+                words = f"write {part}: {os_error(error)}"
+                raise Exit(INTERRUPTED, f"could not write snapshot: {words}") from None
             size += len(blob)
             digest.update(blob)
             bar.expect(size + answer.number("remaining_bytes"))
