@@ -21,7 +21,10 @@ COLUMNS = 80  # used if the terminal reports no width
 class ProgressBar:
     """Shows progress towards `total` bytes or items. Only one thread may advance it at a time."""
 
-    def __init__(self, total: int, *, in_bytes: bool = False, out: TextIO | None = None) -> None:
+    def __init__(
+        self, total: int, *, in_bytes: bool = False, out: TextIO | None = None, label: str = ""
+    ) -> None:
+        self._label = f"{label}: " if label else ""
         self._out = sys.stderr if out is None else out
         self._total = total
         self._in_bytes = in_bytes
@@ -54,7 +57,7 @@ class ProgressBar:
     def _draw(self, end: str) -> None:
         seconds = max(time.monotonic() - self._started, 1e-9)
         share = min(1.0, self._done / self._total) if self._total > 0 else 0.0
-        counts = f"{self._amount(self._done)} / {self._amount(self._total)} "
+        counts = f"{self._label}{self._amount(self._done)} / {self._amount(self._total)} "
         rate = f" {share * 100:6.2f}% {self._amount(int(self._done / seconds))}/s"
         try:
             columns = os.get_terminal_size(self._out.fileno()).columns or COLUMNS

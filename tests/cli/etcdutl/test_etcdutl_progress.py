@@ -77,3 +77,4 @@ def test_commands_that_read_draw_a_bar_for_each_pass_over_a_large_database(
     for command, count in passes.items():
         lines = on_terminal(tmp_path, "xterm", *command).split("\r\n")
         assert ["100.00%" in line for line in lines if "%" in line] == [True] * count, lines
+        assert sum("verifying the pages: " in line for line in lines) == 1, lines

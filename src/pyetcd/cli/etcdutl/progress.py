@@ -24,7 +24,7 @@ class ByteProgress:
         self._what = what
         self.total = total
         self._done = 0
-        self._bar = ProgressBar(total, in_bytes=True)
+        self._bar = ProgressBar(total, in_bytes=True, label=what)
         self._next = time.monotonic() + EVERY_SECONDS
 
     def reached(self, done: int) -> None:
