@@ -101,11 +101,11 @@ class Server:
             self._began = time.monotonic()
             self._process = subprocess.Popen(self._command(), stdout=log, stderr=log)
 
-    def wait_healthy(self) -> float:
+    def wait_healthy(self, seconds: float = READY_TIMEOUT_SECONDS) -> float:
         """Wait until it is healthy, and return the seconds since it was started. Raises ServerFailed."""
         assert self._process is not None, "only what has begun gets healthy"
         while not is_healthy(self.port):
-            if self._process.poll() is not None or time.monotonic() - self._began > READY_TIMEOUT_SECONDS:
+            if self._process.poll() is not None or time.monotonic() - self._began > seconds:
                 text = (self._directory / "log").read_text(errors="replace")
                 self._process.kill()
                 raise ServerFailed(f"{self.kind} did not get ready; it said last:\n{text[-2000:]}")

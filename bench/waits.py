@@ -51,6 +51,7 @@ STEPS = {
 }
 START, HASH_KV, SAVE, OWN_SAVE, STATUS, RESTORE, CATCH_UP = STEPS
 FLOOR = "floor"
+CATCH_UP_SECONDS = 1800.0
 
 Figures = Iterator[tuple[str, float]]
 
@@ -107,7 +108,7 @@ class Steps:
         shutil.rmtree(restored)
 
     def _catch_up(self, kind: str) -> float:
-        """Return the time from a new learner's start until it has applied all of the leader's entries."""
+        """Return the time from a new learner's start until it serves a linearizable read."""
         leader = self._member
         run(self._programs, leader, "put-each", clients=256, conns=16, keys=KEPT_ENTRIES + 1000)
         with ExitStack() as stack:
@@ -121,7 +122,7 @@ class Steps:
             _warm(leader.database)
             stack.enter_context(_writing(leader))
             learner.begin()
-            seconds = learner.wait_healthy()  # it serves once it has applied the entry with its own name
+            seconds = learner.wait_healthy(CATCH_UP_SECONDS)
             if not learner.metric(RECEIVED):
                 raise ServerFailed(f"a learner of {kind} caught up without a snapshot")
         _output(self._etcdctl(BUILT, "member", "remove", id))
