@@ -48,6 +48,11 @@ class Turns(Generic[Item]):
     def __len__(self) -> int:
         return len(self._heap)
 
+    @property
+    def senders(self) -> int:
+        """An upper bound on the number of senders with items. Some may have had their last one served."""
+        return min(len(self._ends), len(self._heap))
+
     def items(self) -> list[tuple[int, Item]]:
         """Each item after its sender, in no order."""
         return [(sender, item) for _, _, sender, item in self._heap]

@@ -185,3 +185,13 @@ def test_a_full_queue_refuses_only_backlogs_and_counts_why(tmp_path):
             assert member.flow_reasons.refusals.rows() == [("too many pending writes", 6, "10.0.0.1:1")]
 
     asyncio.run(work())
+
+
+def test_the_writes_of_many_light_senders_get_no_other_refused(tmp_path):
+    async def work():
+        async with serving(configured(tmp_path, memory_budget_bytes=20 * LARGE), UnsyncedFiles()) as member:
+            light = [put_by(member, port, 60_000) for port in range(2, 602)]
+            heavy = [put_by(member, 1, LARGE) for _ in range(10)]
+            assert len({answer.revision for answer in await asyncio.gather(*light, *heavy)}) == 610
+
+    asyncio.run(work())

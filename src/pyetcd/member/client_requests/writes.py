@@ -133,8 +133,7 @@ class Writes:
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
-        is_full = self._waiters.bytes > self._pending_bytes_max or len(self._waiters) >= MAX_WAITING
-        if is_full and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
+        if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
         if self._quota.admit is not None:  # `autopilot/gate.py`, with --autopilot or --prefix-quota
             try:
@@ -149,6 +148,11 @@ class Writes:
         data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
         self._consensus.propose(data, sender)
         return data
+
+    def _is_full(self) -> bool:
+        """The wire makes no light sender wait, so their bytes must not get another's write refused."""
+        excess = self._waiters.bytes - self._pending_bytes_max
+        return (excess > 0 and excess > self._consensus.light_bytes()) or len(self._waiters) >= MAX_WAITING
 
     def _too_many(self, reason: str, meta: Meta | None) -> EtcdError:
         self._reasons.refusals.note(reason, meta)

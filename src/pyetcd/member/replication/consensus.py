@@ -155,6 +155,9 @@ class Consensus:
     def backlog_bytes(self, connection: int) -> int:
         return self._queue.backlog_bytes(connection)
 
+    def light_bytes(self) -> int:
+        return self._queue.light_bytes()
+
     def waiting_by_connection(self) -> dict[int, int]:
         """The size of the queued proposals of each client connection. This visits them all."""
         sizes: dict[int, int] = {}

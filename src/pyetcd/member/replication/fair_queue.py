@@ -44,6 +44,11 @@ class FairQueue:
         self._schedule()
         return self._turns.backlog(sender)
 
+    def light_bytes(self) -> int:
+        """What the senders may have queued together while each of them is light."""
+        self._schedule()
+        return self._turns.senders * turns.LIGHT_BYTES
+
     def held_back(self) -> list[bytes]:
         """The proposals that did not fit into a batch."""
         return [data for _, data in self._turns.items()]
