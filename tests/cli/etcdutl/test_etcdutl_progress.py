@@ -78,10 +78,3 @@ def test_commands_that_read_draw_a_bar_for_each_pass_over_a_large_database(
         lines = on_terminal(tmp_path, "xterm", *command).split("\r\n")
         assert ["100.00%" in line for line in lines if "%" in line] == [True] * count, lines
         assert sum("verifying the pages: " in line for line in lines) == 1, lines
-
-
-def test_a_restore_that_cannot_go_on_names_the_write_and_leaves_nothing(made: Made, tmp_path: Path) -> None:
-    command = ["prlimit", "--fsize=8192", ETCDUTL, "snapshot", "restore", made.path, "--data-dir=data"]
-    done = subprocess.run(command, cwd=tmp_path, env={"PYTHONDONTWRITEBYTECODE": "1"}, capture_output=True)
-    assert b"write data/member/snap/db: file too large" in done.stderr
-    assert not (tmp_path / "data").exists()

@@ -230,7 +230,7 @@ class Restoration:
                 for at in range(0, length, COPY_BYTES):
                     data = files.pread(source, min(COPY_BYTES, length - at), at)
                     previous, hashing = hashing, thread.submit(digest.update, data)
-                    _write(file, data, target)
+                    file.write(data)
                     previous.result()
                     progress.reached(file.size)
             files.fdatasync(copy)
@@ -281,13 +281,6 @@ class Restoration:
             wal.save_snapshot(last, BOOTSTRAP_TERM, conf_state)
         finally:
             wal.close()
-
-
-def _write(file: StreamedFile, data: bytes, path: str) -> None:
-    try:
-        file.write(data)
-    except OSError as error:
-        raise CannotRestore(said("write", path, error)) from None
 
 
 def bump_revision(backend: Backend, amount: int) -> None:
