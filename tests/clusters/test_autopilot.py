@@ -290,10 +290,12 @@ def test_healing_needs_no_user_and_works_over_tls_beside_a_go_leader(tmp_path: P
 
 def test_a_learner_that_exceeds_its_quota_raises_the_alarm_only_once_it_votes(start: Start) -> None:
     cluster = start([OURS], 1, unsafe_no_fsync=True)
-    voter, learner = cluster.members[0], cluster.announce(OURS, learner=True)
+    [voter] = cluster.members
+    voter.client.put(b"large", VALUE)  # the learner applies this before it knows that it is one
+    learner = cluster.announce(OURS, learner=True)
     learner.flags |= {"autopilot": "true", "quota-backend-bytes": str(len(VALUE))}
     voter.client.put(b"large", VALUE)
-    cluster.join(learner)  # an alarm of its own would be proposed as it applies that put
+    cluster.join(learner)  # an alarm of its own would be proposed as it applies those puts
     assert not learner.output.has("raising alarm")
     assert refusal(voter, b"large") == ""
     cluster.promote(learner)

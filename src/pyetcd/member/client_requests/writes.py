@@ -325,8 +325,8 @@ class Writes:
     def raise_no_space(self) -> None:
         if self._raising_alarm or self._alarms.no_space or self._config.shadow:
             return
-        if self._config.autopilot and self._cluster.is_local_learner:
-            return  # it replays history that the voters have compacted, and its autopilot frees that too
+        if self._config.autopilot and self._id not in self._node.config.voters:
+            return  # a new member replays history that the voters have compacted, and will free it too
         alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)
 
         def done(token: None, answer: Answer | None, error: Exception | None) -> None:
