@@ -18,6 +18,12 @@ UNIT = ROOT / "packaging/systemd/etcd.service"
 ETCD = Path(sys.executable).parent / "etcd"
 EXPOSURE_MAX = 15  # of 100, systemd's own figure; 92 is a unit without any of this
 PR_SET_MDWE = 65
+# Runs a command with what MemoryDenyWriteExecute= asks of the kernel.
+DENYING = f"""
+import ctypes, os, sys
+assert ctypes.CDLL(None).prctl({PR_SET_MDWE}, 1, 0, 0, 0) == 0
+os.execv(sys.argv[1], sys.argv[1:])
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -45,17 +51,11 @@ def test_systemd_calls_it_hardened() -> None:
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
-def _deny() -> None:
-    """What MemoryDenyWriteExecute= asks of the kernel, where it can do it by itself."""
-    ctypes.CDLL(None).prctl(PR_SET_MDWE, 1, 0, 0, 0)
-
-
 def test_etcd_runs_where_memory_is_never_written_and_executed() -> None:
     if ctypes.CDLL(None).prctl(PR_SET_MDWE + 1, 0, 0, 0, 0) < 0:
         missing("kernel", "denying writable code needs Linux 6.3")
     done = subprocess.run(
-        [str(ETCD), "--version"],
-        preexec_fn=_deny,
+        [sys.executable, "-c", DENYING, str(ETCD), "--version"],
         capture_output=True,
         text=True,
         timeout=60,

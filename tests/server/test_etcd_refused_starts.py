@@ -4,25 +4,20 @@ from __future__ import annotations
 
 import errno
 import json
-import resource
 import socket
 import subprocess
-from collections.abc import Callable
+from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.server.refusals import REFUSALS, heading
 from tests.interop.servers import ETCD, free_port
 
 
-def refused(
-    data: Path, client_url: str, *flags: str, before: Callable[[], object] | None = None
-) -> dict[str, object]:
-    """The last line of a start that ended. `before`: done by the process before it becomes a member."""
+def refused(data: Path, client_url: str, *flags: str, before: Sequence[str] = ()) -> dict[str, object]:
+    """The last line of a start that ended. `before` precedes its command."""
     urls = [f"--listen-client-urls={client_url}", f"--advertise-client-urls={client_url}"]
     command = [str(ETCD), f"--data-dir={data}", "--listen-peer-urls=http://127.0.0.1:0", *urls, *flags]
-    ended = subprocess.run(
-        command, stderr=subprocess.PIPE, text=True, timeout=60, preexec_fn=before, check=False
-    )
+    ended = subprocess.run([*before, *command], stderr=subprocess.PIPE, text=True, timeout=60, check=False)
     assert ended.returncode == 1, ended.stderr
     assert not data.exists()
     last: dict[str, object] = json.loads(ended.stderr.splitlines()[-1])
@@ -46,9 +41,7 @@ def test_a_certificate_that_is_not_there(tmp_path: Path) -> None:
 
 
 def test_a_limit_of_descriptors_that_leaves_none_for_clients(tmp_path: Path) -> None:
-    def limit() -> None:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (150, 150))
-
+    limit = ["prlimit", "--nofile=150"]  # with a `preexec_fn`, gRPC's threads can abort the forked child
     last = refused(tmp_path / "d", f"http://127.0.0.1:{free_port()}", before=limit)
     assert last["msg"] == "file descriptor limit of etcd process is too low; please set higher"
     assert (last["limit"], last["recommended-limit"]) == (150, 150)
