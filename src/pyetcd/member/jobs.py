@@ -127,7 +127,7 @@ class Jobs:
 
         Set `goes_first` for a job that the log or the cluster waits for. A client's job has its `meta`, the
         `call` that it answers, and the `kept_bytes` of its slices so far. With `queues`, each slice
-        needs room for `wanted_bytes` more. Without, it needs none until the job keeps much.
+        needs room for `wanted_bytes` more. Without, it needs none until it or its connection keeps much.
         """
         running = _Running(job, done, failed, goes_first, call, meta, queues, is_small, wanted_bytes)
         self._all[running] = None
@@ -221,7 +221,7 @@ class Jobs:
     def _slice(self, running: _Running) -> None:
         if running not in self._all:
             return
-        if running.needs_room and not self._may_go_on(running):
+        if (running.needs_room or self._keeps_much(running)) and not self._may_go_on(running):
             self._park(running)
             return
         self.awaited()  # discard a wait left over from other code
@@ -258,6 +258,14 @@ class Jobs:
         if change and running.meta is not None:
             running.kept_bytes += change
             self.budget.keep(running.meta, change)
+
+    def _keeps_much(self, running: _Running) -> bool:
+        """Whether it builds a call's answer while its connection's jobs together keep much.
+
+        Each of many sorted lists would otherwise keep a slice before it needs room.
+        """
+        meta, much = running.meta, max(self.budget.size_bytes // 4, LIGHT_BYTES)
+        return running.call is not None and meta is not None and self.budget.kept_by(meta) > much
 
     def _has_room(self, running: _Running) -> bool:
         meta = running.meta
