@@ -6,7 +6,9 @@ import asyncio
 
 import pytest
 
+from pyetcd._native import Meta
 from pyetcd.member.jobs import MAX_RUNNING, Job, Jobs
+from pyetcd.member.response_budget import ResponseBudget
 from tests.member import virtual_time
 
 SLICES = 5
@@ -54,5 +56,25 @@ def test_what_the_log_waits_for_does_not_wait_for_clients() -> None:
             await asyncio.sleep(0)
         assert ended == [SLICES]
         jobs.close()
+
+    virtual_time.run(scenario())
+
+
+def test_many_jobs_of_a_connection_that_each_keep_one_slice_stay_within_the_share() -> None:
+    async def scenario() -> None:
+        loop, meta = asyncio.get_running_loop(), Meta(peer="10.0.0.1:1", authority="", headers=[])
+        jobs = Jobs(loop, ResponseBudget(loop, 16 << 20))
+        held: list[int] = []
+        jobs.kept = lambda: len(held) * 500_000
+
+        def sorting() -> Job[int]:
+            held.append(jobs.budget.kept_bytes)
+            return (yield from counting())
+
+        ends = [loop.create_future() for _ in range(80)]
+        for call, end in enumerate(ends):
+            jobs.start(sorting(), end.set_result, end.set_exception, call=call, meta=meta, queues=False)
+        assert await asyncio.gather(*ends) == [SLICES] * 80
+        assert 0 < max(held) <= jobs.budget.size_bytes
 
     virtual_time.run(scenario())

@@ -22,8 +22,6 @@ import signal
 import sys
 from collections.abc import Callable
 
-from pyetcd.runtime.collector import COLLECTED_AFTER
-
 UNNOTICED = (
     signal.SIGUSR1,
     signal.SIGUSR2,
@@ -40,6 +38,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
+    from pyetcd.runtime.collector import COLLECTED_AFTER
+
     gc.set_threshold(COLLECTED_AFTER)
     from pyetcd.cli.etcd import main
 

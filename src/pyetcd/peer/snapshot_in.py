@@ -224,6 +224,7 @@ class _Reception:
         total = len(rest)
         if rest:
             await self._write(sink, rest)
+            self._counters.received_bytes += len(rest)
         while True:
             chunk = await self._chunk()
             if chunk is None:

@@ -29,7 +29,6 @@ class ReceivedDatabase:
         `attempt` must be unique, because an earlier attempt at the same snapshot may still be cleaning up.
         """
         self.path = f"{directory}/{index:016x}.snap.db"
-        self.size = 0
         self._files = files
         self._directory = directory
         self._index = index
@@ -40,6 +39,10 @@ class ReceivedDatabase:
         self._fd: int | None = fd
         self._file = StreamedFile(files, fd)
 
+    @property
+    def size(self) -> int:
+        return self._file.size
+
     def write(self, chunk: bytes) -> None:
         """Append a chunk. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is not None, "the end has been written"
@@ -48,7 +51,6 @@ class ReceivedDatabase:
             self._file.write(chunk)
         except OSError as error:
             raise named(error, self._unfinished) from None
-        self.size += len(chunk)
 
     def _look_at(self, chunk: bytes) -> None:
         if not self._whole:

@@ -226,12 +226,11 @@ class Restoration:
         try:
             file = StreamedFile(files, copy)
             with ThreadPoolExecutor(1) as thread:
-                hashing = thread.submit(digest.update, b"")
                 for at in range(0, length, COPY_BYTES):
                     data = files.pread(source, min(COPY_BYTES, length - at), at)
-                    previous, hashing = hashing, thread.submit(digest.update, data)
+                    hashing = thread.submit(digest.update, data)
                     file.write(data)
-                    previous.result()
+                    hashing.result()
                     progress.reached(file.size)
             files.fdatasync(copy)
         finally:
@@ -288,10 +287,7 @@ def bump_revision(backend: Backend, amount: int) -> None:
 
     Watchers of the old cluster then learn that they missed events. Like etcd, this writes an empty record.
     """
-    latest, at = 0, backend.last_key  # which is empty if the last leaf is, whatever the others hold
-    while rows := backend.scan(schema.KEY, at, None, 10_000, 16 << 20):
-        latest = schema.parse_revision_key(rows[-1][0])[0]
-        at = rows[-1][0] + b"\0"
+    latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
     fields = {"latest-revision": latest, "bump-amount": amount, "new-latest-revision": latest + amount}
     _log.info("bumping latest revision", fields)
     backend.put(schema.KEY, schema.revision_key(latest + amount), b"")

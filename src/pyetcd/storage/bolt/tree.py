@@ -232,6 +232,8 @@ class Pages:
             branch = self.branch(page_id)
             if branch is None:
                 keys = self.leaf(page_id)[0]
+                if not keys:  # no writer leaves an empty leaf beside others, but such a file opens
+                    keys = [found[-1] for found, _ in self.leaves(bucket) if found]
                 return keys[-1] if keys else None
             page_id = branch[1][-1]
         raise self.corrupt(bucket.root, NO_LEAF)

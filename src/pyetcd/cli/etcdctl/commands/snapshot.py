@@ -89,7 +89,7 @@ def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadli
 
     bar = ProgressBar(0, in_bytes=True)
     digest, file = SnapshotDigest(), StreamedFile(OsFiles(), fd)
-    size, version, first = 0, "", True
+    version, first = "", True
     try:
         for message in messages(client, SNAPSHOT, lite.Message("etcdserverpb.SnapshotRequest"), deadline):
             answer = lite.decode("etcdserverpb.SnapshotResponse", message)
@@ -103,9 +103,8 @@ def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadli
             except OSError as error:
                 words = f"write {part}: {os_error(error)}"
                 raise Exit(INTERRUPTED, f"could not write snapshot: {words}") from None
-            size += len(blob)
             digest.update(blob)
-            bar.expect(size + answer.number("remaining_bytes"))
+            bar.expect(file.size + answer.number("remaining_bytes"))
             bar.advance(len(blob))
     except CallError as error:
         note: dict[str, str | int] = {"error": error.as_grpc()}
@@ -117,11 +116,11 @@ def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadli
     finally:
         bar.close()
     notes.info("completed snapshot read; closing", {}, caller=f"{READER}:302", logger="client")
-    if size % SECTOR_BYTES != HASH_BYTES:
-        raise Exit(INTERRUPTED, f"sha256 checksum not found [bytes: {size}]")
+    if file.size % SECTOR_BYTES != HASH_BYTES:
+        raise Exit(INTERRUPTED, f"sha256 checksum not found [bytes: {file.size}]")
     if mismatch := digest.mismatch():
         raise Exit(INTERRUPTED, mismatch)
-    return size, version
+    return file.size, version
 
 
 def _rename(part: str, path: str) -> None:
