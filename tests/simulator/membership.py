@@ -4,8 +4,8 @@
 machine of one that was removed. `Reconfiguring` asks for the changes. It repeats a request whose outcome is
 unknown until the member list shows it, so that no forgotten request strikes later.
 
-With the autopilot, the operator never touches the machine of a member that has lost its data. The other
-changes go on while it is healed, and some race with the autopilot's.
+With the autopilot, the operator leaves the machine of a member that has lost its data alone, unless they add
+it again as a voter. The other changes go on while it is healed, and some race with the autopilot's.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
+from pyetcd.cluster.heirs import is_heir
 from pyetcd.cluster.members import Member
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
@@ -28,6 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.history import Violation
 from tests.simulator.client import CallFailed, may_have_happened, unary
 from tests.simulator.cluster import MACHINES, Cluster
+from tests.simulator.healing import moved_aside
 from tests.simulator.machine import Machine
 from tests.simulator.shadowing import Shadowing
 from tests.simulator.surroundings import Surroundings
@@ -234,11 +236,19 @@ class Reconfiguring:
             await self._add(machine)
 
     async def _replace_too(self, machine: Machine) -> None:
-        """Remove and add a member that the autopilot is healing."""
+        """Remove and add a member that the autopilot is healing.
+
+        A member gives its data up only for a learner. For a new voter, the operator must clear the machine.
+        """
         cluster = self._cluster
         await self._remove(machine.member_id)
         while machine is cluster.lost and cluster.listed(machine) is None:
             await self._add(machine)
+        listed, image = cluster.listed(machine), cluster.lost_image
+        if machine is cluster.lost and listed is not None and listed.id != machine.member_id:
+            keeps_data = image and not moved_aside(machine, image)
+            if keeps_data and not listed.is_learner and not is_heir(listed.id):
+                cluster.retire(machine)
 
     async def _update(self) -> None:
         """Give a member the peer URL that it has."""
