@@ -10,10 +10,8 @@ from __future__ import annotations
 
 import argparse
 import datetime
-import subprocess
 import sys
 from collections.abc import Sequence
-from importlib.metadata import version
 from pathlib import Path
 
 from bench import archive, plot, recovery, starts
@@ -21,7 +19,7 @@ from bench.elections import elections
 from bench.large import expire, large, watcher_memory
 from bench.load import LoadFailed
 from bench.machine import describe
-from bench.programs import REPOSITORY, NotBuilt, build
+from bench.programs import ETCD, REPOSITORY, NotBuilt, build, pyetcd_version
 from bench.report import as_json, as_markdown
 from bench.results import Run
 from bench.rounds import Settings, progress, repeated
@@ -40,8 +38,6 @@ from bench.workloads import (
     TOGETHER,
     WATCHER_MEMORY,
 )
-
-ETCD = "3.7.5"  # what bench/go/go.mod pins
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -73,14 +69,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(failure, file=sys.stderr)
         return 1
     return 0
-
-
-def pyetcd_version() -> str:
-    """The package's version and, in a clone, the commit."""
-    commit = subprocess.run(
-        ["git", "rev-parse", "--short", "HEAD"], cwd=REPOSITORY, capture_output=True, text=True
-    )
-    return version("pyetcd") + (f" ({commit.stdout.strip()})" if commit.returncode == 0 else "")
 
 
 def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench.machine import describe
-from bench.programs import REPOSITORY, NotBuilt, Programs, build
+from bench.programs import ETCD, REPOSITORY, NotBuilt, Programs, build, pyetcd_version
 from bench.servers import KINDS
 
 
@@ -58,9 +58,10 @@ def table(names: Sequence[str], figures: Sequence[str], rows: Iterable[Iterable[
 
 
 def write_page(path: Path, programs: Programs, title: str, *paragraphs: str) -> str:
-    """Write the page, with the machine below its title, and return it."""
+    """Write the page, with the machine and the versions below its title, and return it."""
     machine = describe(programs.go_version)
     hardware = f"{machine.cpu}, {machine.cores} cores, {machine.memory_gib:g} GiB, {machine.python}."
-    text = "\n\n".join([f"# {title}", hardware, *paragraphs]) + "\n"
+    versions = f"Run from pyetcd {pyetcd_version()}, with Go etcd {ETCD}."
+    text = "\n\n".join([f"# {title}", f"{hardware} {versions}", *paragraphs]) + "\n"
     path.write_text(text)
     return text

@@ -9,8 +9,10 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
+from importlib.metadata import version
 from pathlib import Path
 
+ETCD = "3.7.5"  # what bench/go/go.mod pins
 REPOSITORY = Path(__file__).parents[1]
 GO_MODULE = REPOSITORY / "bench" / "go"
 BUILT = REPOSITORY / "build" / "bench"
@@ -54,3 +56,11 @@ def build(tools: Sequence[str] = ()) -> Programs:
             place = module.relative_to(REPOSITORY)
             raise NotBuilt(f"{version} could not build the programs in {place}: {last[0]}")
     return Programs(BUILT / "goetcd", BUILT / "etcd", BUILT / "load", version)
+
+
+def pyetcd_version() -> str:
+    """The package's version and, in a clone, the commit."""
+    commit = subprocess.run(
+        ["git", "rev-parse", "--short", "HEAD"], cwd=REPOSITORY, capture_output=True, text=True
+    )
+    return version("pyetcd") + (f" ({commit.stdout.strip()})" if commit.returncode == 0 else "")
