@@ -50,7 +50,7 @@ impl Description {
         }
     }
 
-    /// The unsent responses of the connection. A description that Python has made has none.
+    /// The seat of the connection. A description that Python has made has none.
     pub fn seat(&self) -> Option<&Arc<Seat>> {
         self.charge.as_ref().map(Charge::seat)
     }
