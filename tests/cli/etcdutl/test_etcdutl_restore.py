@@ -307,6 +307,21 @@ def test_a_full_disk_leaves_nothing_behind_before_the_log_is_begun(small: Path, 
         assert not (tmp_path / "cut").exists(), steps[last]
 
 
+def test_a_failed_read_names_the_snapshot(utl: Utl, tmp_path: Path) -> None:
+    (tmp_path / "backups").mkdir()
+    ran = utl("snapshot", "restore", "backups", "--data-dir=new")
+    assert ran.err.endswith("Error: read backups: is a directory\n")
+
+
+def test_a_failed_write_names_the_data_directory(utl: Utl, small: Path, monkeypatch) -> None:
+    def refuse(*arguments) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(OsFiles, "pwrite", refuse)
+    ran = utl("snapshot", "restore", str(small), "--data-dir=new", "--skip-hash-check")
+    assert ran.err.endswith("Error: write new: no space left on device\n")
+
+
 def test_a_bump_counts_from_the_latest_revision_if_the_last_leaf_is_empty(utl: Utl, tmp_path: Path) -> None:
     path = tmp_path / "damaged.db"
     make_database(path, {KEY: {revision_key(main): bytes(500) for main in range(2, 50)}})

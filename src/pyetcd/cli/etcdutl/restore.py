@@ -111,7 +111,8 @@ def restore(call: Invocation) -> None:
     except (BadStart, CannotRestore, WalError) as error:
         raise Exit(ERROR, str(error)) from None
     except OSError as error:
-        raise Exit(ERROR, said("open", error.filename or wanted.data_dir, error)) from None
+        action = "open" if error.filename else "write"
+        raise Exit(ERROR, said(action, error.filename or wanted.data_dir, error)) from None
 
 
 def _names_archive(call: Invocation) -> bool:
@@ -201,6 +202,7 @@ class Restoration:
         source = files.open(wanted.snapshot)
         try:
             size = files.size(source)
+            stored = self._read(source, HASH_BYTES, max(size - HASH_BYTES, 0))
             if size < HASH_BYTES:
                 raise CannotRestore(
                     with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source)
@@ -212,11 +214,16 @@ class Restoration:
             length = size - HASH_BYTES if has_hash else size
             self._make_directory(wanted.snap_dir)
             found = self._copy_bytes(source, target, length)
-            stored = files.pread(source, HASH_BYTES, length)
         finally:
             files.close(source)
         if has_hash and not wanted.skip_hash_check and found != stored:
             raise self._bad_snapshot(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
+
+    def _read(self, source: int, size: int, at: int) -> bytes:
+        try:
+            return self._files.pread(source, size, at)
+        except OSError as error:
+            raise CannotRestore(said("read", self._wanted.snapshot, error)) from None
 
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
         """Copy `length` bytes and return their SHA-256, which a second thread computes meanwhile."""
@@ -227,7 +234,7 @@ class Restoration:
             file = StreamedFile(files, copy)
             with ThreadPoolExecutor(1) as thread:
                 for at in range(0, length, COPY_BYTES):
-                    data = files.pread(source, min(COPY_BYTES, length - at), at)
+                    data = self._read(source, min(COPY_BYTES, length - at), at)
                     hashing = thread.submit(digest.update, data)
                     file.write(data)
                     hashing.result()
