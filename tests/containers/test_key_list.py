@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import random
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
@@ -99,6 +100,14 @@ def test_keys_of_any_order_are_sorted(keys: list[bytes], chance: random.Random) 
     for key in keys:
         chance.choice(batches).append(key)
     assert list(finish(in_order(batches))) == sorted(keys)
+
+
+def test_sorting_searches_about_once_for_each_key(monkeypatch) -> None:
+    search = Mock(wraps=key_list.bisect_left)
+    monkeypatch.setattr(key_list, "bisect_left", search)
+    keys = [b"%04d" % number for number in random.Random(1).sample(range(500), 500)]
+    assert list(finish(in_order([keys]))) == sorted(keys)
+    assert 0 < search.call_count < 2 * len(keys)
 
 
 def check_block(block: Block, keys: list[bytes]) -> None:

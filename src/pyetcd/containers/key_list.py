@@ -27,9 +27,9 @@ FEW = 8  # fewer keys than this are added to a chunk, or removed from it, one by
 PARTED_CHUNKS = 16  # in one slice of `parted`: about 1 ms
 JOINED_CHUNKS = 64
 FREED_CHUNKS = 16  # per step: about 2 ms if their keys are freed too
-RUN_KEYS = 16_384  # sorted in one step of about 5 ms
-SAMPLED_KEYS = 256  # every n-th key is sampled to choose where the runs are cut
-MERGED_SAMPLES = 8  # between two cuts: about 2,000 keys are merged in one slice
+RUN_KEYS = 4096  # dealt out in one step of `in_order`: about 2 ms
+SAMPLED_KEYS = 256  # every n-th key is sampled to choose where the key space is cut
+MERGED_SAMPLES = 24  # between two cuts: about 6,000 keys are sorted in one slice
 
 
 class Block:
@@ -377,30 +377,27 @@ class KeyList:
 def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
     """Sort the keys of all batches in slices.
 
-    Sorting three million keys at once takes 3 s. This job sorts short runs, then merges them one part of the
-    key space at a time.
+    Sorting three million keys at once takes 3 s. This job is a sample sort: it cuts the key space into
+    parts of similar size, deals the keys out to them, and sorts one part at a time.
     """
     runs: list[list[bytes]] = []
     samples: list[bytes] = []
     for batch in batches:
+        samples += batch[SAMPLED_KEYS // 2 :: SAMPLED_KEYS]
         for first in range(0, len(batch), RUN_KEYS):
-            run = untracked(sorted_bytes(batch[first : first + RUN_KEYS]))
-            runs.append(run)
-            samples += run[SAMPLED_KEYS::SAMPLED_KEYS]
+            runs.append(untracked(batch[first : first + RUN_KEYS]))
             yield
-    samples.sort()
-    keys = KeyList()
-    begun = [0] * len(runs)
-    for cut in [*samples[MERGED_SAMPLES::MERGED_SAMPLES], None]:
-        part: list[bytes] = []
-        for at, run in enumerate(runs):
-            upto = len(run) if cut is None else bisect_left(run, cut, begun[at])
-            part += run[begun[at] : upto]
-            begun[at] = upto
-        keys.merge(sorted_bytes(part))
+    cuts = sorted_bytes(samples)[MERGED_SAMPLES::MERGED_SAMPLES]
+    parts: list[list[bytes]] = [untracked([]) for _ in range(len(cuts) + 1)]
+    for run in runs:
+        for key in run:
+            parts[bisect_left(cuts, key)].append(key)
+        run.clear()
         yield
-    while runs:
-        runs.pop()
+    keys = KeyList()
+    for part in parts:
+        keys.merge(sorted_bytes(part))
+        part.clear()
         yield
     return keys
 
