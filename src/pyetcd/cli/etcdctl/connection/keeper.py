@@ -18,7 +18,7 @@ from pyetcd.proto.lite import Message
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
 FIRST_ANSWER_SECONDS = 5.0  # the TTL assumed before the first response, if there is no dial timeout
-RETRY_SECONDS = 0.5
+RETRY_SECONDS = 0.5  # from the start of one attempt to the next
 SLICE_SECONDS = 0.1
 
 
@@ -46,6 +46,7 @@ class Keeper:
     def run(self) -> None:
         """Renew until the lease expires, is revoked or cannot be renewed, or until `stop` is called."""
         while not (self._alive.passed() or self._stopped.is_set()):
+            retry = Deadline(RETRY_SECONDS)
             try:
                 stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline())
                 try:
@@ -56,7 +57,7 @@ class Keeper:
             except (RpcError, CallError, TimeoutError):
                 if not self._stopped.is_set():
                     self._session.client.next_endpoint()
-            self._pause(RETRY_SECONDS)
+            self._pause(retry.left() or 0.0)
 
     def stop(self) -> None:
         """Make `run` return, from another thread. The lease remains until it expires."""
@@ -79,7 +80,9 @@ class Keeper:
     def _patience(self) -> float | None:
         """Return the timeout for one response. It leaves time to try the other endpoints, if any."""
         left = self._alive.left()
-        return left / 2 if left is not None and self._session.client.has_others else left
+        if left is None or not self._session.client.has_others:
+            return left
+        return min(left, max(left / 2, RETRY_SECONDS))
 
     def _pause(self, seconds: float) -> None:
         left = self._alive.left()

@@ -1,0 +1,48 @@
+"""A lease outlasts an election that ends within its TTL. The clock and the members are fakes."""
+
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from pyetcd.cli.etcdctl.connection.keeper import Keeper
+from pyetcd.proto.rpc_pb2 import LeaseKeepAliveResponse
+
+TTL = 4
+
+
+class Electing:
+    """Members that answer the first renewal, and the next one once they have a leader again."""
+
+    has_others = True
+
+    def __init__(self, elected_at):
+        self.now = 0.0
+        self.answers = [(0.0, TTL), (elected_at, TTL), (elected_at, 0)]
+        self.send = self.cancel = self.next_endpoint = lambda *arguments: None
+
+    def stream(self, path, deadline):
+        return self
+
+    def wait(self, seconds):
+        self.now += seconds
+
+    def recv(self, timeout):
+        if self.answers[0][0] > self.now + timeout:
+            self.wait(timeout)
+            raise TimeoutError
+        at, ttl = self.answers.pop(0)
+        self.now = max(self.now, at)
+        return LeaseKeepAliveResponse(TTL=ttl).SerializeToString()
+
+
+@pytest.mark.parametrize(("elected_at", "renewals"), [(2.0, 2), (3.0, 2), (3.7, 2), (3.95, 2), (4.1, 1)])
+def test_a_renewal_is_awaited_until_the_ttl_has_passed(elected_at, renewals, monkeypatch):
+    members, told = Electing(elected_at), []
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "monotonic", lambda: members.now)
+        session = SimpleNamespace(client=members, settings=SimpleNamespace(dial_timeout=2.0))
+        keeper = Keeper(session, 1, told.append)
+        patch.setattr(keeper._stopped, "wait", members.wait)
+        keeper.run()
+    assert len(told) == renewals
