@@ -28,5 +28,6 @@ def test_a_member_serves_a_crowd_under_the_documented_limit(seed, role, tmp_path
             before = stack.enter_context(limited(LIMIT_MIB << 20))
         found = run(plan, OURS, tmp_path / "ours", before=before)
     assert role in found.roles, "choose the seed anew"
-    assert found.is_clean
+    errors = {call.error: name for name, call in found.calls.items() if call.error and not call.is_excused}
+    assert found.is_clean, str(errors)
     assert found.peaks_mib[0] < LIMIT_MIB
