@@ -65,7 +65,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
-    cluster.move_leader(cluster.members[1])  # an election with a split vote may outlast the lock's TTL
+    cluster.move_leader(first)
     holder = held.open("lock", "l", "--ttl=4")
     key, _ = lines_of(holder, 2)
     leader = held.open("elect", "e", "me")
