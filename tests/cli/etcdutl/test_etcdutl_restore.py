@@ -311,6 +311,8 @@ def test_a_failed_read_names_the_snapshot(utl: Utl, tmp_path: Path) -> None:
     (tmp_path / "backups").mkdir()
     ran = utl("snapshot", "restore", "backups", "--data-dir=new")
     assert ran.err.endswith("Error: read backups: is a directory\n")
+    with pytest.raises(IsADirectoryError):
+        _restore(tmp_path / "backups", tmp_path / "new", OsFiles())
 
 
 def test_a_failed_write_names_the_data_directory(utl: Utl, small: Path, monkeypatch) -> None:

@@ -111,6 +111,8 @@ def restore(call: Invocation) -> None:
     except (BadStart, CannotRestore, WalError) as error:
         raise Exit(ERROR, str(error)) from None
     except OSError as error:
+        if notes := getattr(error, "__notes__", None):
+            raise Exit(ERROR, notes[0]) from None
         action = "open" if error.filename else "write"
         raise Exit(ERROR, said(action, error.filename or wanted.data_dir, error)) from None
 
@@ -223,7 +225,8 @@ class Restoration:
         try:
             return self._files.pread(source, size, at)
         except OSError as error:
-            raise CannotRestore(said("read", self._wanted.snapshot, error)) from None
+            error.add_note(said("read", self._wanted.snapshot, error))  # the message for the user
+            raise
 
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
         """Copy `length` bytes and return their SHA-256, which a second thread computes meanwhile."""
