@@ -378,7 +378,8 @@ def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
     """Sort the keys of all batches in slices.
 
     Sorting three million keys at once takes 3 s. This job is a sample sort: it cuts the key space into
-    parts of similar size, deals the keys out to them, and sorts one part at a time.
+    parts of similar size, deals the keys out to them, and sorts one part at a time. The samples are evenly
+    spaced, so a batch must not repeat a pattern. The parts of `Shards`, which a hash fills, do not.
     """
     runs: list[list[bytes]] = []
     samples: list[bytes] = []
