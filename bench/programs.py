@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
-from importlib.metadata import version
+from importlib import metadata
 from pathlib import Path
 
 ETCD = "3.7.5"  # what bench/go/go.mod pins
@@ -63,4 +63,4 @@ def pyetcd_version() -> str:
     commit = subprocess.run(
         ["git", "rev-parse", "--short", "HEAD"], cwd=REPOSITORY, capture_output=True, text=True
     )
-    return version("pyetcd") + (f" ({commit.stdout.strip()})" if commit.returncode == 0 else "")
+    return metadata.version("pyetcd") + (f" ({commit.stdout.strip()})" if commit.returncode == 0 else "")
