@@ -81,8 +81,9 @@ pub async fn message_turn(seat: Arc<Seat>, bytes: usize, limit: usize) -> Portio
     Portion::new(gauge, bytes)
 }
 
-/// Wait until what a client has sent without asking may be read from its socket.
+/// Wait until what a client has sent without asking, or after its reservation, may be read from its socket.
 pub async fn socket_turn(seat: Arc<Seat>, limit: usize) {
+    seat.note_wait("memory for requests that were sent at once");
     let _paused = Portion::new(&seat.all.gate.paused, seat.usage.arriving.own());
     let _first = seat.all.gate.sockets.lock().await;
     patiently(|| !is_flooded(&seat.all, limit)).await;

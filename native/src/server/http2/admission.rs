@@ -5,6 +5,7 @@
 //!   that does not fit waits for a WINDOW_UPDATE. The connection's own window never closes.
 //! * Small and large messages wait in separate queues, each in the order of arrival.
 //! * A slow link finishes the messages that were admitted before it gets more. One that has stopped holds up no other.
+//! * A late message loses its reservation, but keeps its window. If it comes after all, it counts as sent without asking.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -27,22 +28,28 @@ type Turn<T> = Option<Pin<Box<dyn Future<Output = T>>>>;
 #[derive(Default)]
 struct Queue {
     waiting: BTreeMap<u32, usize>,
-    admitted: BTreeMap<u32, (Portion, Instant)>,
+    admitted: BTreeMap<u32, (Option<Portion>, Instant)>,
     turn: Turn<Portion>,
     /// When a message was last admitted, or has grown since.
     fed: Option<Instant>,
 }
 
 impl Queue {
-    /// End the reservations of messages that are late. Returns whether any of them may still come.
-    fn is_late(&mut self, now: Instant) -> bool {
+    /// End the reservations of messages that are late. Returns whether there were any.
+    fn lapse(&mut self, now: Instant) -> bool {
         let silence = self.fed.map_or(Duration::ZERO, |fed| now - fed);
+        let age = if silence < SILENCE { RESERVED_FOR } else { SILENCE };
+        let late = self.admitted.values_mut().take_while(|(_, since)| now >= *since + age);
+        let lapsed = late.filter_map(|(reserved, _)| reserved.take()).count();
         if silence >= PATIENCE {
             self.admitted.clear();
         }
-        let age = if silence < SILENCE { RESERVED_FOR } else { SILENCE };
-        let late = self.admitted.values_mut().take_while(|(_, since)| now >= *since + age);
-        late.map(|(reserved, _)| reserved.set(0)).count() > 0
+        lapsed > 0
+    }
+
+    /// Whether a late message is still expected.
+    fn is_late(&self) -> bool {
+        self.admitted.values().next().is_some_and(|(reserved, _)| reserved.is_none())
     }
 
     fn admit(&mut self, cx: &mut Context<'_>, seat: &Arc<Seat>, limit: usize) -> Option<u32> {
@@ -55,7 +62,7 @@ impl Queue {
         };
         let (stream, bytes) = first.remove_entry();
         reserved.set(bytes);
-        self.admitted.insert(stream, (reserved, Instant::now()));
+        self.admitted.insert(stream, (Some(reserved), Instant::now()));
         Some(stream)
     }
 }
@@ -66,6 +73,8 @@ pub struct Admission {
     socket_turn: Turn<()>,
     /// The client may not have seen the narrow window yet, and has had no `socket_turn` for what it sends until then.
     pub is_unasked: bool,
+    /// `Session::body_bytes` when a reservation last lapsed, unless the client has had a `socket_turn` since.
+    lapsed_at: Option<u64>,
     /// While the windows are narrow: when to look again.
     pub deadline: Option<Instant>,
 }
@@ -119,14 +128,15 @@ impl Session {
             self.announce_window(FREE_BYTES as u32);
         }
         let admission = &mut self.admission;
-        if !admission.is_unasked || !gate::floods(&self.seat) {
+        admission.lapsed_at.take_if(|_| self.seat.usage.arriving.own() == 0);
+        let sends_late = admission.lapsed_at.is_some_and(|bytes| self.body_bytes > bytes);
+        if !(admission.is_unasked || sends_late) || !gate::floods(&self.seat) {
             admission.socket_turn = None;
         } else if !admission.is_paused() && gate::is_flooded(&self.seat.all, limit) {
-            self.seat.note_wait("memory for requests that were sent at once");
             admission.socket_turn = Some(Box::pin(gate::socket_turn(self.seat.clone(), limit)));
         }
         if admission.socket_turn.take_if(|turn| turn.as_mut().poll(cx).is_ready()).is_some() {
-            admission.is_unasked = false;
+            (admission.is_unasked, admission.lapsed_at) = (false, None);
         }
         !admission.is_paused()
     }
@@ -136,11 +146,10 @@ impl Session {
         let Some(deadline) = self.admission.deadline else { return };
         let now = Instant::now();
         for size in 0..self.admission.queues.len() {
-            if self.admission.queues[size].is_late(now) || self.admission.is_paused() {
-                self.admission.queues[size].turn = None;
-                continue;
+            if self.admission.queues[size].lapse(now) && !self.admission.is_paused() {
+                self.admission.lapsed_at = Some(self.body_bytes);
             }
-            while let Some(stream) = self.admission.queues[size].admit(cx, &self.seat, limit) {
+            while let Some(stream) = self.next_admitted(cx, size, limit) {
                 self.open_window(stream);
             }
         }
@@ -152,8 +161,19 @@ impl Session {
         self.admission.deadline = Some(now + SILENCE);
         let is_calm = self.seat.all.totals.requests.heavy() < limit / 4 && !gate::is_short(&self.seat, limit);
         if is_calm && waiting == 0 && !self.admission.is_paused() {
-            self.admission = Admission::default();
+            self.admission = Admission { lapsed_at: self.admission.lapsed_at, ..Admission::default() };
             self.announce_window(self.wide_window);
         }
+    }
+
+    /// A silent client gets one message at a time, because it may send them all at once when it wakes.
+    fn next_admitted(&mut self, cx: &mut Context<'_>, size: usize, limit: usize) -> Option<u32> {
+        let (is_paused, is_silent) = (self.admission.is_paused(), self.admission.lapsed_at == Some(self.body_bytes));
+        let queue = &mut self.admission.queues[size];
+        if is_paused || queue.is_late() || is_silent && !queue.admitted.is_empty() {
+            queue.turn = None;
+            return None;
+        }
+        queue.admit(cx, &self.seat, limit)
     }
 }

@@ -80,6 +80,7 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
     let (seat, limit, most) = (charge.seat().clone(), wire.limits.request_bytes, wire.limits.http_body_bytes);
     let (mut whole, mut arriving) = (BytesMut::new(), Portion::new(&seat.usage.arriving, 0));
     let (length, mut must_ask, mut reserved) = (body.size_hint().exact(), limit > 0, None);
+    let mut is_late = false;
     loop {
         if must_ask && length.unwrap_or(whole.len() as u64) > LIGHT_BYTES as u64 {
             if seat.all.totals.requests.heavy() >= limit {
@@ -95,7 +96,7 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
             None => Ok(frame.await),
         };
         match frame {
-            Err(_) => reserved = None,
+            Err(_) => (reserved, is_late) = (None, true),
             Ok(None) => return Ok(Received::Whole(whole.freeze())),
             Ok(Some(frame)) => {
                 let data = frame.map_err(|_| Aborted)?.into_data().unwrap_or_default();
@@ -104,6 +105,11 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
                 }
                 whole.extend_from_slice(&data);
                 charge.set(whole.len());
+                if is_late && gate::is_flooded(&seat.all, limit) {
+                    arriving.set(0); // it is we who keep the client from sending
+                    gate::socket_turn(seat.clone(), limit).await;
+                    is_late = false;
+                }
             }
         }
     }

@@ -1,0 +1,94 @@
+"""Clients that stand still after their requests were admitted cannot flood the member when they wake."""
+
+import socket
+import time
+
+from pyetcd._native import Limits
+from tests.native.wire_harness import (
+    ACK,
+    DATA,
+    END_STREAM,
+    SETTINGS,
+    WINDOW_UPDATE,
+    Raw,
+    eventually,
+    frame,
+    message,
+    serving,
+)
+
+LIMITS = Limits(request_bytes=1_000_000)
+LARGE = bytes(1_500_000)
+CLIENTS = 6  # so many large requests are a flood
+STREAMS = range(3, 200, 2)
+PREFIX_BYTES = 5
+FRAME_BYTES = 16384
+SOCKET_WAIT = "memory for requests that were sent at once"
+
+
+def finish(raw, stream, data):
+    for at in range(0, len(data), FRAME_BYTES):
+        raw.send(frame(DATA, 0, stream, data[at : at + FRAME_BYTES]))
+    raw.send(frame(DATA, END_STREAM, stream, b""))
+
+
+def await_lapse(harness):
+    eventually(lambda: harness.server.held_bytes()[0] < 50_000)
+
+
+def reasons(harness):
+    return [row[0] for row in harness.server.waits()]
+
+
+def silent_client(harness, payload):
+    """Return a client with narrow windows that has announced many requests, and sent none of them."""
+    raw, earlier = Raw(harness.port), len(harness.events("UNARY"))
+    raw.request(1, "/test.Echo/Hold", None)
+    finish(raw, 1, message(LARGE))
+    first = harness.wait("UNARY", earlier + 1)[-1]
+    raw.send(frame(SETTINGS, ACK) * 2)
+    prefix = message(payload)[:PREFIX_BYTES]
+    for stream in STREAMS:
+        raw.request(stream, "/test.Echo/Hold", None)
+        raw.send(frame(DATA, 0, stream, prefix))
+    harness.server.reply_many([(first.call, b"")])
+    raw.until(WINDOW_UPDATE, STREAMS[0])
+    await_lapse(harness)
+    return raw
+
+
+def test_late_messages_are_read_in_turn():
+    with serving(LIMITS) as harness:
+        raws = [silent_client(harness, LARGE) for _ in range(CLIENTS)]
+        assert SOCKET_WAIT not in reasons(harness)
+        for count, raw in enumerate(raws, CLIENTS + 1):
+            finish(raw, STREAMS[0], LARGE)
+            assert harness.wait("UNARY", count)[-1].payload == LARGE
+        assert SOCKET_WAIT in reasons(harness)
+
+
+def test_late_http_bodies_are_read_in_turn():
+    head = b"POST /hold HTTP/1.1\r\nHost: test\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n"
+    with serving(LIMITS) as harness:
+        clients = [socket.create_connection(("127.0.0.1", harness.port)) for _ in range(CLIENTS)]
+        for client in clients:
+            client.sendall(head % len(LARGE))
+            assert b"100 Continue" in client.recv(100)
+        await_lapse(harness)
+        for count, client in enumerate(clients, 1):
+            client.sendall(LARGE)
+            assert harness.wait("HTTP", count)[-1].payload.body == LARGE
+        assert SOCKET_WAIT in reasons(harness)
+
+
+def test_a_silent_client_is_admitted_one_message_a_second():
+    with serving(LIMITS) as harness:
+        raw, began = silent_client(harness, bytes(60_000)), time.monotonic()
+
+        def waiting():
+            return harness.server.heaviest(1)[0][6]
+
+        before = waiting()
+        eventually(lambda: waiting() < before)
+        assert before - waiting() <= 2 + time.monotonic() - began  # a slow machine only raises the bound
+        raw.close()
