@@ -315,6 +315,12 @@ def test_a_failed_read_names_the_snapshot(utl: Utl, tmp_path: Path) -> None:
         _restore(tmp_path / "backups", tmp_path / "new", OsFiles())
 
 
+def test_a_failed_mkdir_names_the_file_in_its_way(utl: Utl, small: Path, tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    ran = utl("snapshot", "restore", str(small), "--data-dir=file/new", "--skip-hash-check")
+    assert ran.err.endswith("Error: mkdir file: not a directory\n")
+
+
 def test_a_failed_write_names_the_data_directory(utl: Utl, small: Path, monkeypatch) -> None:
     def refuse(*arguments) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")

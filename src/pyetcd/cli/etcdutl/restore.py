@@ -185,7 +185,11 @@ class Restoration:
             return
         above = path.rpartition("/")[0] or ("/" if path.startswith("/") else "")
         self._make_directory(above)
-        self._files.mkdir(path)
+        try:
+            self._files.mkdir(path)
+        except OSError as error:
+            error.add_note(said("mkdir", above if isinstance(error, NotADirectoryError) else path, error))
+            raise
         self._made.append(path)
         self._files.fsync_dir(above or ".")
 
