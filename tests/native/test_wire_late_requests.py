@@ -1,13 +1,13 @@
 """Clients that stand still after their requests were admitted cannot flood the member when they wake."""
 
 import socket
-import time
 
 from pyetcd._native import Limits
 from tests.native.wire_harness import (
     ACK,
     DATA,
     END_STREAM,
+    PING,
     SETTINGS,
     WINDOW_UPDATE,
     Raw,
@@ -40,14 +40,14 @@ def reasons(harness):
     return [row[0] for row in harness.server.waits()]
 
 
-def silent_client(harness, payload):
+def silent_client(harness):
     """Return a client with narrow windows that has announced many requests, and sent none of them."""
     raw, earlier = Raw(harness.port), len(harness.events("UNARY"))
     raw.request(1, "/test.Echo/Hold", None)
     finish(raw, 1, message(LARGE))
     first = harness.wait("UNARY", earlier + 1)[-1]
     raw.send(frame(SETTINGS, ACK) * 2)
-    prefix = message(payload)[:PREFIX_BYTES]
+    prefix = message(LARGE)[:PREFIX_BYTES]
     for stream in STREAMS:
         raw.request(stream, "/test.Echo/Hold", None)
         raw.send(frame(DATA, 0, stream, prefix))
@@ -59,7 +59,7 @@ def silent_client(harness, payload):
 
 def test_late_messages_are_read_in_turn():
     with serving(LIMITS) as harness:
-        raws = [silent_client(harness, LARGE) for _ in range(CLIENTS)]
+        raws = [silent_client(harness) for _ in range(CLIENTS)]
         assert SOCKET_WAIT not in reasons(harness)
         for count, raw in enumerate(raws, CLIENTS + 1):
             finish(raw, STREAMS[0], LARGE)
@@ -81,14 +81,10 @@ def test_late_http_bodies_are_read_in_turn():
         assert SOCKET_WAIT in reasons(harness)
 
 
-def test_a_silent_client_is_admitted_one_message_a_second():
+def test_a_silent_client_is_admitted_no_more_until_it_answers_a_ping():
     with serving(LIMITS) as harness:
-        raw, began = silent_client(harness, bytes(60_000)), time.monotonic()
-
-        def waiting():
-            return harness.server.heaviest(1)[0][6]
-
-        before = waiting()
-        eventually(lambda: waiting() < before)
-        assert before - waiting() <= 2 + time.monotonic() - began  # a slow machine only raises the bound
-        raw.close()
+        raw = silent_client(harness)
+        ping = raw.until(PING)
+        assert harness.server.heaviest(1)[0][6] == len(STREAMS) - 1
+        raw.send(frame(PING, ACK, 0, ping.payload))
+        raw.until(WINDOW_UPDATE, STREAMS[1])

@@ -21,6 +21,7 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 pub const RESERVED_FOR: Duration = Duration::from_millis(500);
 pub const SILENCE: Duration = Duration::from_millis(50);
 pub const NO_MEMORY: &str = "memory for requests";
+const SENT_AT_ONCE: &str = "memory for requests that were sent at once";
 pub const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// A request in progress is held this many times, and one that is still arriving only once.
@@ -81,13 +82,25 @@ pub async fn message_turn(seat: Arc<Seat>, bytes: usize, limit: usize) -> Portio
     Portion::new(gauge, bytes)
 }
 
-/// Wait until what a client has sent without asking, or after its reservation, may be read from its socket.
+/// Wait until what a client has sent without asking may be read from its socket.
 pub async fn socket_turn(seat: Arc<Seat>, limit: usize) {
-    seat.note_wait("memory for requests that were sent at once");
+    seat.note_wait(SENT_AT_ONCE);
     let _paused = Portion::new(&seat.all.gate.paused, seat.usage.arriving.own());
     let _first = seat.all.gate.sockets.lock().await;
     patiently(|| !is_flooded(&seat.all, limit)).await;
     tokio::time::sleep(LOOK_INTERVAL).await; // meanwhile the connection before this one is read and counted
+}
+
+/// Wait until bytes whose reservation has lapsed may be read from a socket, and reserve them again while they arrive.
+/// They queue with the messages, because slow uploads can hold up the line of the sockets.
+pub async fn late_turn(seat: Arc<Seat>, bytes: usize, limit: usize) {
+    seat.note_wait(SENT_AT_ONCE);
+    let _paused = Portion::new(&seat.all.gate.paused, seat.usage.arriving.own());
+    let reserved = message_turn(seat, bytes, limit).await;
+    tokio::spawn(async move {
+        tokio::time::sleep(SILENCE).await;
+        drop(reserved);
+    });
 }
 
 async fn patiently(holds: impl Fn() -> bool) {

@@ -86,6 +86,13 @@ impl Portion {
         portion
     }
 
+    /// Stop counting, and return what was counted.
+    pub fn release(&mut self) -> usize {
+        let bytes = self.bytes;
+        self.set(0);
+        bytes
+    }
+
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
             let change = bytes.wrapping_sub(self.bytes);

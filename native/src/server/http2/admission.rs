@@ -5,7 +5,8 @@
 //!   that does not fit waits for a WINDOW_UPDATE. The connection's own window never closes.
 //! * Small and large messages wait in separate queues, each in the order of arrival.
 //! * A slow link finishes the messages that were admitted before it gets more. One that has stopped holds up no other.
-//! * A late message loses its reservation, but keeps its window. If it comes after all, it counts as sent without asking.
+//! * A late message loses its reservation, but keeps its window. So a client that stands still gets no more windows,
+//!   and in a flood its socket waits for a second turn.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -28,28 +29,29 @@ type Turn<T> = Option<Pin<Box<dyn Future<Output = T>>>>;
 #[derive(Default)]
 struct Queue {
     waiting: BTreeMap<u32, usize>,
-    admitted: BTreeMap<u32, (Option<Portion>, Instant)>,
+    admitted: BTreeMap<u32, (Portion, Instant)>,
     turn: Turn<Portion>,
     /// When a message was last admitted, or has grown since.
     fed: Option<Instant>,
+    /// The value of `fed` for which the client was sent a PING.
+    pinged: Option<Instant>,
 }
 
 impl Queue {
-    /// End the reservations of messages that are late. Returns whether there were any.
-    fn lapse(&mut self, now: Instant) -> bool {
-        let silence = self.fed.map_or(Duration::ZERO, |fed| now - fed);
-        let age = if silence < SILENCE { RESERVED_FOR } else { SILENCE };
-        let late = self.admitted.values_mut().take_while(|(_, since)| now >= *since + age);
-        let lapsed = late.filter_map(|(reserved, _)| reserved.take()).count();
-        if silence >= PATIENCE {
-            self.admitted.clear();
+    /// End the reservations of messages that are late. If any of them may still come, returns the bytes just released.
+    fn lapse(&mut self, now: Instant, last_read: Instant) -> Option<usize> {
+        let fed = self.fed?;
+        if last_read >= fed + PATIENCE {
+            self.admitted.clear(); // the messages have stopped, but their client has not
         }
-        lapsed > 0
+        let age = if now < fed + SILENCE { RESERVED_FOR } else { SILENCE };
+        let late = self.admitted.values_mut().take_while(|(_, since)| now >= *since + age);
+        late.map(|(reserved, _)| reserved.release()).reduce(|sum, bytes| sum + bytes)
     }
 
-    /// Whether a late message is still expected.
-    fn is_late(&self) -> bool {
-        self.admitted.values().next().is_some_and(|(reserved, _)| reserved.is_none())
+    /// True once for each long silence.
+    fn needs_ping(&mut self, now: Instant) -> bool {
+        self.fed.is_some_and(|fed| now >= fed + PATIENCE && self.pinged.replace(fed) != Some(fed))
     }
 
     fn admit(&mut self, cx: &mut Context<'_>, seat: &Arc<Seat>, limit: usize) -> Option<u32> {
@@ -62,9 +64,17 @@ impl Queue {
         };
         let (stream, bytes) = first.remove_entry();
         reserved.set(bytes);
-        self.admitted.insert(stream, (Some(reserved), Instant::now()));
+        self.admitted.insert(stream, (reserved, Instant::now()));
         Some(stream)
     }
+}
+
+/// Reservations that have lapsed since the socket's last turn.
+#[derive(Clone, Copy)]
+struct Lapsed {
+    bytes: usize,
+    /// The session's count at that time. It grows when the client goes on.
+    body_bytes: u64,
 }
 
 #[derive(Default)]
@@ -73,8 +83,7 @@ pub struct Admission {
     socket_turn: Turn<()>,
     /// The client may not have seen the narrow window yet, and has had no `socket_turn` for what it sends until then.
     pub is_unasked: bool,
-    /// `Session::body_bytes` when a reservation last lapsed, unless the client has had a `socket_turn` since.
-    lapsed_at: Option<u64>,
+    lapsed: Option<Lapsed>,
     /// While the windows are narrow: when to look again.
     pub deadline: Option<Instant>,
 }
@@ -128,15 +137,18 @@ impl Session {
             self.announce_window(FREE_BYTES as u32);
         }
         let admission = &mut self.admission;
-        admission.lapsed_at.take_if(|_| self.seat.usage.arriving.own() == 0);
-        let sends_late = admission.lapsed_at.is_some_and(|bytes| self.body_bytes > bytes);
-        if !(admission.is_unasked || sends_late) || !gate::floods(&self.seat) {
+        admission.lapsed.take_if(|_| self.seat.usage.arriving.own() == 0);
+        let late = admission.lapsed.filter(|lapsed| self.body_bytes > lapsed.body_bytes);
+        if !(admission.is_unasked || late.is_some()) || !gate::floods(&self.seat) {
             admission.socket_turn = None;
         } else if !admission.is_paused() && gate::is_flooded(&self.seat.all, limit) {
-            admission.socket_turn = Some(Box::pin(gate::socket_turn(self.seat.clone(), limit)));
+            admission.socket_turn = Some(match late {
+                Some(late) => Box::pin(gate::late_turn(self.seat.clone(), late.bytes, limit)),
+                None => Box::pin(gate::socket_turn(self.seat.clone(), limit)),
+            });
         }
         if admission.socket_turn.take_if(|turn| turn.as_mut().poll(cx).is_ready()).is_some() {
-            (admission.is_unasked, admission.lapsed_at) = (false, None);
+            (admission.is_unasked, admission.lapsed) = (false, None);
         }
         !admission.is_paused()
     }
@@ -146,10 +158,11 @@ impl Session {
         let Some(deadline) = self.admission.deadline else { return };
         let now = Instant::now();
         for size in 0..self.admission.queues.len() {
-            if self.admission.queues[size].lapse(now) && !self.admission.is_paused() {
-                self.admission.lapsed_at = Some(self.body_bytes);
+            if self.is_late(size, now) || self.admission.is_paused() {
+                self.admission.queues[size].turn = None;
+                continue;
             }
-            while let Some(stream) = self.next_admitted(cx, size, limit) {
+            while let Some(stream) = self.admission.queues[size].admit(cx, &self.seat, limit) {
                 self.open_window(stream);
             }
         }
@@ -161,19 +174,22 @@ impl Session {
         self.admission.deadline = Some(now + SILENCE);
         let is_calm = self.seat.all.totals.requests.heavy() < limit / 4 && !gate::is_short(&self.seat, limit);
         if is_calm && waiting == 0 && !self.admission.is_paused() {
-            self.admission = Admission { lapsed_at: self.admission.lapsed_at, ..Admission::default() };
+            self.admission = Admission { lapsed: self.admission.lapsed, ..Admission::default() };
             self.announce_window(self.wide_window);
         }
     }
 
-    /// A silent client gets one message at a time, because it may send them all at once when it wakes.
-    fn next_admitted(&mut self, cx: &mut Context<'_>, size: usize, limit: usize) -> Option<u32> {
-        let (is_paused, is_silent) = (self.admission.is_paused(), self.admission.lapsed_at == Some(self.body_bytes));
-        let queue = &mut self.admission.queues[size];
-        if is_paused || queue.is_late() || is_silent && !queue.admitted.is_empty() {
-            queue.turn = None;
-            return None;
+    /// Whether a queue still expects late messages. A PING shows whether only they have stopped, or the whole client.
+    fn is_late(&mut self, size: usize, now: Instant) -> bool {
+        let Some(bytes) = self.admission.queues[size].lapse(now, self.core.last_read) else { return false };
+        if self.admission.queues[size].needs_ping(now) {
+            self.ask_for_life();
         }
-        queue.admit(cx, &self.seat, limit)
+        if bytes > 0 && !self.admission.is_paused() {
+            let earlier = self.admission.lapsed.filter(|lapsed| lapsed.body_bytes == self.body_bytes);
+            let bytes = bytes + earlier.map_or(0, |lapsed| lapsed.bytes);
+            self.admission.lapsed = Some(Lapsed { bytes, body_bytes: self.body_bytes });
+        }
+        true
     }
 }

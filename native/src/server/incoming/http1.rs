@@ -105,9 +105,10 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
                 }
                 whole.extend_from_slice(&data);
                 charge.set(whole.len());
-                if is_late && gate::is_flooded(&seat.all, limit) {
+                let rest = gate::expected_bytes(length, most).saturating_sub(whole.len());
+                if is_late && rest > LIGHT_BYTES && gate::is_flooded(&seat.all, limit) {
                     arriving.set(0); // it is we who keep the client from sending
-                    gate::socket_turn(seat.clone(), limit).await;
+                    gate::late_turn(seat.clone(), rest, limit).await;
                     is_late = false;
                 }
             }
