@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pyetcd.member.admin.corruption import Corruption, Inconsistent
+from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash
@@ -121,6 +121,13 @@ def test_a_start_hashes_beside_its_peers_and_not_at_all_without_them(other: Told
         return asyncio.get_running_loop().time() - began
 
     assert run(timed()) == pytest.approx(seconds, abs=0.05)
+
+
+@pytest.mark.parametrize(("hash", "refusal"), [(8, Inconsistent), (9, Undecided)])
+def test_peers_with_equal_hashes_form_a_majority_whatever_their_compact_revisions(hash, refusal) -> None:
+    with pytest.raises(Inconsistent) as raised:
+        Compared(told(8), told(hash, compacted=2)).initially()
+    assert raised.type is refusal
 
 
 def test_who_found_nobody_at_its_start_is_compared_later() -> None:

@@ -187,11 +187,10 @@ class Corruption:
             answers = await asking
         finally:
             asking.cancel()
-        hashes = {
-            answer.member.id: answer.hash.hash
-            for answer in answers
-            if self._agrees_with(own, answer) is not None and answer.hash is not None
-        }
+        told = {answer.member.id: answer.hash.hash for answer in answers if answer.hash is not None}
+        comparable = {told[each.member.id] for each in answers if self._agrees_with(own, each) is not None}
+        # Equal hashes agree, even if one was kept from a compaction and names an older compact revision.
+        hashes = {id: hash for id, hash in told.items() if hash in comparable}
         if own is None or not hashes:
             return None
         return _minority({self._cluster.local_id: own.hash, **hashes}, self._cluster.list())
