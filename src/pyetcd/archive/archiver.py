@@ -314,6 +314,8 @@ class Archiver:
         while self._backlog.reaches(tip.segment.end.entry):
             last = tip.segment
             self._recorder.drop_unproven_times()
+            if last.member != self._id and last.end.unix_ms <= self._unix() * 1000 + SKEW_MS:
+                self._backlog.postpone(last.end)
             batches = self._backlog.next_segment(last.end)
             if not batches and not current_ms:
                 return

@@ -99,6 +99,19 @@ class Backlog:
                 break
             batch.earliest_ms = min(batch.earliest_ms, unix_ms)
 
+    def postpone(self, start: Moment) -> None:
+        """Date the next batches no earlier than `start`, which another member may have applied much later.
+
+        That only lengthens their period of doubt. It stops where this member's clock was set back.
+        """
+        previous_ms = 0
+        for batch in self._batches:
+            if not previous_ms - SKEW_MS <= batch.unix_ms <= start.unix_ms:
+                break
+            previous_ms = batch.unix_ms
+            if batch.entry >= start.entry:
+                batch.unix_ms = start.unix_ms
+
     @property
     def newest(self) -> Moment | None:
         return self._batches[-1].end if self._batches else None
