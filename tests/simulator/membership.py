@@ -53,6 +53,7 @@ class Staffing:
         self._cluster = cluster
         self._random = around.chance
         self._ends: dict[int, float] = {}  # by the ID of a removed member: when its machine is cleared
+        self._started_for: set[int] = set()  # the new IDs for which a removed member was started again
 
     def _lingering(self) -> float:
         return 5 * self._random.random() ** 2
@@ -84,11 +85,19 @@ class Staffing:
             machine.settings["initial_cluster"] = cluster.initial_cluster()  # in case it has not begun yet
 
     def _leave_to_the_autopilot(self, machine: Machine, listed: Member | None) -> None:
-        """A member finds its new ID by itself. It has exited if it was removed before it was added again."""
+        """A member finds its new ID by itself. It has exited if it was removed before it was added again.
+
+        One that was removed before it noticed a rollback exits every time, until its machine is cleared.
+        """
         cluster = self._cluster
         if listed is not None and machine is not cluster.lost:
             machine.member_id = listed.id
         if listed is not None and machine.is_removed and not machine.is_up:
+            is_added_by_hand = listed.id != machine.member_id and not is_heir(listed.id)
+            if is_added_by_hand and listed.id in self._started_for:
+                cluster.retire(machine)
+                return
+            self._started_for.add(listed.id)
             machine.is_removed = False
             cluster.start(machine)
         if listed is not None and "initial_cluster_state" in machine.settings:
