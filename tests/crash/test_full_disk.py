@@ -173,8 +173,11 @@ def test_a_disk_that_others_fill_ends_the_member_and_once_they_are_gone_everythi
     # As long as there is room in the files it has, it may well start again.
     member.begin(small_segments, 1 << 20)
     if member.printed.wait_ready(READY_SECONDS):
-        is_there(member, written)
-        member.process.send_signal(signal.SIGTERM)
+        try:
+            is_there(member, written)
+            member.process.send_signal(signal.SIGTERM)
+        except grpc.RpcError:  # its first commit can come before the read
+            assert "No space left on device" in member.ending(20).fatal
     assert member.ending(20).code in (1, -signal.SIGTERM)
     ballast.unlink()
     member.start(small_segments, 1 << 20)
