@@ -124,7 +124,7 @@ def test_a_start_hashes_beside_its_peers_and_not_at_all_without_them(other: Told
 
 
 @pytest.mark.parametrize(("hash", "refusal"), [(8, Inconsistent), (9, Undecided)])
-def test_peers_with_equal_hashes_form_a_majority_whatever_their_compact_revisions(hash, refusal) -> None:
+def test_a_hash_over_more_history_confirms_an_equal_one(hash, refusal) -> None:
     with pytest.raises(Inconsistent) as raised:
         Compared(told(8), told(hash, compacted=2)).initially()
     assert raised.type is refusal

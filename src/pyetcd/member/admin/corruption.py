@@ -187,12 +187,18 @@ class Corruption:
             answers = await asking
         finally:
             asking.cancel()
-        told = {answer.member.id: answer.hash.hash for answer in answers if answer.hash is not None}
-        comparable = {told[each.member.id] for each in answers if self._agrees_with(own, each) is not None}
-        # Equal hashes agree, even if one was kept from a compaction and names an older compact revision.
-        hashes = {id: hash for id, hash in told.items() if hash in comparable}
+        hashes = {
+            answer.member.id: answer.hash.hash
+            for answer in answers
+            if self._agrees_with(own, answer) is not None and answer.hash is not None
+        }
         if own is None or not hashes:
             return None
+        # A hash that was kept from a compaction covers more history, so it confirms a peer's equal hash.
+        for answer in answers:
+            kept = answer.hash
+            if kept and kept.compact_revision < own.compact_revision and kept.hash in hashes.values():
+                hashes[answer.member.id] = kept.hash
         return _minority({self._cluster.local_id: own.hash, **hashes}, self._cluster.list())
 
     def _refusal(self, reason: str, suspects: Sequence[int] = ()) -> Inconsistent:
