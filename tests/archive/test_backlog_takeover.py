@@ -18,7 +18,7 @@ def test_earlier_times_become_periods_of_doubt(applied_at, periods):
     log = MemoryStorage()
     backlog, archived = Backlog(log, 1 << 20), Moment(1, 1, 20_000)
     for index, unix in enumerate(applied_at, 1):
-        log.append([Entry(term=1, index=index, data=b"put")])
+        log.append([Entry(term=1, index=index, type=0, data=b"put")])
         backlog.note(index, index, unix)
     backlog.record()
     backlog.postpone(archived)
