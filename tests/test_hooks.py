@@ -9,19 +9,18 @@ from pathlib import Path
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
 BUILDERS = {"member/member.py", "server/run.py"}
-OF_METRICS = {"read", "rows"}  # set by the code that registers the metric
+OF_METRICS = {"read", "rows", "gatherers"}  # set by the code that registers the metric
 EXCEPTIONS = {
     "storage/defrag.py": {"on_committed"},  # subscribes only during a defragmentation
-    # A released method passes its argument on to a private part. Its caller chooses the hook.
+    # A builder calls this method, which passes the hook on to a private part.
     "api/server.py": {"on_damage"},  # `report_to_autopilot`
     "mvcc/store.py": {"on_change", "on_bulk"},  # `watch`
-    "mvcc/watch/hub.py": {"on_overrun", "must_wait"},  # `set_overrun` and `set_must_wait`
     # A released constructor subscribes to the part that it is given. Without that, its callers would lose:
     "lease/checkpointer.py": {"on_checkpoint"},  # checkpoints
     "lease/revoker.py": {"on_deadline"},  # the expiry of leases
     "member/applying/state.py": {"before_commit"},  # the applied index in each commit
-    "member/telemetry/instruments.py": {"on_commit", "on_saved", "on_grant", "gatherers"},  # histograms
     "mvcc/deletion.py": {"on_forgotten"},  # freeing memory in slices
+    "mvcc/watch/hub.py": {"on_overrun", "must_wait"},  # the flow control of the `Watch` service
     "peer/port.py": {"on_request"},  # all requests of peers
 }
 

@@ -129,7 +129,6 @@ class ClientServer:
             message_bytes_max=config.max_request_bytes + GRPC_OVERHEAD_BYTES,
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
         )
-        member.store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
         named = None if observers.audit is None else observers.audit.names.note
         member.connect_client_port(self._server, self.hub, outbox, lambda: self._dispatcher.has_more, named)

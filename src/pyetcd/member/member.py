@@ -84,7 +84,9 @@ from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import ResponseHeaders
 from pyetcd.raft import AnyConfChange, Message, Snapshot
+from pyetcd.storage.backend import CommitTimes
 from pyetcd.storage.paging import Paging
+from pyetcd.storage.snap import Saved
 from pyetcd.storage.threads import in_thread
 
 MAX_INT64: Final = (1 << 63) - 1
@@ -370,10 +372,22 @@ class Member:
         on_named: Callable[[str, str], None] | None,
     ) -> None:
         """Set the hooks by which the parts call `api/server.py`. `on_named` is the audit log's."""
+        self.store.watch(watches.on_change, watches.on_bulk, watches.restored)
         self.responses.wire = wire
         self.turn.watches, self.turn.answers = watches, answers
         self.pause_guard.has_backlog = has_backlog
         self.identity.on_named = on_named
+
+    def connect_metrics(
+        self,
+        on_commit: Callable[[CommitTimes], None],
+        on_saved: Callable[[Saved], None],
+        on_grant: Callable[[int], object],
+    ) -> None:
+        """Set the hooks by which the parts feed the histograms of `telemetry/instruments.py`."""
+        self.backend.on_commit = on_commit
+        self.retention.on_saved = on_saved
+        self.leases.lessor.on_grant = on_grant
 
     def wait_by(self, paging: Paging) -> None:
         """Make jobs sleep while `paging` fetches the database pages that they need."""

@@ -30,7 +30,7 @@ class BirthsAndDeaths:
 
     def __init__(self, floor: int) -> None:
         self.floor = floor
-        self.on_forgotten: Callable[[Block], object] = lambda block: None
+        self.on_forgotten: Callable[[Block], object] = lambda block: None  # `Deletions` frees it
         self._revisions: list[int] = []
         self._keys: list[bytes] = []
         self._blocks: list[tuple[int, Block]] = []

@@ -91,7 +91,7 @@ class Backend:
         self.before_commit: Callable[[], None] = lambda: None  # `ReplicatedState` saves its position
         self.on_commit: Callable[[CommitTimes], None] = lambda times: None  # for the metrics
         self.on_failure: Callable[[BaseException], None] = lambda error: None
-        self.on_committed: Callable[[WriteBuffer], None] | None = None  # receives each durable buffer
+        self.on_committed: Callable[[WriteBuffer], None] | None = None  # `defrag` gets each durable buffer
         self.exchanging = asyncio.Lock()  # held while the database file is being replaced
         self.paging: Paging | None = None  # while pages are missing from memory: ask it before reading
         self.failure: BaseException | None = None

@@ -57,9 +57,8 @@ class Instruments:
             metrics.registry.add(family)
         peers = PeerMetrics(metrics.registry, member.id, member.transport.counters)
         metrics.gatherers += [self._gather, times.fold, peers.gather]
-        member.backend.on_commit = self._committed
-        member.retention.on_saved = self._saved
-        member.leases.lessor.on_grant = metrics.histogram("etcd_debugging_lease_ttl_total").observe
+        ttls = metrics.histogram("etcd_debugging_lease_ttl_total")
+        member.connect_metrics(self._committed, self._saved, ttls.observe)
 
     def _bind_server(self) -> None:
         member = self._member

@@ -63,8 +63,8 @@ class Sender:
         self.messages_sent = 0
         self.times: list[Sent] = []  # up to TIMES_KEPT; the metrics drain it
         self._clock = clock
-        self.on_overrun: Callable[[int], object] = lambda call: None
-        self.must_wait: Callable[[int], bool] = lambda call: False
+        self.on_overrun: Callable[[int], object] = lambda call: None  # the `Watch` service ends the call
+        self.must_wait: Callable[[int], bool] = lambda call: False  # `Watch` asks the memory budget
         self.clients: Clients | None = None
         self._control_bytes: dict[int, int] = {}  # by call, since its stream has been full
         self._wire = wire
