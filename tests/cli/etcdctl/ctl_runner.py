@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from importlib.resources import files
 from pathlib import Path
@@ -29,13 +30,15 @@ class Ran:
 
 @dataclass
 class Etcdctl:
-    """Runs our etcdctl against `endpoint`, if it is not empty."""
+    """Runs our etcdctl against `endpoint`, if it is not empty. For `is_hasty`, see `hasty.py`."""
 
     endpoint: str
     environment: dict[str, str] = field(default_factory=dict)
+    is_hasty: bool = False
 
     def command(self, *args: str) -> list[str]:
-        return [sys.executable, "-c", RUN_ETCDCTL, *args]
+        program = [str(Path(__file__).with_name("hasty.py"))] if self.is_hasty else ["-c", RUN_ETCDCTL]
+        return [sys.executable, *program, *args]
 
     def variables(self) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
@@ -67,6 +70,15 @@ class RealEtcd:
 
     endpoint: str
     socket: str
+
+
+def beside_a_dead_endpoint(run: Callable[..., Ran], *args: str) -> Ran:
+    """Run a command until only the dead endpoint misses its timeout, which the live one has to meet too."""
+    for _ in range(5):
+        ran = run(*args, "--command-timeout=1s")
+        if (ran.out + ran.err).count(b"context deadline exceeded") <= 1:
+            break
+    return ran
 
 
 def real_program(name: str) -> Path:

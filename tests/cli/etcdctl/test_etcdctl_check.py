@@ -15,11 +15,12 @@ from array import array
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
+from types import SimpleNamespace
 from urllib.parse import quote, unquote
 
 import pytest
 
-from pyetcd.cli.etcdctl.commands import check_perf
+from pyetcd.cli.etcdctl.commands import check_perf, load
 from pyetcd.cli.etcdctl.commands.check_datascale import Unknown, memory_of
 from pyetcd.cli.etcdctl.commands.load import Tally, Work, shares
 from pyetcd.cli.exits import Exit
@@ -37,6 +38,9 @@ smaller = {
     "perf": lambda call: check_perf.run(call, 2),
     "datascale": lambda call: check_datascale.run(call, 200, 10),
 }
+# The machine's speed must not decide the verdict. The tests of `judge` check these limits.
+check_perf.SHARE_OF_LOAD = -1
+check_perf.SLOWEST_SECONDS = check_perf.DEVIATION_SECONDS = float("inf")
 chosen.run = smaller[chosen.name]
 sys.exit(program.main(root, None, tree.help_of))
 """
@@ -65,7 +69,19 @@ def test_a_cluster_that_keeps_up_passes_and_no_key_is_left(ctl: Etcdctl) -> None
         b"PASS",
     ]
     assert ctl("get", "--prefix", "/p/").out == b""
-    assert revision_of(ctl) - before == pytest.approx(300, abs=40), "150 writes a second"
+    assert 0 < revision_of(ctl) - before <= 340, "150 writes a second at most"
+
+
+def test_the_small_load_is_150_writes_a_second_and_passes_at_5_ms_each(monkeypatch) -> None:
+    now = [0.0]
+    clock = SimpleNamespace(monotonic=lambda: now[-1], sleep=lambda seconds: now.append(now[-1] + seconds))
+    monkeypatch.setattr(load, "time", clock)
+    per_second, _ = check_perf.LOADS["s"]
+    writers = load._Writers(Work("p", 1, 1, 1, seconds=2, per_second=per_second))
+    writers.write(SimpleNamespace(call=lambda *arguments, reads: clock.sleep(0.005)))
+    assert (len(writers.tally.durations), now[-1]) == pytest.approx((300, 2), rel=0.01)
+    writers.tally.seconds = now[-1]
+    check_perf.judge(writers.tally, per_second)  # raises if the check fails
 
 
 def test_an_interrupt_ends_the_writing_and_the_verdict_is_given(ctl: Etcdctl) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd
+from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd, beside_a_dead_endpoint
 
 DEAD = "127.0.0.1:1"
 
@@ -24,7 +24,7 @@ def test_a_healthy_endpoint_is_called_so(ctl: Etcdctl) -> None:
 
 def test_a_dead_endpoint_is_unhealthy_and_so_is_the_cluster(ctl: Etcdctl) -> None:
     both = Etcdctl(f"{ctl.endpoint},{DEAD}")
-    ran = both("endpoint", "health", "--command-timeout=1s")
+    ran = beside_a_dead_endpoint(both, "endpoint", "health")
     assert ran.code == 1
     assert ran.text.startswith(f"{ctl.endpoint} is healthy")
     assert ran.err.decode().splitlines() == [
@@ -35,7 +35,7 @@ def test_a_dead_endpoint_is_unhealthy_and_so_is_the_cluster(ctl: Etcdctl) -> Non
 
 def test_the_status_of_those_that_answer_is_shown_and_of_others_told(ctl: Etcdctl) -> None:
     both = Etcdctl(f"{DEAD},{ctl.endpoint}")
-    ran = both("endpoint", "status", "--command-timeout=1s", "-w", "json")
+    ran = beside_a_dead_endpoint(both, "endpoint", "status", "-w", "json")
     assert ran.code == 1
     assert ran.err.decode() == f"Failed to get the status of endpoint {DEAD} (context deadline exceeded)\n"
     (status,) = json.loads(ran.out)

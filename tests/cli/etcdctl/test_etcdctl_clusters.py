@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.cli.etcdctl.both import Both, masked, without_times
-from tests.cli.etcdctl.ctl_runner import Ran
+from tests.cli.etcdctl.ctl_runner import Ran, beside_a_dead_endpoint
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
@@ -272,9 +272,13 @@ def test_health_is_told_as_it_becomes_known(stage: Stage) -> None:
     dead_first = f"--endpoints={DEAD},127.0.0.1:{stage.leader.port}"
     for format in FORMATS:
         if format[1] != "table":  # whose columns are as wide as the times
-            stage.both.same("endpoint", "health", dead_first, "--command-timeout=1s", *format)
-    ran = stage.both.same("endpoint", "health", dead_first, "--command-timeout=1s", "-w", "json")
-    assert [health["health"] for health in json.loads(ran.out)] == [True, False]
+            real, ours = (
+                without_times(beside_a_dead_endpoint(run, "endpoint", "health", dead_first, *format))
+                for run in (stage.both.real, stage.both.ours)
+            )
+            assert ours == real
+        if format[1] == "json":
+            assert [health["health"] for health in json.loads(ours.out)] == [True, False]
     one = stage.at(stage.follower)
     real, ours = (
         without_times(run("endpoint", "health", "--cluster", one))

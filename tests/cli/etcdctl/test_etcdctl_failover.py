@@ -5,12 +5,14 @@ from __future__ import annotations
 import signal
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.cli.etcdctl.ctl_runner import Etcdctl
-from tests.clusters.cluster import Cluster
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conditions import metrics_of
 from tests.clusters.programs import OURS
 
 
@@ -21,9 +23,9 @@ class Held:
         self.ctl = ctl
         self._open: list[subprocess.Popen[bytes]] = []
 
-    def open(self, *args: str) -> subprocess.Popen[bytes]:
+    def open(self, *args: str, is_hasty: bool = False) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(
-            self.ctl.command(*args),
+            replace(self.ctl, is_hasty=is_hasty).command(*args),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -50,6 +52,16 @@ def end(process: subprocess.Popen[bytes]) -> tuple[int, bytes]:
     return process.returncode, b"".join(line for line in err.splitlines(True) if line[:1] != b"{")
 
 
+def await_renewals(cluster: Cluster) -> None:
+    """Wait for more renewals than any keeper but a hasty one sends."""
+
+    def renewals() -> int:
+        return sum(metrics_of(each).whole("etcd_debugging_lease_renewed_total") for each in cluster.answering)
+
+    before = renewals()
+    until(lambda: renewals() >= before + 10, "ten renewals")
+
+
 @pytest.fixture
 def held(cluster: Cluster) -> Iterator[Held]:
     made = Held(Etcdctl(",".join(f"127.0.0.1:{member.port}" for member in cluster.members)))
@@ -66,7 +78,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(first)
-    holder = held.open("lock", "l", "--ttl=4")
+    holder = held.open("lock", "l", "--ttl=300", is_hasty=True)
     key, _ = lines_of(holder, 2)
     leader = held.open("elect", "e", "me")
     candidate, _ = lines_of(leader, 2)
@@ -81,8 +93,9 @@ def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, he
     assert held.ctl("put", "w", "2").text == "OK\n"
     assert lines_of(watcher, 3) == [b"PUT", b"w", b"2"], "and nothing twice"
     waiter = held.open("lock", "l", "echo", "mine")
-    with pytest.raises(subprocess.TimeoutExpired):
-        waiter.wait(timeout=6)
+    until(lambda: cluster.leader().client.range(b"l/", b"l0").count == 2, "the waiter's key")
+    await_renewals(cluster)
+    assert waiter.poll() is None
     eldest = held.ctl("get", "--prefix", "l/", "--limit=1", "--keys-only", "--sort-by=create")
     assert eldest.out.startswith(key)
 
@@ -117,12 +130,11 @@ def test_a_mirror_goes_on_at_another_member_of_its_source(cluster: Cluster, held
 def test_a_lock_is_kept_when_the_member_it_was_taken_at_falls_silent(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(cluster.members[1])
-    holder = held.open("lock", "l", "--ttl=3")
+    holder = held.open("lock", "kept", "--ttl=300", is_hasty=True)
     lines_of(holder, 2)
     first.freeze()
     try:
-        with pytest.raises(subprocess.TimeoutExpired):
-            holder.wait(timeout=6)
+        await_renewals(cluster)
         assert end(holder) == (0, b"")
     finally:
         first.thaw()

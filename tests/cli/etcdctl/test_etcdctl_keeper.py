@@ -1,4 +1,4 @@
-"""A lease outlasts an election that ends within its TTL. The clock and the members are fakes."""
+"""A lease is renewed in time, also when a member fails. The clock and the members are fakes."""
 
 import time
 from types import SimpleNamespace
@@ -36,13 +36,31 @@ class Electing:
         return LeaseKeepAliveResponse(TTL=ttl).SerializeToString()
 
 
-@pytest.mark.parametrize(("elected_at", "renewals"), [(2.0, 2), (3.0, 2), (3.7, 2), (3.95, 2), (4.1, 1)])
-def test_a_renewal_is_awaited_until_the_ttl_has_passed(elected_at, renewals, monkeypatch):
-    members, told = Electing(elected_at), []
+class FallingSilent(Electing):
+    """The first member answers six renewals, and the next member two."""
+
+    def __init__(self):
+        super().__init__(0.0)
+        self.answers = [(0.0, TTL)] * 6 + [(float("inf"), TTL)]
+        self.next_endpoint = lambda: setattr(self, "answers", [(0.0, TTL), (0.0, TTL), (0.0, 0)])
+
+
+def renewal_times(members, monkeypatch):
+    times = []
     with monkeypatch.context() as patch:
         patch.setattr(time, "monotonic", lambda: members.now)
         session = SimpleNamespace(client=members, settings=SimpleNamespace(dial_timeout=2.0))
-        keeper = Keeper(session, 1, told.append)
+        keeper = Keeper(session, 1, lambda answer: times.append(members.now))
         patch.setattr(keeper._stopped, "wait", members.wait)
         keeper.run()
-    assert len(told) == renewals
+    return times
+
+
+@pytest.mark.parametrize(("elected_at", "renewals"), [(2.0, 2), (3.0, 2), (3.7, 2), (3.95, 2), (4.1, 1)])
+def test_a_renewal_is_awaited_until_the_ttl_has_passed(elected_at, renewals, monkeypatch):
+    assert len(renewal_times(Electing(elected_at), monkeypatch)) == renewals
+
+
+def test_renewals_come_every_third_of_the_ttl_and_a_silent_member_costs_one(monkeypatch):
+    thirds = [at / (TTL / 3) for at in renewal_times(FallingSilent(), monkeypatch)]
+    assert thirds == pytest.approx([0, 1, 2, 3, 4, 5, 7, 8])

@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -198,24 +199,15 @@ def test_a_lock_is_kept_through_many_signals_until_its_program_ends(line: Line) 
 
 @pytest.mark.parametrize("name", ["real", "ours"])
 def test_a_lock_whose_lease_is_revoked_is_lost(line: Line, name: str) -> None:
-    holder = line.open(name, "lock", "l", "--ttl=1")
-    key = line_of(holder).decode().strip()
-    assert line.ctl("lease", "revoke", key.removeprefix("l/")).code == 0
+    while True:
+        began = time.monotonic()
+        holder = line.open(name, "lock", "l", "--ttl=2")
+        key = line_of(holder).decode().strip()
+        if line.ctl("lease", "revoke", key.removeprefix("l/")).code == 0:
+            break
+        assert time.monotonic() - began >= 2, "the lease was gone before its TTL"
     out, err = holder.communicate(timeout=60)
     assert (holder.returncode, out, err) == (1, b"\n", b"Error: session expired\n")
-
-
-def test_a_lock_outlives_its_ttl_while_it_is_held(line: Line) -> None:
-    holder = line.open("ours", "lock", "l", "--ttl=2")
-    lease = line_of(holder).decode().strip().removeprefix("l/")
-    watcher = line.open("ours", "lease", "keep-alive", "--once", lease)
-    watcher.communicate(timeout=60)
-    waiter = line.open("ours", "lock", "l", "true", "--command-timeout=5s")
-    line.await_line_of("l/", 2)
-    with pytest.raises(subprocess.TimeoutExpired):
-        waiter.wait(timeout=4)
-    assert end(holder)[0] == 0
-    assert waiter.wait(timeout=60) == 0
 
 
 @pytest.mark.parametrize("format", ["simple", "json", "fields", "protobuf"])

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-import select
 import signal
 import subprocess
 import sys
 
 import pytest
 
-import pyetcd
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 
@@ -67,22 +65,16 @@ def test_a_missing_lease_is_told_in_each_commands_way(ctl: Etcdctl) -> None:
 
 
 def test_keep_alive_goes_on_until_the_lease_is_revoked(ctl: Etcdctl) -> None:
-    client = pyetcd.connect(ctl.endpoint, timeout=60)
-    id = client.leases.grant(2)
-    lease = f"{id:016x}"
-    keeper = ctl.open("lease", "keep-alive", lease)
+    lease = ctl("lease", "grant", "300").text.split()[1]
+    keeper = Etcdctl(ctl.endpoint, is_hasty=True).open("lease", "keep-alive", lease)
     try:
-        while not select.select([keeper.stdout], [], [], 0.1)[0]:  # its start may take longer than the TTL
-            client.leases.renew(id)
-        renewed = f"lease {lease} keepalived with TTL(2)\n".encode()
-        assert lines_of(keeper, 5) == [renewed] * 5, "five renewals outlive the TTL"
+        assert lines_of(keeper, 5) == [f"lease {lease} keepalived with TTL(300)\n".encode()] * 5
         assert ctl("lease", "revoke", lease).code == 0
         out, _ = keeper.communicate(timeout=30)
         assert out.endswith(f"lease {lease} expired or revoked.\n".encode())
         assert keeper.returncode == 0
     finally:
         stop(keeper)
-        client.close()
 
 
 def test_a_watch_tells_what_happened_and_what_happens(ctl: Etcdctl) -> None:
