@@ -337,7 +337,7 @@ def test_ten_thousand_streams_are_open_at_once(harness):
 def test_events_beyond_the_bound_stay_in_the_sockets():
     limits = Limits(max_pending_events=100, keepalive_min_time=0)
     with serving(limits) as harness:
-        harness.draining.clear()
+        harness.stop_draining()
         raw = Raw(harness.port)
         raw.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
         count = 30_000
@@ -351,7 +351,7 @@ def test_events_beyond_the_bound_stay_in_the_sockets():
         sender.start()
         sender.join(1.0)
         assert sender.is_alive(), "the server has read everything although nobody drained"
-        harness.draining.set()
+        harness.resume_draining()
         answered = 0
         while answered < count:
             found = raw.frame()

@@ -66,8 +66,8 @@ def long_answers(peer):
     calls = []
 
     def begin(call, _request):
-        peer.server.http_reply(call, 200, [("x-kind", "stream")], b"", end=False)
         calls.append(call)
+        peer.server.http_reply(call, 200, [("x-kind", "stream")], b"", end=False)
 
     peer.on_http = begin
     return calls
@@ -152,13 +152,13 @@ def test_a_stream_is_not_read_while_python_does_not_drain(peer):
     with serving(Limits(max_pending_events=8)) as harness:
         call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2)
         harness.wait("RESPONSE")
-        harness.draining.clear()
+        harness.stop_draining()
         peer.server.send_many([(calls[0], bytes(1 << 20))] * 32)
         time.sleep(0.4)  # longer than the idle timeout: waiting for Python is not the peer's silence
         # The bound on events and what the kernel holds have left; the rest stays with the sender.
         assert peer.server.send_many([(calls[0], b"")])[0] > 8 << 20
         peer.server.finish_many([(calls[0], 0, "")])
-        harness.draining.set()
+        harness.resume_draining()
         harness.wait("HALF_CLOSE")
         assert len(parts_of(harness, call)) == 32 << 20
 
@@ -276,7 +276,7 @@ def test_streams_and_uploads_have_connections_of_their_own(harness, peer):
     calls = long_answers(peer)
     harness.server.dial(at(peer), "GET", "/", [], stream=True)
     harness.server.dial(at(peer), "POST", "/", [], upload=True)
-    eventually(lambda: len(calls) == 1)
+    harness.wait("RESPONSE")
     eventually(lambda: peer.server.connections() == 2)
     peer.server.finish_many([(calls[0], 0, "")])
     harness.wait("HALF_CLOSE")
@@ -484,7 +484,7 @@ def test_the_idle_timeout_begins_anew_with_every_byte(harness, peer):
     calls = long_answers(peer)
     sent_at = [time.monotonic()]
     call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2)
-    eventually(lambda: calls or harness.events("FAILED"))
+    eventually(lambda: peer.events("HTTP") or harness.events("FAILED"))
     while len(sent_at) < 15 and not harness.events("FAILED"):
         sent_at.append(time.monotonic())
         peer.server.send_many([(calls[0], b".")])
@@ -495,10 +495,10 @@ def test_the_idle_timeout_begins_anew_with_every_byte(harness, peer):
 
 def test_a_peer_that_drips_is_left_at_the_deadline(harness, peer):
     def has_failed():
-        peer.server.send_many([(call, b".") for call in calls])
+        peer.server.send_many([(event.call, b".") for event in peer.events("HTTP")])
         return harness.events("FAILED")
 
-    calls = long_answers(peer)
+    long_answers(peer)
     begun = time.monotonic()
     harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=HOUR, timeout=0.2)
     eventually(has_failed)

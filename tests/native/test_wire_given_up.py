@@ -49,21 +49,21 @@ def settle(raw: Raw) -> None:
 
 
 def test_a_call_given_up_while_the_loop_was_busy_is_never_told(harness: Harness, raw: Raw) -> None:
-    harness.draining.clear()
+    harness.stop_draining()
     raw.request(1, "/test.Echo/Hold")
     raw.request(3, "/test.Echo/Drip", payload=b"more")
     raw.request(5, payload=b"wanted")
     give_up(raw, 1, 3)
-    harness.draining.set()
+    harness.resume_draining()
     assert raw.until(DATA, 5).payload == message(b"wanted")
     assert [event.kind for event in harness.seen] == ["UNARY"]
 
 
 def test_a_call_whose_time_was_over_while_the_loop_was_busy_is_never_told(harness: Harness, raw: Raw) -> None:
-    harness.draining.clear()
+    harness.stop_draining()
     raw.request(1, "/test.Echo/Hold", grpc_timeout="100m")
     assert raw.status(1) == ("4", "context deadline exceeded")
-    harness.draining.set()
+    harness.resume_draining()
     raw.request(3, payload=b"wanted")
     assert raw.until(DATA, 3).payload == message(b"wanted")
     assert [event.kind for event in harness.seen] == ["UNARY"]
@@ -74,7 +74,7 @@ def test_news_behind_what_is_none_any_more_is_told_at_once(harness: Harness, raw
     for stream in streams:
         raw.request(stream, "/test.Echo/Hold")
     calls = [event.call for event in harness.wait("UNARY", len(streams))]
-    harness.draining.clear()
+    harness.stop_draining()
     give_up(raw, *streams)
     harness.server.finish_many([(call, 13, "too late") for call in calls])
     raw.request(11)

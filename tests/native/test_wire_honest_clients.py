@@ -91,10 +91,10 @@ def test_thousands_of_empty_frames_are_borne(harness: Harness, raw: Raw) -> None
 def test_thousands_of_small_messages_that_nobody_read_for_a_while_arrive(harness: Harness, raw: Raw) -> None:
     raw.request(1, "/test.Echo/Drip", payload=None)
     harness.wait("OPEN")
-    harness.draining.clear()
+    harness.stop_draining()
     for _ in range(100):
         raw.send(frame(DATA, 0, 1, message(b"alive")) * 300)
-    harness.draining.set()
+    harness.resume_draining()
     assert len(harness.wait("MESSAGE", 30_000)) == 30_000
     assert not harness.events("CANCEL")
 

@@ -132,8 +132,8 @@ def stream_in_parts(harness):
     calls = []
 
     def begin(call, _request):
-        harness.server.http_reply(call, 200, [("x-kind", "stream")], b"one\n", end=False)
         calls.append(call)
+        harness.server.http_reply(call, 200, [("x-kind", "stream")], b"one\n", end=False)
 
     harness.on_http = begin
     return calls

@@ -145,13 +145,13 @@ def test_a_body_is_not_read_while_python_does_not_drain():
         raw = Raw(harness.port, hello=False)
         raw.send(CHUNKED)
         call = harness.wait("HTTP")[0].call
-        harness.draining.clear()
+        harness.stop_draining()
         raw.send(b"1\r\nx\r\n")
         for _ in range(20):
             time.sleep(0.01)
             raw.send(b"1\r\nx\r\n")
         assert not harness.events("MESSAGE")
-        harness.draining.set()
+        harness.resume_draining()
         raw.send(b"0\r\n\r\n")
         harness.wait("HALF_CLOSE")
         assert body_of(harness) == b"x" * 21
@@ -231,8 +231,8 @@ def test_a_long_answer_outlives_the_header_timeout_and_ends_with_its_client(harn
     calls = []
 
     def begin(call, _request):
-        harness.server.http_reply(call, 200, [], b"", end=False)
         calls.append(call)
+        harness.server.http_reply(call, 200, [], b"", end=False)
 
     harness.on_http = begin
     raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
@@ -250,8 +250,8 @@ def test_a_long_answer_hung_up_closes_the_connection(harness, raw, stuck):
     calls = []
 
     def begin(call, _request):
-        harness.server.http_reply(call, 200, [], bytes(32 << 20) if stuck else b"", end=False)
         calls.append(call)
+        harness.server.http_reply(call, 200, [], bytes(32 << 20) if stuck else b"", end=False)
 
     harness.on_http = begin
     raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")

@@ -101,8 +101,8 @@ class Harness:
         self.seen: list[Seen] = []
         self.slow: list[tuple[Any, int, float]] = []  # event, call and seconds of calls named as slow
         self._chats: set[int] = set()
-        self.draining = threading.Event()
-        self.draining.set()
+        self._draining = threading.Event()
+        self._draining.set()
         self._news = threading.Condition()
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -115,18 +115,28 @@ class Harness:
     def _run(self) -> None:
         while not self._stop.is_set():
             select.select([self.wake.fileno()], [], [], 0.05)
-            if not self.draining.is_set():
-                continue
-            self.wake.clear()
-            while events := self.server.drain(256):
-                seen = [
-                    Seen(NAMES[kind], call, method, payload, meta)
-                    for kind, call, method, payload, meta in events
-                ]
-                self._answer(seen)
-                with self._news:
-                    self.seen.extend(seen)
-                    self._news.notify_all()
+            if self._draining.wait(0.05):
+                self.wake.clear()
+                while self._drain():
+                    pass
+
+    def _drain(self) -> bool:
+        """Events are recorded before they are answered, so a client that has its answer finds them."""
+        with self._news:
+            events = self.server.drain(256) if self._draining.is_set() else []
+            seen = [Seen(NAMES[kind], *rest) for kind, *rest in events]
+            self.seen.extend(seen)
+            self._answer(seen)
+            self._news.notify_all()
+        return bool(seen)
+
+    def stop_draining(self) -> None:
+        """Act as a busy loop. No event is taken after this has returned."""
+        with self._news:
+            self._draining.clear()
+
+    def resume_draining(self) -> None:
+        self._draining.set()
 
     def _answer(self, events: list[Seen]) -> None:
         replies: list[tuple[int, bytes | list[bytes]]] = []
