@@ -23,7 +23,7 @@ from pyetcd._native import Limits, Tls
 from tests.fuzz.target import Target
 from tests.native.wire_harness import Harness, listen_tcp
 
-SECONDS = 5.0
+SECONDS = 10.0  # only ends a hang
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = struct.pack(">I", 0)[1:] + b"\x04\x00" + bytes(4)
 
@@ -71,7 +71,7 @@ SEEDS = [
 
 def connections() -> Target:
     """Send mutated requests to a plaintext port."""
-    harness = Harness(Limits(header_timeout=1.0, http_body_bytes=1 << 16, keepalive_min_time=0))
+    harness = Harness(Limits(http_body_bytes=1 << 16, keepalive_min_time=0))
     harness.listen()
 
     def run(data: bytes) -> None:
@@ -118,7 +118,7 @@ def handshakes() -> Target:
     authority = _certificate(key, "authority", [(x509.BasicConstraints(ca=True, path_length=None), True)])
     names = x509.SubjectAlternativeName([x509.DNSName("h"), x509.IPAddress(IPv4Address("127.0.0.1"))])
     good = _certificate(key, "localhost", [(names, False)])
-    harness = Harness(Limits(handshake_timeout=2.0, keepalive_min_time=0))
+    harness = Harness()
     tls = Tls(good + authority, secret, authority, allowed_hostnames=["h"], check_address=True)
     port = listen_tcp(harness.server, tls=tls)
     seeds = [

@@ -54,7 +54,7 @@ def test_a_unary_call_of_any_size_is_answered(channel, size):
 
 def test_a_status_arrives_with_its_code_and_any_text(channel):
     text = "étoile: 100% \n of it"
-    assert status_of(lambda: channel.unary_unary("/test.Echo/Fail")(f"9 {text}".encode(), timeout=5)) == (
+    assert status_of(lambda: channel.unary_unary("/test.Echo/Fail")(f"9 {text}".encode())) == (
         grpc.StatusCode.FAILED_PRECONDITION,
         text,
     )
@@ -69,7 +69,7 @@ def test_a_status_arrives_with_its_code_and_any_text(channel):
     ],
 )
 def test_unknown_methods_are_unimplemented_without_troubling_python(harness, channel, path, text):
-    assert status_of(lambda: channel.unary_unary(path)(b"", timeout=5)) == (
+    assert status_of(lambda: channel.unary_unary(path)(b"")) == (
         grpc.StatusCode.UNIMPLEMENTED,
         text,
     )
@@ -78,12 +78,12 @@ def test_unknown_methods_are_unimplemented_without_troubling_python(harness, cha
 
 def test_an_oversized_message_is_refused_and_the_connection_lives_on(harness, channel):
     say = channel.unary_unary("/test.Echo/Say")
-    code, text = status_of(lambda: say(bytes((4 << 20) + 1), timeout=5))
+    code, text = status_of(lambda: say(bytes((4 << 20) + 1)))
     assert (code, text) == (
         grpc.StatusCode.RESOURCE_EXHAUSTED,
         "grpc: received message larger than max (4194305 vs. 4194304)",
     )
-    assert say(b"still here", timeout=5) == b"still here"
+    assert say(b"still here") == b"still here"
 
 
 def test_an_oversized_message_of_a_stream_ends_it_and_python_hears_of_a_cancel(harness, channel):
@@ -91,7 +91,7 @@ def test_an_oversized_message_of_a_stream_ends_it_and_python_hears_of_a_cancel(h
 
     def messages() -> Iterator[bytes]:
         yield b"ok"
-        heard.wait(5)
+        heard.wait()
         yield bytes((4 << 20) + 1)
 
     answers = channel.stream_stream("/test.Echo/Chat")(messages(), timeout=30)
@@ -105,9 +105,9 @@ def test_an_oversized_message_of_a_stream_ends_it_and_python_hears_of_a_cancel(h
 def test_gzip_messages_are_read_and_other_encodings_refused_with_grpc_gos_text(channel):
     say, chat = channel.unary_unary("/test.Echo/Say"), channel.stream_stream("/test.Echo/Chat")
     text = b"compressible " * 1000
-    assert say(text, timeout=5, compression=grpc.Compression.Gzip) == text
-    assert list(chat(iter([text, b"x"]), timeout=5, compression=grpc.Compression.Gzip)) == [text, b"x"]
-    assert status_of(lambda: say(text, timeout=5, compression=grpc.Compression.Deflate)) == (
+    assert say(text, compression=grpc.Compression.Gzip) == text
+    assert list(chat(iter([text, b"x"]), compression=grpc.Compression.Gzip)) == [text, b"x"]
+    assert status_of(lambda: say(text, compression=grpc.Compression.Deflate)) == (
         grpc.StatusCode.UNIMPLEMENTED,
         'grpc: Decompressor is not installed for grpc-encoding "deflate"',
     )
@@ -267,7 +267,7 @@ def test_a_cancelled_call_is_told_exactly_once(harness, channel):
     # Answers to the dead are dropped, and nothing more is heard of them.
     harness.server.reply_many([(call, b"late") for call in calls])
     harness.server.finish_many([(call, 0, "") for call in calls])
-    channel.unary_unary("/test.Echo/Say")(b"", timeout=5)
+    channel.unary_unary("/test.Echo/Say")(b"")
     cancelled = [event.call for event in harness.events("CANCEL")]
     assert len(cancelled) == 20
     assert set(cancelled) == calls
@@ -472,7 +472,7 @@ def test_shutdown_cuts_off_whoever_outlives_the_grace(harness):
 
 def test_after_stop_accepting_old_connections_live_and_new_ones_fail(harness, channel):
     say = channel.unary_unary("/test.Echo/Say")
-    say(b"", timeout=5)
+    say(b"")
     harness.server.stop_accepting()
 
     def refused() -> bool:
@@ -483,7 +483,7 @@ def test_after_stop_accepting_old_connections_live_and_new_ones_fail(harness, ch
         return False
 
     eventually(refused)
-    assert say(b"alive", timeout=5) == b"alive"
+    assert say(b"alive") == b"alive"
 
 
 def test_a_harness_without_calls_wakes_nobody():

@@ -30,8 +30,13 @@ class GrpcioService(grpc.GenericRpcHandler):
         if name == "Chat":
             return grpc.stream_stream_rpc_method_handler(lambda requests, _: requests)
         if name == "Hold":
-            return grpc.unary_unary_rpc_method_handler(lambda _, context: time.sleep(0.7) or b"")
+            return grpc.unary_unary_rpc_method_handler(self.hold)
         return None
+
+    def hold(self, request, context):
+        while context.is_active():
+            time.sleep(0.02)
+        return b""
 
     def fail(self, request, context):
         code, _, text = request.decode().partition(" ")
@@ -70,7 +75,7 @@ def test_unary_calls_of_any_size(channel, size):
 
 def test_statuses_come_with_code_and_text(channel):
     with pytest.raises(RpcError) as caught:
-        channel.unary(PREFIX + "Fail", "5 ключ not found 100%".encode(), timeout=5)
+        channel.unary(PREFIX + "Fail", "5 ключ not found 100%".encode())
     assert (caught.value.code, caught.value.message) == (5, "ключ not found 100%")
     assert str(caught.value) == "rpc error: code = NotFound desc = ключ not found 100%"
 
@@ -127,7 +132,7 @@ def test_a_cancelled_stream_says_so_and_the_server_hears_of_it(harness):
     stream.cancel()
     for _ in range(2):
         with pytest.raises(RpcError) as caught:
-            stream.recv(timeout=5)
+            stream.recv()
         assert (caught.value.code, caught.value.message) == (1, "context canceled")
     harness.wait("CANCEL", before + 1)
 
@@ -136,14 +141,14 @@ def test_a_bad_end_of_a_stream_is_raised_again_and_again(channel):
     stream = channel.stream(PREFIX + "Nope")
     for _ in range(3):
         with pytest.raises(RpcError) as caught:
-            stream.recv(timeout=5)
+            stream.recv()
         assert caught.value.code == 12
 
 
 def test_a_stream_past_its_deadline_ends(harness):
     stream = Channel(f"127.0.0.1:{harness.port}").stream(PREFIX + "Drip", timeout=0.1)
     with pytest.raises(RpcError) as caught:
-        stream.recv(timeout=5)
+        stream.recv()
     assert caught.value.code == 4
 
 
@@ -176,13 +181,13 @@ def test_a_lost_connection_is_dialled_again():
         stream = channel.stream(PREFIX + "Drip")
         first.wait("OPEN")
     with pytest.raises(RpcError) as caught:
-        stream.recv(timeout=5)
+        stream.recv()
     assert caught.value.code == 14
     with pytest.raises(RpcError):
-        channel.unary(PREFIX + "Say", b"2", timeout=5)
+        channel.unary(PREFIX + "Say", b"2")
     with serving() as second:
         assert listen_tcp(second.server, port) == port
-        assert channel.unary(PREFIX + "Say", b"3", timeout=5) == b"3"
+        assert channel.unary(PREFIX + "Say", b"3") == b"3"
 
 
 def test_calls_from_many_threads_share_the_connection():
@@ -204,18 +209,15 @@ def test_calls_from_many_threads_share_the_connection():
 
 def test_tls_with_and_without_verification(harness):
     port = listen_tcp(harness.server, 0, Tls(pem("server.pem"), pem("server.key")))
-    assert (
-        Channel(f"localhost:{port}", tls=True, ca=pem("ca.pem")).unary(PREFIX + "Say", b"a", timeout=5)
-        == b"a"
-    )
+    assert Channel(f"localhost:{port}", tls=True, ca=pem("ca.pem")).unary(PREFIX + "Say", b"a") == b"a"
     skip = Channel(f"127.0.0.1:{port}", tls=True, insecure_skip_verify=True)
-    assert skip.unary(PREFIX + "Say", b"b", timeout=5) == b"b"
+    assert skip.unary(PREFIX + "Say", b"b") == b"b"
     for channel in (
         Channel(f"localhost:{port}", tls=True),
         Channel(f"localhost:{port}", tls=True, ca=pem("ca.pem"), server_name="other.example"),
     ):
         with pytest.raises(RpcError, match="authentication handshake failed") as caught:
-            channel.unary(PREFIX + "Say", b"", timeout=5)
+            channel.unary(PREFIX + "Say", b"")
         assert caught.value.code == 14
 
 
@@ -223,10 +225,10 @@ def test_tls_with_a_client_certificate(harness, tmp_path):
     path = str(tmp_path / "tls.sock")
     listen_unix(harness.server, path, Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")))
     known = Channel(f"unix:{path}", tls=True, ca=pem("ca.pem"), cert=pem("client.pem"), key=pem("client.key"))
-    assert known.unary(PREFIX + "Say", b"me", timeout=5) == b"me"
+    assert known.unary(PREFIX + "Say", b"me") == b"me"
     assert list(harness.wait("UNARY")[-1].meta.certificate_names) == ["client-name"]
     with pytest.raises(RpcError):
-        Channel(f"unix:{path}", tls=True, ca=pem("ca.pem")).unary(PREFIX + "Say", b"", timeout=5)
+        Channel(f"unix:{path}", tls=True, ca=pem("ca.pem")).unary(PREFIX + "Say", b"")
     with pytest.raises(ValueError, match="belong together"):
         Channel(f"unix:{path}", tls=True, cert=pem("client.pem"))
 

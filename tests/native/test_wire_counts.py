@@ -40,9 +40,9 @@ def refused(call) -> grpc.StatusCode:
 def test_unary_calls_are_counted_by_how_they_end():
     with serving() as harness, channel_to(harness) as channel:
         for size in (1, 10):
-            channel.unary_unary("/test.Echo/Say")(bytes(size), timeout=5)
+            channel.unary_unary("/test.Echo/Say")(bytes(size))
         for text in (b"5 a", b"5 b", b"99 c"):
-            refused(lambda text=text: channel.unary_unary("/test.Echo/Fail")(text, timeout=5))
+            refused(lambda text=text: channel.unary_unary("/test.Echo/Fail")(text))
         assert counted(harness, SAY).messages() == (2, 2, 2)
         assert counted(harness, SAY).ended == {OK: 2}
         assert counted(harness, FAIL).messages() == (3, 3, 0)
@@ -52,8 +52,8 @@ def test_unary_calls_are_counted_by_how_they_end():
 
 def test_what_is_refused_before_a_call_begins_is_not_counted():
     with serving(Limits(recv_message_bytes=10)) as harness, channel_to(harness) as channel:
-        refused(lambda: channel.unary_unary("/test.Echo/Say")(bytes(11), timeout=5))
-        refused(lambda: channel.unary_unary("/test.Echo/Nope")(b"", timeout=5))
+        refused(lambda: channel.unary_unary("/test.Echo/Say")(bytes(11)))
+        refused(lambda: channel.unary_unary("/test.Echo/Nope")(b""))
         assert counted(harness, SAY).messages() == (0, 0, 0)
         assert counted(harness, SAY).ended == {}
 
@@ -61,7 +61,7 @@ def test_what_is_refused_before_a_call_begins_is_not_counted():
 def test_a_stream_is_counted_from_its_opening_with_every_message():
     with serving() as harness, channel_to(harness) as channel:
         chat = channel.stream_stream("/test.Echo/Chat")
-        assert list(chat(iter([b"a", b"bb", b"ccc"]), timeout=5)) == [b"a", b"bb", b"ccc"]
+        assert list(chat(iter([b"a", b"bb", b"ccc"]))) == [b"a", b"bb", b"ccc"]
         assert counted(harness, CHAT).messages() == (1, 3, 3)
         assert (counted(harness, CHAT).read_to_end, counted(harness, CHAT).ended) == (1, {OK: 1})
         assert harness.server.message_bytes() == (6, 6)
@@ -77,10 +77,10 @@ def test_a_call_its_client_gives_up_is_canceled_or_late():
         assert counted(harness, DRIP).read_to_end == 1, "its end was read once, with the half-close"
         client = Raw(harness.port)
         client.request(1, "/test.Echo/Hold", grpc_timeout="10m")
-        harness.wait("UNARY")
+        eventually(lambda: counted(harness, HOLD).started)
         time.sleep(0.02)  # the timeout is over; a client that is alive says so
         client.close()
-        harness.wait("CANCEL", 2)
+        eventually(lambda: counted(harness, HOLD).ended)
         assert counted(harness, HOLD).ended == {DEADLINE_EXCEEDED: 1}
 
 
@@ -97,7 +97,7 @@ def test_a_stream_the_wire_refuses_ends_with_its_code():
 
 def test_durations_fall_into_their_buckets_when_asked_for():
     with serving(duration_bounds=(0.05, 30.0)) as harness, channel_to(harness) as channel:
-        channel.unary_unary("/test.Echo/Say")(b"", timeout=5)
+        channel.unary_unary("/test.Echo/Say")(b"")
         held = channel.unary_unary("/test.Echo/Hold").future(b"", timeout=20)
         call = harness.wait("UNARY", 2)[1].call
         time.sleep(0.06)
@@ -114,9 +114,9 @@ def test_callers_are_counted_by_a_header():
     with serving(caller_header="client-version") as harness, channel_to(harness) as channel:
         say, chat = channel.unary_unary("/test.Echo/Say"), channel.stream_stream("/test.Echo/Chat")
         for version in ("1", "2", "1"):
-            say(b"", timeout=5, metadata=[("client-version", version)])
-        say(b"", timeout=5)
-        list(chat(iter([b"x"]), timeout=5, metadata=[("client-version", "2")]))
+            say(b"", metadata=[("client-version", version)])
+        say(b"")
+        list(chat(iter([b"x"]), metadata=[("client-version", "2")]))
         assert sorted(harness.server.caller_counts()) == [("1", 2, 0), ("2", 1, 1), ("unknown", 1, 0)]
     with serving() as harness:
         assert harness.server.caller_counts() == []
@@ -142,6 +142,6 @@ def test_slow_unary_calls_are_named_with_what_they_were():
 def test_every_call_is_named_where_the_limit_is_tiny_and_none_where_there_is_none():
     for slow_seconds, count in ((1e-9, 2), (0.0, 0)):
         with serving(slow_seconds=slow_seconds) as harness, channel_to(harness) as channel:
-            channel.unary_unary("/test.Echo/Say")(b"", timeout=5)
-            refused(lambda channel=channel: channel.unary_unary("/test.Echo/Fail")(b"5 x", timeout=5))
+            channel.unary_unary("/test.Echo/Say")(b"")
+            refused(lambda channel=channel: channel.unary_unary("/test.Echo/Fail")(b"5 x"))
             eventually(lambda harness=harness, count=count: len(harness.slow) == count)

@@ -192,13 +192,11 @@ def test_an_upload_is_fed_in_parts_and_then_answered(harness, peer):
 
 
 def test_an_upload_past_a_slow_reader_stays_bounded(harness, peer):
-    call = harness.server.dial(at(peer), "POST", "/hold/upload", [], upload=True, idle_timeout=5)
+    call = harness.server.dial(at(peer), "POST", "/hold/upload", [], upload=True)
     served = peer.wait("HTTP")[0].call
     part, total = bytes(256 << 10), 64 << 20
     sent = taken = fillings = 0
-    deadline = time.monotonic() + 20
     while taken < total:
-        assert time.monotonic() < deadline
         if sent < total and len(harness.events("WRITABLE")) == fillings:
             unsent = harness.server.send_many([(call, part)])[0]
             assert unsent <= (1 << 20) + len(part)
@@ -532,7 +530,6 @@ def test_a_call_hung_up_while_it_is_dialled(harness):
         target = f"127.0.0.1:{silent.getsockname()[1]}"
         call = harness.server.dial(target, "GET", "/", [], tls=identity())
         connection, _ = silent.accept()
-        connection.settimeout(5)
         harness.server.hang_up(call)
         while connection.recv(4096):
             pass

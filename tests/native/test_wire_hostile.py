@@ -7,6 +7,7 @@ import select
 import socket
 import struct
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -156,12 +157,12 @@ def test_a_flood_of_continuations_is_ended(harness):
 
 def test_headers_past_the_limit_are_refused(harness):
     raw = Raw(harness.port)
-    raw.request(1, payload=None, big="x" * 15_000)
-    raw.request(3, payload=None, big="é" * 15_000)
-    raw.send(frame(HEADERS, 0, 5, raw.head()))
+    data = frame(HEADERS, END_HEADERS, 1, raw.head(big="x" * 15_000))
+    data += frame(HEADERS, END_HEADERS, 3, raw.head(big="é" * 15_000)) + frame(HEADERS, 0, 5, raw.head())
     for number in range(20):
-        raw.send(frame(CONTINUATION, 0, 5, raw.encoder.encode([(f"h{number}", "x" * 16_000)], huffman=False)))
-    raw.send(frame(CONTINUATION, END_HEADERS, 5))
+        data += frame(CONTINUATION, 0, 5, raw.encoder.encode([(f"h{number}", "x" * 16_000)], huffman=False))
+    with suppress(ConnectionError):  # the refusal may overtake the rest
+        raw.send(data + frame(CONTINUATION, END_HEADERS, 5))
     while (found := raw.frame()) is not None:
         if found.kind in {RST_STREAM, GOAWAY}:
             break
@@ -267,8 +268,8 @@ def test_any_number_of_cancels_leaves_the_connection_open(harness):
 
 def test_dripped_headers_are_cut_off(impatient):
     begun = time.monotonic()
-    raw = Raw(impatient.port)
-    raw.send(frame(HEADERS, 0, 1, raw.head()))
+    raw = Raw(impatient.port, hello=False)
+    raw.send(PREFACE + frame(SETTINGS) + frame(HEADERS, 0, 1, raw.head()))
     assert raw.ends()
     assert time.monotonic() - begun > 0.2
 
@@ -307,7 +308,7 @@ def ping(raw: Raw) -> None:
 
 
 def test_a_client_that_pings_too_often_is_sent_away():
-    with serving(Limits(keepalive_min_time=5.0)) as harness:
+    with serving(Limits(keepalive_min_time=HOUR)) as harness:
         raw = Raw(harness.port)
         raw.request(1, "/test.Echo/Drip", payload=None)
         harness.wait("OPEN")
@@ -338,7 +339,7 @@ def test_pings_between_answers_and_rare_pings_are_welcome():
 def test_pings_while_one_long_answer_arrives_are_welcome():
     """As clients measure the bandwidth: one answer, a ping for every piece of it."""
     payload = bytes(16_000)
-    with serving(Limits(keepalive_min_time=5.0)) as harness:
+    with serving(Limits(keepalive_min_time=HOUR)) as harness:
         raw = Raw(harness.port, hello=False)
         initial_window_size = struct.pack(">HI", 4, 1000)
         raw.send(PREFACE + frame(SETTINGS, payload=initial_window_size))
@@ -403,7 +404,8 @@ def test_a_flood_of_frames_that_do_nothing_is_ended(harness, name):
     before = refused(harness, reason)
     raw = Raw(harness.port)
     raw.request(1, "/test.Echo/Drip", payload=None)
-    raw.send(flood * 20_000)
+    with suppress(ConnectionError):  # the refusal may overtake the rest
+        raw.send(flood * 20_000)
     assert raw.goodbye() == ENHANCE_YOUR_CALM
     assert refused(harness, reason) == before + 1
 

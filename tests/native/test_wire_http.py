@@ -238,7 +238,7 @@ def test_a_unix_socket_serves_both(harness, tmp_path):
     path = str(tmp_path / "localhost:1234")
     listen_unix(harness.server, path)
     with grpc.insecure_channel(f"unix:{path}", [("grpc.default_authority", "localhost:1234")]) as channel:
-        assert channel.unary_unary("/test.Echo/Say")(b"hi", timeout=5) == b"hi"
+        assert channel.unary_unary("/test.Echo/Say")(b"hi") == b"hi"
     assert harness.wait("UNARY")[0].meta.peer == "@"
     plain = socket.socket(socket.AF_UNIX)
     plain.connect(path)

@@ -6,7 +6,9 @@ from pyetcd._native import Limits
 from tests.native.wire_harness import (
     ACK,
     DATA,
+    END_HEADERS,
     END_STREAM,
+    HEADERS,
     PING,
     SETTINGS,
     WINDOW_UPDATE,
@@ -48,9 +50,8 @@ def silent_client(harness):
     first = harness.wait("UNARY", earlier + 1)[-1]
     raw.send(frame(SETTINGS, ACK) * 2)
     prefix = message(LARGE)[:PREFIX_BYTES]
-    for stream in STREAMS:
-        raw.request(stream, "/test.Echo/Hold", None)
-        raw.send(frame(DATA, 0, stream, prefix))
+    heads = {stream: frame(HEADERS, END_HEADERS, stream, raw.head("/test.Echo/Hold")) for stream in STREAMS}
+    raw.send(b"".join(head + frame(DATA, 0, stream, prefix) for stream, head in heads.items()))
     harness.server.reply_many([(first.call, b"")])
     raw.until(WINDOW_UPDATE, STREAMS[0])
     await_lapse(harness)

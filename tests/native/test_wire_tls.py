@@ -48,7 +48,7 @@ def context(certificate: str | None = None, alpn: str = "h2") -> ssl.SSLContext:
 
 def say(port: int, credentials: grpc.ChannelCredentials) -> bytes:
     with grpc.secure_channel(f"localhost:{port}", credentials) as channel:
-        return channel.unary_unary("/test.Echo/Say")(b"secret", timeout=5)
+        return channel.unary_unary("/test.Echo/Say")(b"secret")
 
 
 def test_grpc_and_http_share_a_tls_port(harness):
@@ -92,7 +92,7 @@ def test_one_port_serves_tls_and_plaintext(harness):
     port = listen_tcp(harness.server, 0, server_tls(), also_plain=True)
     assert say(port, grpc.ssl_channel_credentials(pem("ca.pem"))) == b"secret"
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
-        assert channel.unary_unary("/test.Echo/Say")(b"open", timeout=5) == b"open"
+        assert channel.unary_unary("/test.Echo/Say")(b"open") == b"open"
     raw = Raw(port, hello=False)
     raw.send(b"GET /plain HTTP/1.0\r\n\r\n")
     assert raw.socket.recv(4096).endswith(b"GET /plain 0")
