@@ -7,7 +7,16 @@ import pytest
 
 from pyetcd._native import ClientTls, HttpResponse, Limits, Server, Tls, Wake
 from tests.native.scripted_servers import OK, closing_after_each_answer, scripted
-from tests.native.wire_harness import HOUR, Harness, eventually, listen_tcp, listen_unix, pem, serving
+from tests.native.wire_harness import (
+    HOUR,
+    Harness,
+    ahead_of_timer,
+    eventually,
+    listen_tcp,
+    listen_unix,
+    pem,
+    serving,
+)
 
 
 @pytest.fixture
@@ -148,19 +157,27 @@ def test_a_busy_stream_costs_few_events(harness, peer):
 
 
 def test_a_stream_is_not_read_while_python_does_not_drain(peer):
+    idle, busy = 0.2, 0.4  # waiting for Python is not the peer's silence
+
+    def transfer():
+        with serving(Limits(max_pending_events=8)) as harness:
+            call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=idle)
+            eventually(lambda: harness.seen)
+            harness.stop_draining()
+            peer.server.send_many([(each, bytes(1 << 20)) for each in calls] * 32)
+            time.sleep(busy)
+            unsent = peer.server.send_many([(each, b"") for each in calls])
+            peer.server.finish_many([(each, 0, "") for each in calls])
+            harness.resume_draining()
+            eventually(lambda: harness.events("HALF_CLOSE") or harness.events("FAILED"))
+            assert not harness.events("FAILED")
+            return unsent[-1], len(parts_of(harness, call))
+
     calls = long_answers(peer)
-    with serving(Limits(max_pending_events=8)) as harness:
-        call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2)
-        harness.wait("RESPONSE")
-        harness.stop_draining()
-        peer.server.send_many([(calls[0], bytes(1 << 20))] * 32)
-        time.sleep(0.4)  # longer than the idle timeout: waiting for Python is not the peer's silence
-        # The bound on events and what the kernel holds have left; the rest stays with the sender.
-        assert peer.server.send_many([(calls[0], b"")])[0] > 8 << 20
-        peer.server.finish_many([(calls[0], 0, "")])
-        harness.resume_draining()
-        harness.wait("HALF_CLOSE")
-        assert len(parts_of(harness, call)) == 32 << 20
+    unsent, received = ahead_of_timer(busy + idle, transfer)
+    # The bound on events and what the kernel holds have left; the rest stays with the sender.
+    assert unsent > 8 << 20
+    assert received == 32 << 20
 
 
 def test_a_streamed_answer_that_breaks_off_has_failed(harness, peer):

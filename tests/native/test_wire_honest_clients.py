@@ -21,11 +21,14 @@ from tests.native.wire_harness import (
     SETTINGS,
     Harness,
     Raw,
+    ahead_of_timer,
     eventually,
     frame,
     message,
     serving,
 )
+
+HALF_CLOSED_SECONDS = 2  # `HALF_CLOSED_MAX` in http1.rs
 
 
 @pytest.fixture
@@ -127,9 +130,16 @@ def test_many_calls_given_up_late_are_no_attack(harness: Harness, raw: Raw) -> N
 
 @pytest.mark.parametrize("path", ["/test.Echo/Hold", "/test.Echo/Drip"])
 def test_a_call_ends_at_its_deadline_though_its_client_says_nothing(harness: Harness, path: str) -> None:
-    raw = Raw(harness.port)
-    begun = time.monotonic()
-    raw.request(1, path, grpc_timeout="300m")
+    def begin() -> tuple[Raw, float]:
+        harness.seen.clear()
+        raw, begun = Raw(harness.port), time.monotonic()
+        raw.request(1, path, grpc_timeout="300m")
+        raw.request(3, payload=b"behind")
+        eventually(lambda: any(event.payload == b"behind" for event in harness.events("UNARY")))
+        assert harness.seen[0].payload != b"behind", "Python never heard of the call"
+        return raw, begun
+
+    raw, begun = ahead_of_timer(0.3, begin)
     event = harness.wait("CANCEL")[0]
     assert time.monotonic() - begun > 0.25
     assert event.call == harness.wait("UNARY" if path.endswith("Hold") else "OPEN")[0].call
@@ -149,13 +159,17 @@ def test_deadlines_are_kept_whatever_their_order(harness: Harness, raw: Raw) -> 
 
 def test_a_probe_that_closes_its_half_is_answered(harness: Harness) -> None:
     """`printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' | nc -N host port`"""
-    probe = Raw(harness.port, hello=False)
-    probe.send(b"GET /metrics HTTP/1.0\r\n\r\n")
-    probe.socket.shutdown(socket.SHUT_WR)
-    answer = b""
-    while more := probe.socket.recv(4096):
-        answer += more
-    assert answer.endswith(b"GET /metrics 0")
+
+    def ask() -> None:
+        probe = Raw(harness.port, hello=False)
+        probe.send(b"GET /metrics HTTP/1.0\r\n\r\n")
+        probe.socket.shutdown(socket.SHUT_WR)
+        answer = b""
+        while more := probe.socket.recv(4096):
+            answer += more
+        assert answer.endswith(b"GET /metrics 0")
+
+    ahead_of_timer(HALF_CLOSED_SECONDS, ask)
 
 
 def test_a_half_closed_client_is_not_waited_for_without_end(harness: Harness) -> None:

@@ -8,6 +8,7 @@ import socket
 import struct
 import time
 from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 
@@ -30,17 +31,21 @@ from tests.native.wire_harness import (
     PRIORITY,
     PROTOCOL_ERROR,
     PUSH,
+    RACES_MAX,
     RST_STREAM,
     SETTINGS,
     STREAM_CLOSED,
     WINDOW_UPDATE,
     Harness,
     Raw,
+    ahead_of_timer,
     eventually,
     frame,
     message,
     serving,
 )
+
+HEADER_SECONDS = 0.4
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +56,7 @@ def harness():
 
 @pytest.fixture(scope="module")
 def impatient():
-    with serving(Limits(keepalive_min_time=0, header_timeout=0.4)) as running:
+    with serving(Limits(keepalive_min_time=0, header_timeout=HEADER_SECONDS)) as running:
         yield running
 
 
@@ -286,10 +291,14 @@ def test_a_client_that_does_not_go_on_is_cut_off(impatient, said):
 
 
 def test_an_idle_connection_is_not_a_slow_one(impatient):
-    raw = Raw(impatient.port)
-    raw.request(1)
-    raw.until(DATA, 1)
-    time.sleep(0.8)  # twice the header timeout: there is no event to wait for
+    def connect():
+        raw = Raw(impatient.port)
+        raw.request(1)
+        raw.until(DATA, 1)
+        return raw
+
+    raw = ahead_of_timer(HEADER_SECONDS, connect)
+    time.sleep(2 * HEADER_SECONDS)  # there is no event to wait for
     raw.request(3)
     assert raw.until(DATA, 3)
 
@@ -357,18 +366,36 @@ def test_pings_while_one_long_answer_arrives_are_welcome():
 
 
 def test_a_silent_client_is_pinged_and_dropped_when_it_does_not_answer():
-    with serving(Limits(keepalive_interval=0.1, keepalive_timeout=0.3, keepalive_min_time=0)) as harness:
-        dead = Raw(harness.port)
-        alive = Raw(harness.port)
-        dead.until(PING)
+    with serving(Limits(keepalive_interval=0.1, keepalive_timeout=0.3)) as harness:
         begun = time.monotonic()
-        for _ in range(6):
-            question = alive.until(PING)
-            if not question.flags & ACK:
-                alive.send(frame(PING, ACK, 0, question.payload))
-        assert time.monotonic() - begun > 0.3
+        dead = Raw(harness.port)
+        dead.until(PING)
         assert dead.ends()
-        eventually(lambda: harness.server.connections() == 1)
+        assert time.monotonic() - begun > 0.3
+        eventually(lambda: harness.server.connections() == 0)
+
+
+def test_a_client_that_answers_pings_stays():
+    interval, timeout, pings = 0.1, 0.3, 6
+
+    def stays(harness):
+        """False if the client was held up for so long that it had to be dropped."""
+        spoke_at = [time.monotonic()]
+        alive = Raw(harness.port)
+        try:
+            for _ in range(pings):
+                answer = frame(PING, ACK, 0, alive.until(PING).payload)
+                spoke_at.append(time.monotonic())
+                alive.send(answer)
+        except (AssertionError, ConnectionError):
+            silence = max(end - start for start, end in pairwise([*spoke_at, time.monotonic()]))
+            assert silence >= interval + timeout, "dropped although it answered in time"
+            return False
+        assert spoke_at[-1] - spoke_at[0] > (pings - 1) * interval
+        return True
+
+    with serving(Limits(keepalive_interval=interval, keepalive_timeout=timeout)) as harness:
+        assert any(stays(harness) for _ in range(RACES_MAX))
 
 
 def test_memory_does_not_grow_with_connections_that_come_and_go():

@@ -16,6 +16,7 @@ from tests.native.wire_harness import (
     HEADERS,
     HOUR,
     Raw,
+    ahead_of_timer,
     frame,
     listen_tcp,
     listen_unix,
@@ -64,8 +65,12 @@ def test_requests_share_a_kept_alive_connection(harness, client):
 
 
 @pytest.mark.parametrize("header_timeout", [0.4])
-def test_an_idle_connection_outlives_the_header_timeout(client):
-    assert ask(client, "GET", "/a")[0] == 200
+def test_an_idle_connection_outlives_the_header_timeout(client, header_timeout):
+    def connect():
+        client.close()
+        assert ask(client, "GET", "/a")[0] == 200
+
+    ahead_of_timer(header_timeout, connect)
     kept = client.sock
     time.sleep(0.8)  # twice the header timeout
     assert ask(client, "GET", "/b")[0] == 200
@@ -73,10 +78,14 @@ def test_an_idle_connection_outlives_the_header_timeout(client):
 
 
 @pytest.mark.parametrize("header_timeout", [0.4])
-def test_dripped_headers_are_cut_off_also_on_a_later_request(harness):
-    raw = Raw(harness.port, hello=False)
-    raw.send(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
-    assert raw.socket.recv(4096).startswith(b"HTTP/1.1 200")
+def test_dripped_headers_are_cut_off_also_on_a_later_request(harness, header_timeout):
+    def connect():
+        raw = Raw(harness.port, hello=False)
+        raw.send(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
+        assert raw.socket.recv(4096).startswith(b"HTTP/1.1 200")
+        return raw
+
+    raw = ahead_of_timer(header_timeout, connect)
     raw.send(b"GET / HTTP/1.1\r\nho")
     while raw.socket.recv(4096):
         pass

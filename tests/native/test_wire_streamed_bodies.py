@@ -15,8 +15,10 @@ from tests.native.wire_harness import (
     HOUR,
     RST_STREAM,
     Raw,
+    ahead_of_timer,
     eventually,
     frame,
+    pouring,
     serving,
 )
 
@@ -50,14 +52,13 @@ def body_of(harness):
 
 
 def flood(raw, size):
-    """Send until the other side takes no more, `size` bytes at most; returns how many went."""
+    """Send until the other side takes no more, `size` bytes at most."""
     raw.socket.settimeout(0.2)
     sent = 0
     with contextlib.suppress(TimeoutError):
         while sent < size:
             sent += raw.socket.send(bytes(min(64 << 10, size - sent)))
     raw.socket.settimeout(10)
-    return sent
 
 
 def test_a_body_comes_in_parts_behind_its_head(harness, raw):
@@ -129,15 +130,16 @@ def test_a_body_is_read_little_ahead_of_what_was_consumed(harness, raw):
     total = 64 << 20
     raw.send(HEAD + b"content-length: %d\r\n\r\n" % total)
     call = harness.wait("HTTP")[0].call
-    sent = flood(raw, total)
-    assert sent < total
-    first = len(body_of(harness))
-    assert AHEAD <= first <= AHEAD + EVENT
-    harness.server.consumed(call, first)
-    eventually(lambda: len(body_of(harness)) >= first + AHEAD)
-    time.sleep(0.05)
-    second = len(body_of(harness))
-    assert second <= first + AHEAD + EVENT
+    with pouring(raw.socket, total) as sender:
+        eventually(lambda: len(body_of(harness)) >= AHEAD)
+        sender.join(0.2)
+        assert sender.is_alive()
+        first = len(body_of(harness))
+        assert first <= AHEAD + EVENT
+        harness.server.consumed(call, first)
+        eventually(lambda: len(body_of(harness)) >= first + AHEAD)
+        time.sleep(0.05)
+        assert len(body_of(harness)) <= first + AHEAD + EVENT
 
 
 def test_a_body_is_not_read_while_python_does_not_drain():
@@ -227,22 +229,21 @@ def test_the_head_of_a_long_answer_leaves_at_once(harness, raw):
 
 
 @pytest.mark.parametrize("header_timeout", [0.3])
-def test_a_long_answer_outlives_the_header_timeout_and_ends_with_its_client(harness, raw):
-    calls = []
+def test_a_long_answer_outlives_the_header_timeout_and_ends_with_its_client(harness, header_timeout):
+    def begin():
+        raw = Raw(harness.port, hello=False)
+        raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
+        assert raw.socket.recv(4096).startswith(b"HTTP/1.1 200")
+        return raw, harness.wait("HTTP")[-1].call
 
-    def begin(call, _request):
-        calls.append(call)
-        harness.server.http_reply(call, 200, [], b"", end=False)
-
-    harness.on_http = begin
-    raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
-    raw.socket.recv(4096)
+    harness.on_http = lambda call, _: harness.server.http_reply(call, 200, [], b"", end=False)
+    raw, call = ahead_of_timer(header_timeout, begin)
     time.sleep(0.7)  # twice the header timeout
-    harness.server.send_many([(calls[0], b"x")])
+    harness.server.send_many([(call, b"x")])
     assert raw.socket.recv(4096) == b"1\r\nx\r\n"
     assert not harness.events("CANCEL")
     raw.close()  # while nothing is being written
-    assert harness.wait("CANCEL")[0].call == calls[0]
+    assert harness.wait("CANCEL")[0].call == call
 
 
 @pytest.mark.parametrize("stuck", [False, True])

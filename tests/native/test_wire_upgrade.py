@@ -7,7 +7,16 @@ import time
 import pytest
 
 from pyetcd._native import Limits, Meta, Tls
-from tests.native.wire_harness import CERTS, HOUR, Harness, eventually, listen_unix, pem
+from tests.native.wire_harness import (
+    CERTS,
+    HOUR,
+    Harness,
+    ahead_of_timer,
+    eventually,
+    listen_unix,
+    pem,
+    pouring,
+)
 
 HEAD = b"GET /raw HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"
 AHEAD_BYTES = 1 << 20  # what the wire reads ahead of Python
@@ -43,7 +52,7 @@ def upgraded(harness, behind=b"", connection=None):
     connection.sendall(HEAD + behind)
     answer = b""
     while not answer.endswith(b"\r\n\r\n"):
-        answer += connection.recv(1)
+        answer += read(connection, 1)
     assert answer.startswith(b"HTTP/1.1 101 Switching Protocols\r\n")
     return connection, harness.wait("HTTP", earlier + 1)[-1].call
 
@@ -118,19 +127,19 @@ def test_finishing_sends_what_is_queued_and_closes(harness):
 
 def test_a_client_is_read_no_faster_than_python_deals_with_it(harness):
     connection, call = upgraded(harness)
-    connection.settimeout(0.5)
-    with pytest.raises(TimeoutError):
-        connection.sendall(bytes(64 << 20))
-    waiting = sum(len(event.payload) for event in harness.events("MESSAGE"))
-    assert AHEAD_BYTES <= waiting < 2 * AHEAD_BYTES
-    harness.server.consumed(call, waiting)
-    heard(harness, waiting + 1)
-    connection.close()
+    with pouring(connection, 64 << 20) as sender:
+        heard(harness, AHEAD_BYTES)
+        sender.join(0.5)
+        assert sender.is_alive()
+        waiting = len(heard(harness, AHEAD_BYTES))
+        assert waiting < 2 * AHEAD_BYTES
+        harness.server.consumed(call, waiting)
+        heard(harness, waiting + 1)
 
 
 @pytest.mark.parametrize("header_timeout", [0.3])
-def test_an_open_connection_outlives_the_header_timeout(harness):
-    connection, call = upgraded(harness)
+def test_an_open_connection_outlives_the_header_timeout(harness, header_timeout):
+    connection, call = ahead_of_timer(header_timeout, lambda: upgraded(harness))
     connection.settimeout(0.6)  # twice the timeout of headers
     with pytest.raises(TimeoutError):
         connection.recv(1)

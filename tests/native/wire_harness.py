@@ -10,10 +10,10 @@ import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import hpack
 
@@ -42,6 +42,9 @@ from pyetcd.net.urls import parse_url
 
 CERTS = Path(__file__).parent / "certs"
 HOUR = 3600.0  # a timeout that no test outlasts, so finishing proves that nothing waited for it
+HANG_SECONDS = 10.0
+RACES_MAX = 5
+Result = TypeVar("Result")
 METHODS = [
     ("/test.Echo/Say", False),  # answers with its payload
     ("/test.Echo/Hold", False),  # never answers by itself
@@ -181,7 +184,7 @@ class Harness:
         with self._news:
             return [event for event in self.seen if event.kind == kind]
 
-    def wait(self, kind: str, count: int = 1, timeout: float = 10) -> list[Seen]:
+    def wait(self, kind: str, count: int = 1, timeout: float = HANG_SECONDS) -> list[Seen]:
         """Wait for `count` events of a kind, and return all events of that kind."""
         deadline = time.monotonic() + timeout
         with self._news:
@@ -216,12 +219,46 @@ def serving(limits: Limits | None = None, **options: Any) -> Iterator[Harness]:
         harness.close()
 
 
-def eventually(condition: Callable[[], bool], timeout: float = 10) -> None:
+def eventually(condition: Callable[[], bool], timeout: float = HANG_SECONDS) -> None:
     """Poll for a condition that no event announces."""
     deadline = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < deadline, "the condition never came true"
         time.sleep(0.002)
+
+
+def ahead_of_timer(seconds: float, steps: Callable[[], Result]) -> Result:
+    """Run quick steps that must beat a real timer of the product, which they start themselves.
+
+    They begin again only if they failed and took long enough for the timer to fire. A hang is never excused.
+    """
+    for _ in range(RACES_MAX - 1):
+        begun = time.monotonic()
+        try:
+            return steps()
+        except (AssertionError, OSError):
+            if not seconds <= time.monotonic() - begun < HANG_SECONDS:
+                raise
+    return steps()
+
+
+@contextmanager
+def pouring(connection: socket.socket, size: int) -> Iterator[threading.Thread]:
+    """Send `size` bytes in a thread, which lives for as long as the other side holds it back."""
+
+    def pour() -> None:
+        with suppress(OSError):  # the test is over
+            connection.sendall(bytes(size))
+
+    connection.settimeout(None)
+    thread = threading.Thread(target=pour, daemon=True)
+    thread.start()
+    with connection:
+        try:
+            yield thread
+        finally:
+            connection.shutdown(socket.SHUT_RDWR)
+            thread.join()
 
 
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
@@ -261,11 +298,11 @@ class Raw:
     ) -> None:
         """Connect to `port`, or to the Unix socket at `path` if given."""
         if path is None:
-            self.socket = socket.create_connection(("127.0.0.1", port), timeout=10)
+            self.socket = socket.create_connection(("127.0.0.1", port), timeout=HANG_SECONDS)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         else:
             self.socket = socket.socket(socket.AF_UNIX)
-            self.socket.settimeout(10)
+            self.socket.settimeout(HANG_SECONDS)
             self.socket.connect(path)
         if tls is not None:
             self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
