@@ -74,7 +74,7 @@ def play(work: Work) -> None:
 
     async def whole() -> None:
         member = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"))
-        member.transport.add_peer(KNOWN, [parse_url("http://127.0.0.1:1")])
+        member.transport.add_peer(KNOWN, [parse_url(f"http://127.0.0.1:{free_port()}")])
         try:
             await work(member)
         finally:

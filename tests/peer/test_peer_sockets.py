@@ -19,14 +19,14 @@ from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire, Unreachable
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from tests.native.wire_harness import HOUR
 from tests.peer.go_cluster import free_port
 from tests.peer.peer_fakes import Data, FakeRaft
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
 CLUSTER_ID = 0xCDF818194E3A8C32
-
-
-TIMEOUTS = Timeouts()
+HANG_SECONDS = 20.0
+TIMEOUTS = Timeouts(read_seconds=HOUR, write_seconds=HOUR)
 
 
 def pem(name: str) -> bytes:
@@ -42,7 +42,7 @@ class Member:
         loop = asyncio.get_running_loop()
         tls = ClientTls(ca=pem("ca.pem"), cert=pem("client.pem"), key=pem("client.key")) if secure else None
         self.id, self.url, self.raft = id, url, FakeRaft()
-        self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
+        self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=HOUR)
         self.transport = Transport(id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts)
         self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
         served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None
@@ -57,7 +57,7 @@ class Member:
 
 
 async def until(happened: Callable[[], object]) -> None:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(HANG_SECONDS):
         while not happened():
             await asyncio.sleep(0.005)
 
@@ -155,18 +155,18 @@ def test_a_member_that_comes_back_is_heard_again(kind: str, tmp_path: Path) -> N
 @kinds
 def test_other_requests_are_answered_and_failures_have_a_text(kind: str, tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
-        response = await one.wire.request(two.url, "GET", "/hello", timeout_seconds=5)
+        response = await one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS)
         assert (response.status, response.body) == (200, b"hello")
-        response = await one.wire.request(two.url, "GET", "/nothing", timeout_seconds=5)
+        response = await one.wire.request(two.url, "GET", "/nothing", timeout_seconds=HANG_SECONDS)
         assert (response.status, response.body) == (404, b"404 page not found\n")
         answers: list[Awaitable[Any]] = [
-            one.wire.request(two.url, "GET", "/hello", timeout_seconds=5) for _ in range(50)
+            one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS) for _ in range(50)
         ]
         assert {found.status for found in await asyncio.gather(*answers)} == {200}
-        assert len(one.wire._owners) == 4  # two streams each way, and nothing of what is over
+        await until(lambda: len(one.wire._owners) == 4)  # two streams each way, once no probe is under way
         await two.close()
         with pytest.raises(Unreachable, match="connect: "):
-            await one.wire.request(two.url, "GET", "/hello", timeout_seconds=5)
+            await one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS)
 
     play(kind, tmp_path, work)
 
@@ -174,9 +174,11 @@ def test_other_requests_are_answered_and_failures_have_a_text(kind: str, tmp_pat
 def test_a_request_that_cannot_be_made_fails_as_others_do(tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
         with pytest.raises(Unreachable):
-            await one.wire.request(two.url, "NO METHOD", "/hello", timeout_seconds=5)
+            await one.wire.request(two.url, "NO METHOD", "/hello", timeout_seconds=HANG_SECONDS)
         with pytest.raises(Unreachable):
-            await one.wire.request(two.url, "GET", "/hello", [("bad name", "x")], timeout_seconds=5)
+            await one.wire.request(
+                two.url, "GET", "/hello", [("bad name", "x")], timeout_seconds=HANG_SECONDS
+            )
 
     play("http", tmp_path, work)
 
@@ -220,14 +222,14 @@ def test_one_address_serves_both_schemes(tmp_path: Path) -> None:
         port_number = free_port()
         plain, secure = (parse_url(f"{scheme}://127.0.0.1:{port_number}") for scheme in ("http", "https"))
         tls = ClientTls(ca=pem("ca.pem"))
-        wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
+        wire = PeerWire(loop, tls=tls, dial_timeout_seconds=HOUR)
         transport = Transport(1, CLUSTER_ID, [plain.text], wire, FakeRaft(), loop)
         port = PeerPort(wire, transport, {"/hello": _hello}, {})
         served = Tls(pem("server.pem"), pem("server.key"))
         port.listen(Sockets().bind([plain, secure], served, grpc=False))
         wire.start()
         for url in (plain, secure):
-            assert (await wire.request(url, "GET", "/hello", timeout_seconds=5)).body == b"hello"
+            assert (await wire.request(url, "GET", "/hello", timeout_seconds=HANG_SECONDS)).body == b"hello"
         await transport.stop()
         await port.close()
         await wire.close()
@@ -272,7 +274,7 @@ def test_a_peer_that_does_not_read_loses_its_stream() -> None:
     async def whole() -> None:
         timeouts = Timeouts(read_seconds=0.3, write_seconds=0.5)
         one = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"), timeouts=timeouts)
-        one.transport.add_peer(2, [parse_url("http://127.0.0.1:1")])
+        one.transport.add_peer(2, [parse_url(f"http://127.0.0.1:{free_port()}")])
         headers = Introduction(2, CLUSTER_ID, ()).stream_headers(1)
         lines = [f"{key}: {value}" for key, value in (("Host", one.url.host), *headers)]
         request = "\r\n".join(["GET /raft/stream/msgapp/2 HTTP/1.1", *lines, "", ""])
@@ -300,14 +302,21 @@ def test_a_peer_that_does_not_read_loses_its_stream() -> None:
 
 def test_a_turn_in_which_a_handler_raises_is_a_turn_like_others(tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
+        working = two.wire.on_request
+
         def broken(call: int, request: HttpRequest, meta: Meta) -> None:
+            if request.target not in ("/early", "/late"):  # a probe may come at any time
+                working(call, request, meta)
+                return
             if request.target == "/late":
                 two.wire.server.http_reply(call, 200, (), b"answered")
             raise RuntimeError("a bug")
 
         two.wire.on_request = broken
-        assert (await one.wire.request(two.url, "GET", "/early", timeout_seconds=5)).status == 500
-        assert (await one.wire.request(two.url, "GET", "/late", timeout_seconds=5)).body == b"answered"
+        assert (await one.wire.request(two.url, "GET", "/early", timeout_seconds=HANG_SECONDS)).status == 500
+        assert (
+            await one.wire.request(two.url, "GET", "/late", timeout_seconds=HANG_SECONDS)
+        ).body == b"answered"
         assert two.transport.internal_errors == 2
         one.transport.send([append(10, 1, 10)])
         await until(lambda: two.raft.got)

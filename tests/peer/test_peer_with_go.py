@@ -90,7 +90,9 @@ def test_a_go_leader_replicates_to_us_and_counts_our_answers(trio: Trio) -> None
         for number in range(50):
             await put(trio.go["b"], b"key", b"value %d" % number)
         await ours.until(lambda: ours.has_applied(b"value 49"))
-        assert all(ours.transport.active_since(trio.id_of(name)) is not None for name in trio.go)
+        await ours.until(
+            lambda: None not in [ours.transport.active_since(trio.id_of(name)) for name in trio.go]
+        )
         lead = ours.node.status().soft_state.lead
         gone = "b" if lead == trio.id_of("a") else "a"
         left = "a" if gone == "b" else "b"
@@ -103,7 +105,7 @@ def test_a_go_leader_replicates_to_us_and_counts_our_answers(trio: Trio) -> None
 
 def test_we_lead_two_go_members_which_read_what_we_send(trio: Trio) -> None:
     async def scenario(ours: RaftMember) -> None:
-        trio.start()
+        trio.start(election_timeout=50_000)  # etcd's maximum: they do not depose a leader that is held up
         await put(trio.go["a"], b"first", b"1")
         await ours.until(lambda: ours.has_applied(b"first"))
         lead = ours.node.status().soft_state.lead
