@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
+import ssl
 import subprocess
 import sys
+import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from pyetcd.proxy.http import GET_SECONDS
 from tests.cli.etcdctl.ctl_runner import Etcdctl, real_program
 from tests.clusters.members import Output
 from tests.interop.servers import free_port
+from tests.native.wire_harness import ahead_of_timer
 
 OURS = Path(sys.executable).parent / "etcd"
 READY = "successfully notified init daemon"
@@ -53,13 +57,23 @@ class Proxy:
         self.process.wait(SECONDS)
 
 
+def health(url: str, trust: ssl.SSLContext | None = None) -> dict[str, str]:
+    """The answer of a healthy proxy. Like etcd's, it gives its own read a fixed time."""
+
+    def ask() -> dict[str, str]:
+        with urllib.request.urlopen(f"{url}/health", timeout=SECONDS, context=trust) as answer:
+            return dict(json.load(answer))
+
+    return ahead_of_timer(GET_SECONDS, ask)
+
+
 def both_etcdctls_work(address: str) -> None:
     """Assert that the real etcdctl reads a key that ours has put at this address."""
     assert Etcdctl(address)("put", "k", "v").text == "OK\n"
     real = subprocess.run(
         [str(real_program("etcdctl")), "--endpoints", address, "get", "k"],
         capture_output=True,
-        env={"ETCDCTL_API": "3"},
+        env={"ETCDCTL_API": "3", "ETCDCTL_DIAL_TIMEOUT": "1h", "ETCDCTL_COMMAND_TIMEOUT": "1h"},
         timeout=SECONDS,
         check=True,
     )

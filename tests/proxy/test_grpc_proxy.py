@@ -32,7 +32,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Server, free_port
-from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, proxy
+from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, health, proxy
 
 Requests = queue.SimpleQueue[WatchRequest | None]
 
@@ -255,8 +255,7 @@ def test_a_client_that_does_not_read_is_cut_off_and_others_are_told(
 
 def test_health_and_metrics_are_the_members_and_its_own(running: Proxy) -> None:
     for address in (f"http://{running.address}", running.metrics):
-        with urllib.request.urlopen(f"{address}/health", timeout=SECONDS) as answer:
-            assert json.load(answer) == {"health": "true", "reason": ""}
+        assert health(address) == {"health": "true", "reason": ""}
         with urllib.request.urlopen(f"{address}/metrics", timeout=SECONDS) as answer:
             assert b"etcd_server_has_leader 1" in answer.read()
         with pytest.raises(urllib.error.HTTPError) as refused:
@@ -290,18 +289,19 @@ def test_a_namespace_is_all_its_clients_see(member: Server, tmp_path: Path) -> N
 
 
 def test_proxies_of_a_prefix_know_each_other(member: Server, tmp_path: Path) -> None:
-    flags = (f"--endpoints={member.client_url}", "--resolver-prefix=proxies", "--resolver-ttl=2")
-    with proxy("grpc-proxy", tmp_path, *flags, "--advertise-client-url=one.invalid:1") as first:
+    flags = (f"--endpoints={member.client_url}", "--resolver-prefix=proxies", "--resolver-ttl=3600")
+    one, two = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    with proxy("grpc-proxy", tmp_path, *flags, f"--advertise-client-url={one}") as first:
         first.line("registered session with lease")
-        with proxy("grpc-proxy", tmp_path, *flags, "--advertise-client-url=two.invalid:2") as second:
+        with proxy("grpc-proxy", tmp_path, *flags, f"--advertise-client-url={two}") as second:
             second.line("registered session with lease")
             # The second has read of the first before it registered; the first is told of the second.
             for each in (first, second):
                 ctl = Etcdctl(each.address)
                 deadline = time.monotonic() + SECONDS
-                while "two.invalid:2" not in (listed := ctl("member", "list").text):
+                while two not in (listed := ctl("member", "list").text):
                     assert time.monotonic() < deadline, listed
-                assert "one.invalid:1" in listed
+                assert one in listed
 
 
 REFUSED = [

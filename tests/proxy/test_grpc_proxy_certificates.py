@@ -5,7 +5,6 @@ New connections in both directions use the new certificates. Existing connection
 
 from __future__ import annotations
 
-import json
 import signal
 import socket
 import ssl
@@ -23,7 +22,7 @@ from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeRes
 from tests.interop.authority import Authority
 from tests.interop.servers import free_port
 from tests.interop.tls_servers import TlsServer
-from tests.proxy.running import SECONDS, Proxy, proxy
+from tests.proxy.running import SECONDS, Proxy, health, proxy
 
 LOADED = "certificates were loaded again"
 
@@ -198,8 +197,7 @@ def test_who_dials_the_proxy_meets_the_new_certificate(
         assert new != old
         within(SECONDS, lambda new=new: shown(started, trust) == ssl.PEM_cert_to_DER_cert(new))
         load.goes_on()
-    with urllib.request.urlopen(f"https://{started.address}/health", timeout=SECONDS, context=trust) as told:
-        assert json.load(told)["health"] == "true"
+    assert health(f"https://{started.address}", trust)["health"] == "true"
     assert load.failed == []
 
 

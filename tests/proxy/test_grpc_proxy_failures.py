@@ -19,7 +19,7 @@ from tests.clusters.programs import GO, OURS, executable
 from tests.interop.authority import Authority
 from tests.interop.servers import Etcd, Server, free_port
 from tests.interop.tls_servers import TlsServer
-from tests.proxy.running import SECONDS, proxy
+from tests.proxy.running import SECONDS, health, proxy
 
 
 def test_reads_go_on_while_an_endpoint_is_killed(member: Server, tmp_path: Path) -> None:
@@ -140,13 +140,11 @@ def test_a_generated_certificate_serves_clients_and_the_proxy_itself(member: Ser
         f"--data-dir={tmp_path / 'data'}",
         f"--endpoints={member.client_url}",
         f"--metrics-addr=http://127.0.0.1:{port}",
-        "--advertise-client-url=127.0.0.1:1",
+        f"--advertise-client-url=127.0.0.1:{free_port()}",
     ) as started:
         assert (tmp_path / "data" / "fixtures" / "proxy" / "cert.pem").exists()
         trust = ssl.create_default_context(cafile=str(tmp_path / "data/fixtures/proxy/cert.pem"))
-        url = f"https://{started.address}/health"
-        with urllib.request.urlopen(url, timeout=SECONDS, context=trust) as answer:
-            assert json.load(answer)["health"] == "true"
+        assert health(f"https://{started.address}", trust)["health"] == "true"
         ctl = Etcdctl(f"https://{started.address}")
         assert ctl("put", "k", "v", "--insecure-skip-tls-verify").text == "OK\n"
         with pytest.raises(urllib.error.HTTPError) as ill:

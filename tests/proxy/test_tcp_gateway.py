@@ -15,6 +15,7 @@ import pytest
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, Server, free_port
+from tests.native.wire_harness import eventually
 from tests.proxy.running import OURS, SECONDS, both_etcdctls_work, proxy
 
 
@@ -133,13 +134,17 @@ def test_both_ends_are_asked_whether_they_are_there(servers: list[Named], tmp_pa
         socket.create_connection(("127.0.0.1", gateway.port), SECONDS) as client,
     ):
         assert client.recv(1) == b"a"
-        lines = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-        towards_client = [
-            each for each in lines if each[1].endswith(f":{gateway.port:04X}") and each[3] == "01"
-        ]
-        towards_endpoint = [each for each in lines if each[2].endswith(f":{servers[0].port:04X}")]
-        # The timer's kind: 02 is that of keep-alive.
-        assert [each[5][:2] for each in towards_client + towards_endpoint] == ["02", "02"]
+
+        def timers() -> list[str]:
+            lines = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+            towards_client = [
+                each for each in lines if each[1].endswith(f":{gateway.port:04X}") and each[3] == "01"
+            ]
+            towards_endpoint = [each for each in lines if each[2].endswith(f":{servers[0].port:04X}")]
+            return [each[5][:2] for each in towards_client + towards_endpoint]
+
+        # The timer's kind: 02 is that of keep-alive. It shows once all bytes are acknowledged.
+        eventually(lambda: timers() == ["02", "02"])
 
 
 def test_clients_of_both_kinds_work_through_it(either: Server, tmp_path: Path) -> None:
