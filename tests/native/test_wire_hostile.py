@@ -372,6 +372,7 @@ def test_a_silent_client_is_pinged_and_dropped_when_it_does_not_answer():
         dead.until(PING)
         assert dead.ends()
         assert time.monotonic() - begun > 0.3
+        dead.close()
         eventually(lambda: harness.server.connections() == 0)
 
 
