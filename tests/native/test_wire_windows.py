@@ -1,6 +1,7 @@
 """HTTP/2 flow control when a client pads its frames or changes its initial window."""
 
 import struct
+from contextlib import suppress
 
 import pytest
 
@@ -67,5 +68,7 @@ def test_a_client_with_many_streams_may_enlarge_their_windows(harness, raw):
 
 def test_enlarging_the_windows_of_many_streams_without_end_closes_the_connection(raw):
     open_many(raw, "/test.Echo/Hold")
-    raw.send(b"".join(initial_window(100_000 + n) for n in range(1000)))
+    # The budget refills with time. These frames cost five times what it holds, but only for their streams.
+    with suppress(ConnectionError):  # the refusal may overtake the rest
+        raw.send(b"".join(initial_window(100_000 + n) for n in range(5000)))
     assert raw.goodbye() == ENHANCE_YOUR_CALM
