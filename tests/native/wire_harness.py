@@ -3,6 +3,7 @@ of the wire."""
 
 from __future__ import annotations
 
+import atexit
 import select
 import socket
 import ssl
@@ -67,6 +68,14 @@ def listen_tcp(
 ) -> int:
     """Returns the port."""
     return _open(server, f"http://127.0.0.1:{port}", tls, also_plain, **serves)[1]
+
+
+def refusing_address() -> str:
+    """An address that refuses connections. It stays bound, so that no other process begins to serve it."""
+    bound = socket.socket()
+    atexit.register(bound.close)
+    bound.bind(("127.0.0.1", 0))
+    return f"127.0.0.1:{bound.getsockname()[1]}"
 
 
 def listen_unix(server: Server, path: str, tls: Tls | None = None) -> None:

@@ -14,6 +14,7 @@ from pyetcd.peer import message_in
 from pyetcd.peer.wire import REQUEST_BYTES
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
+from tests.native.wire_harness import refusing_address
 from tests.peer.test_peer_sockets import CLUSTER_ID, Member, free_port, until
 
 MEGABYTE = bytes(1 << 20)
@@ -74,7 +75,7 @@ def play(work: Work) -> None:
 
     async def whole() -> None:
         member = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"))
-        member.transport.add_peer(KNOWN, [parse_url(f"http://127.0.0.1:{free_port()}")])
+        member.transport.add_peer(KNOWN, [parse_url(f"http://{refusing_address()}")])
         try:
             await work(member)
         finally:

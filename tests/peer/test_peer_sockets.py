@@ -19,7 +19,7 @@ from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire, Unreachable
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
-from tests.native.wire_harness import HOUR
+from tests.native.wire_harness import HOUR, refusing_address
 from tests.peer.go_cluster import free_port
 from tests.peer.peer_fakes import Data, FakeRaft
 
@@ -274,7 +274,7 @@ def test_a_peer_that_does_not_read_loses_its_stream() -> None:
     async def whole() -> None:
         timeouts = Timeouts(read_seconds=0.3, write_seconds=0.5)
         one = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"), timeouts=timeouts)
-        one.transport.add_peer(2, [parse_url(f"http://127.0.0.1:{free_port()}")])
+        one.transport.add_peer(2, [parse_url(f"http://{refusing_address()}")])
         headers = Introduction(2, CLUSTER_ID, ()).stream_headers(1)
         lines = [f"{key}: {value}" for key, value in (("Host", one.url.host), *headers)]
         request = "\r\n".join(["GET /raft/stream/msgapp/2 HTTP/1.1", *lines, "", ""])

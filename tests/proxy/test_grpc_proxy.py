@@ -32,6 +32,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Server, free_port
+from tests.native.wire_harness import refusing_address
 from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, health, proxy
 
 Requests = queue.SimpleQueue[WatchRequest | None]
@@ -290,7 +291,7 @@ def test_a_namespace_is_all_its_clients_see(member: Server, tmp_path: Path) -> N
 
 def test_proxies_of_a_prefix_know_each_other(member: Server, tmp_path: Path) -> None:
     flags = (f"--endpoints={member.client_url}", "--resolver-prefix=proxies", "--resolver-ttl=3600")
-    one, two = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    one, two = refusing_address(), refusing_address()
     with proxy("grpc-proxy", tmp_path, *flags, f"--advertise-client-url={one}") as first:
         first.line("registered session with lease")
         with proxy("grpc-proxy", tmp_path, *flags, f"--advertise-client-url={two}") as second:

@@ -19,6 +19,7 @@ from tests.clusters.programs import GO, OURS, executable
 from tests.interop.authority import Authority
 from tests.interop.servers import Etcd, Server, free_port
 from tests.interop.tls_servers import TlsServer
+from tests.native.wire_harness import refusing_address
 from tests.proxy.running import SECONDS, health, proxy
 
 
@@ -140,7 +141,7 @@ def test_a_generated_certificate_serves_clients_and_the_proxy_itself(member: Ser
         f"--data-dir={tmp_path / 'data'}",
         f"--endpoints={member.client_url}",
         f"--metrics-addr=http://127.0.0.1:{port}",
-        f"--advertise-client-url=127.0.0.1:{free_port()}",
+        f"--advertise-client-url={refusing_address()}",
     ) as started:
         assert (tmp_path / "data" / "fixtures" / "proxy" / "cert.pem").exists()
         trust = ssl.create_default_context(cafile=str(tmp_path / "data/fixtures/proxy/cert.pem"))
