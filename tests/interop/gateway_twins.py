@@ -2,7 +2,7 @@
 
 Status, headers and body must match exactly, with three exceptions: the build-dependent spaces of Go's
 protojson, numbers that differ between clusters (IDs, terms, sizes), and the transport's headers (Date,
-Content-Length, Transfer-Encoding).
+Content-Length, Transfer-Encoding). The time that a lease has left may differ as far as the clock explains it.
 """
 
 from __future__ import annotations
@@ -10,14 +10,17 @@ from __future__ import annotations
 import http.client
 import re
 import socket
+import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from tests.interop.servers import Etcd, Server
 
 SECONDS = 20
 TRANSPORT = ("Date", "Content-Length", "Transfer-Encoding")
 _STRING_OR_SPACE = re.compile(rb'("(?:[^"\\]|\\.)*+")|( )', re.DOTALL)
+_RENEWED = re.compile(rb'"ID":"(-?[0-9]+)","TTL":"[0-9]+"}')
+_TIME_LEFT = re.compile(rb'"ID":"(-?[0-9]+)","TTL":"([0-9]+)","grantedTTL":"([0-9]+)"')
 _CLUSTERS = re.compile(
     rb'"(cluster_id|member_id|raft_term|leader|raftTerm|raftIndex|raftAppliedIndex|dbSize|dbSizeInUse)":"[0-9]+"'
 )
@@ -69,12 +72,26 @@ class GatewayTwins:
     def __init__(self, go: Server, ours: Etcd) -> None:
         self.go = go
         self.ours = ours
+        self._renewed: dict[int, tuple[float, float]] = {}  # the times around a lease's last grant or renewal
 
     def same(self, asked: Asked) -> Told:
         """Send the request to both, compare, and return pyetcd's response."""
+        began = time.monotonic()
         theirs, ours = ask(self.go, asked), ask(self.ours, asked)
-        assert ours == theirs, f"{asked}\n ours: {ours}\nGo's: {theirs}"
+        span = began, time.monotonic()
+        is_same = ours == theirs or self._timeless(ours, *span) == self._timeless(theirs, *span)
+        assert is_same, f"{asked}\n ours: {ours}\nGo's: {theirs}"
+        self._renewed |= {int(lease): span for lease in _RENEWED.findall(ours.body)}
         return ours
+
+    def _timeless(self, told: Told, began: float, ended: float) -> Told:
+        """Mask the time that a lease has left, if it was right at some moment from `began` to `ended`."""
+        if found := _TIME_LEFT.search(told.body):
+            lease, left, granted = map(int, found.groups())
+            earliest, latest = self._renewed[lease]
+            if int(granted - (ended - earliest)) <= left <= granted - (began - latest):
+                return replace(told, body=told.body[: found.start(2)] + b"_" + told.body[found.end(2) :])
+        return told
 
     def close(self) -> None:
         self.go.close()

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse
 from tests.interop.servers import Etcd
+from tests.interop.test_leases import grant, time_to_live
 
 SECONDS = 20
 
@@ -62,13 +62,15 @@ class Open:
 
 @pytest.mark.parametrize("path", ["/v3/lease/keepalive", "/v3beta/lease/keepalive"])
 def test_a_lease_lives_as_long_as_one_open_request_renews_it(etcd: Etcd, path: str) -> None:
-    etcd.call("Lease/LeaseGrant", LeaseGrantRequest(ID=77, TTL=2), LeaseGrantResponse)
+    grant(etcd, 600, 77)
     with Open(etcd, path) as renewals:
-        until = time.monotonic() + 5  # more than twice its time
-        while time.monotonic() < until:
+        for _ in range(16):
+            sent = time.monotonic()
             renewals.say('{"ID": 77}\n')
             told = renewals.hear()
-            assert (told["ID"], told["TTL"]) == ("77", "2")
+            assert (told["ID"], told["TTL"]) == ("77", "600")
+            left = time_to_live(etcd, 77).TTL
+            assert left >= int(600 - (time.monotonic() - sent)), "its time counts from this renewal"
             time.sleep(0.3)
 
 
