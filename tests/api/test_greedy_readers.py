@@ -7,6 +7,7 @@ import json
 import socket
 import time
 import urllib.request
+from contextlib import closing
 
 import grpc
 import pytest
@@ -22,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
     WatchRequest,
 )
+from tests.interop.real_time import again_if_late, within
 from tests.interop.servers import Etcd
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
@@ -129,13 +131,15 @@ def test_a_json_list_costs_little_while_it_is_not_read_and_equals_one_that_is_bu
     connection.close()
 
 
+@again_if_late
 def test_the_timeout_of_a_json_list_does_not_cover_its_download(member):
-    connection = http.client.HTTPConnection("127.0.0.1", member.port)
-    connection.request("POST", "/v3/kv/range", ALL_JSON, {"Grpc-Timeout": "3S"})
-    response = connection.getresponse()
-    time.sleep(3.1)
-    assert len(json.load(response)["kvs"]) == KEYS
-    connection.close()
+    with closing(http.client.HTTPConnection("127.0.0.1", member.port)) as connection:
+        with within(3):
+            connection.request("POST", "/v3/kv/range", ALL_JSON, {"Grpc-Timeout": "3S"})
+            response = connection.getresponse()
+            assert response.status == 200
+        time.sleep(3.1)
+        assert len(json.load(response)["kvs"]) == KEYS
 
 
 @pytest.fixture

@@ -19,6 +19,7 @@ from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 
 from tests.interop.gateway_streams import ACCEPT, Lines, Socket
 from tests.interop.gateway_twins import comparable
+from tests.interop.real_time import again_if_late, within
 from tests.interop.servers import Etcd, GoEtcd, Server
 
 WAIT_SECONDS = 10
@@ -117,12 +118,17 @@ def test_a_watch_of_what_is_compacted_is_refused_in_the_stream(servers: tuple[Se
     assert "compacted" in same(servers, story)[0]["result"]["cancel_reason"]
 
 
+@again_if_late
 def test_a_deadline_ends_a_watch_with_an_error_line(servers: tuple[Server, Server]) -> None:
     """Real etcd's words are its deadline's or the stream's end's, whichever its gateway hears of first."""
     for server in servers:
+        sent = time.monotonic()
         with Lines(server, "/v3/watch", watch(b"m").encode(), {"Grpc-Timeout": "300m"}) as lines:
-            created, late, end = lines.next(), lines.next(), lines.next()
-        assert created is not None
+            with within(0.3, since=sent):
+                created = lines.next()
+                assert created is not None
+                assert "result" in created
+            late, end = lines.next(), lines.next()
         assert created["result"]["created"] is True
         assert late is not None
         assert late["error"]["code"] == 4

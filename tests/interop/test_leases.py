@@ -37,6 +37,7 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from tests.direct_storage import close_now
+from tests.interop.real_time import again_if_late, within
 from tests.interop.servers import Etcd, GoEtcd, Server
 
 DEADLINE_SECONDS = 20.0
@@ -99,6 +100,16 @@ def put(server: Server, key: bytes, lease: int = 0) -> None:
     server.call("KV/Put", PutRequest(key=key, value=b"v", lease=lease), PutResponse)
 
 
+@again_if_late
+def short_lease(server: Server, *keys: bytes, ttl: int = MIN_TTL, lease: int = 0) -> int:
+    """Grant a lease of the shortest time, and put its keys under one revision before it ends."""
+    with within(MIN_TTL):
+        lease = grant(server, ttl, lease).ID
+        puts = [RequestOp(request_put=PutRequest(key=key, value=b"v", lease=lease)) for key in keys]
+        server.call("KV/Txn", TxnRequest(success=puts), TxnResponse)
+    return lease
+
+
 def until(happened: Callable[[], bool]) -> float:
     """Seconds until it happened."""
     started = time.monotonic()
@@ -125,22 +136,25 @@ def test_a_lease_without_an_id_gets_a_positive_one_of_its_own(etcd: Etcd) -> Non
     assert set(leases(etcd)) == ids
 
 
+@again_if_late
 def test_a_lease_that_is_kept_alive_keeps_its_keys_and_one_that_is_not_loses_them(etcd: Etcd) -> None:
-    granted = time.monotonic()
-    kept, left = grant(etcd, MIN_TTL), grant(etcd, MIN_TTL)
-    put(etcd, b"kept", kept.ID)
-    put(etcd, b"left", left.ID)
+    granted = renewed = time.monotonic()
+    kept, left = short_lease(etcd, b"kept"), short_lease(etcd, b"left")
     stream = KeepAlive(etcd)
 
     def is_gone() -> bool:
-        assert stream.renew(kept.ID) == MIN_TTL
+        nonlocal renewed
+        with within(MIN_TTL, since=renewed):
+            renewed = time.monotonic()
+            assert stream.renew(kept) == MIN_TTL
         return not etcd.range(b"left").kvs
 
     until(is_gone)
     assert time.monotonic() - granted >= MIN_TTL - 0.5, "a lease lives at least its time"
-    assert etcd.range(b"kept").count == 1
-    assert time_to_live(etcd, left.ID).TTL == -1
-    assert stream.renew(left.ID) == 0
+    with within(MIN_TTL, since=renewed):
+        assert etcd.range(b"kept").count == 1
+    assert time_to_live(etcd, left).TTL == -1
+    assert stream.renew(left) == 0
     stream.close()
 
 
@@ -155,9 +169,7 @@ def test_a_watcher_sees_the_keys_of_a_lease_go_under_one_revision(etcd: Etcd) ->
     )
     call = method(iter(requests.get, None), timeout=DEADLINE_SECONDS)
     assert next(call).created
-    lease = grant(etcd, MIN_TTL).ID
-    puts = [RequestOp(request_put=PutRequest(key=key, lease=lease)) for key in (b"w3", b"w1", b"w2")]
-    etcd.call("KV/Txn", TxnRequest(success=puts), TxnResponse)
+    lease = short_lease(etcd, b"w3", b"w1", b"w2")
     assert [event.type for event in next(call).events] == [Event.PUT] * 3
     events: list[Event] = []
     while len(events) < 3:
@@ -196,16 +208,16 @@ def test_a_time_to_live_lists_many_keys_in_slices_and_leaves_out_deleted_ones(et
 
 
 def test_what_was_granted_survives_kill_9_and_lives_its_time_anew(etcd: Etcd) -> None:
-    long, short = grant(etcd, 100), grant(etcd, MIN_TTL)
+    long = grant(etcd, 100)
     put(etcd, b"long", long.ID)
-    put(etcd, b"short", short.ID)
+    short = short_lease(etcd, b"short")
     before = etcd.hash()
     killed = time.monotonic()
     etcd.restart(signal.SIGKILL)
     found = time_to_live(etcd, long.ID, keys=True)
     assert list(found.keys) == [b"long"]
     assert 99 - (time.monotonic() - killed) <= found.TTL <= 100 + ELECTION_SECONDS
-    assert time_to_live(etcd, short.ID).TTL <= MIN_TTL + ELECTION_SECONDS
+    assert time_to_live(etcd, short).TTL <= MIN_TTL + ELECTION_SECONDS
     assert etcd.hash() == before or not etcd.range(b"short").kvs
     until(lambda: not etcd.range(b"short").kvs)
     assert leases(etcd) == [long.ID]
@@ -230,10 +242,11 @@ def test_leases_lie_on_disk_as_real_etcd_writes_them_and_each_goes_on_with_the_o
     two: tuple[Etcd, GoEtcd], goetcd: Path
 ) -> None:
     for server in two:
-        for lease, ttl in ((1, 1), (-5, 60), (2**63 - 1, 9_000_000_000), (77, 300), (78, 300)):
+        for lease, ttl in ((-5, 60), (2**63 - 1, 9_000_000_000), (77, 300), (78, 300)):
             grant(server, ttl, lease)
             put(server, b"key of %d" % lease, lease)
         revoke(server, 77)
+        short_lease(server, b"key of 1", ttl=1, lease=1)  # last, so that it ends at the same revision on both
         until(lambda server=server: 1 not in leases(server))  # type: ignore[misc]
     ours, theirs = two
     assert ours.hash() == theirs.hash()

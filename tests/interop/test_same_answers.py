@@ -39,6 +39,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proto.splice import field_bytes
 from tests.interop.random_kv import Requests, ends_go
+from tests.interop.real_time import again_if_late, within
 from tests.interop.servers import Server
 from tests.interop.twins import CALL_SECONDS, PATHS, Pool, Twins, outcome_of
 
@@ -258,10 +259,13 @@ def test_a_lease_without_an_id_gets_one(twins: Twins) -> None:
 
 
 @pytest.mark.parametrize("seconds", [1, 0, -1, 2, 3, -(1 << 63)])
-def test_leases_of_a_short_time_are_granted_alike(twins: Twins, seconds: int) -> None:
-    twins.ask(LeaseGrantRequest(ID=77, TTL=seconds))
-    twins.ask(LeaseTimeToLiveRequest(ID=77))
-    twins.ask(LeaseRevokeRequest(ID=77))
+@again_if_late
+def test_leases_of_a_short_time_are_granted_alike(pool: Pool, seconds: int) -> None:
+    twins = pool.begin(f"a lease of {seconds} s")
+    with within(1):  # after which the shortest lease has no whole second left
+        twins.ask(LeaseGrantRequest(ID=77, TTL=seconds))
+        twins.ask(LeaseTimeToLiveRequest(ID=77))
+        twins.ask(LeaseRevokeRequest(ID=77))
 
 
 def test_alarms_are_raised_listed_and_cleared_alike(twins: Twins) -> None:

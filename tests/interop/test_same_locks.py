@@ -34,6 +34,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.interop.gateway_streams import Lines
 from tests.interop.gateway_twins import Asked, GatewayTwins
+from tests.interop.real_time import TooLate, again_if_late, within
 from tests.interop.servers import Etcd, Server
 from tests.interop.twins import CALL_SECONDS, Pool, Twins, mask
 
@@ -220,13 +221,18 @@ def test_who_waits_for_a_lock_gets_it_in_turn_with_a_growing_token(twins: Twins)
     both(twins, in_turn)
 
 
-def test_who_gives_up_waiting_leaves_the_line(twins: Twins) -> None:
+@again_if_late
+def test_who_gives_up_waiting_leaves_the_line(pool: Pool) -> None:
+    twins = pool.begin("giving up")
     grant(twins, 1, 2, 3)
 
     def giving_up(server: Server) -> Message:
         begin(server, LockRequest(name=b"l", lease=1)).result()
         begin(server, CampaignRequest(name=b"l", lease=1)).result()
-        hasty = begin(server, LockRequest(name=b"l", lease=2), seconds=0.5)
+        with within(0.5):
+            hasty = begin(server, LockRequest(name=b"l", lease=2), seconds=0.5)
+            eventually(lambda: hasty.done() or len(keys(server, b"l/")) == 2)
+            assert not hasty.done(), "it is in the line before its deadline"
         given_up = [grpc.StatusCode.DEADLINE_EXCEEDED]
         if server is twins.theirs:  # which may be the first to see it, and then resets the stream
             given_up.append(grpc.StatusCode.CANCELLED)
@@ -238,7 +244,11 @@ def test_who_gives_up_waiting_leaves_the_line(twins: Twins) -> None:
         eventually(lambda: keys(server, b"l/") == [b"l/1"])
         return without_cluster(begin(server, UnlockRequest(key=b"l/1")).result())
 
-    both(twins, giving_up)
+    try:
+        both(twins, giving_up)
+    except TooLate:
+        twins.diverged = True
+        raise
 
 
 def test_a_lease_that_ends_in_the_line_ends_the_waiting_at_its_turn(twins: Twins) -> None:

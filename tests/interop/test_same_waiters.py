@@ -6,6 +6,7 @@ the same keys behind when they cancel, disconnect or lose their lease.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -45,6 +46,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.interop.real_time import TooLate, again_if_late, within
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
 from tests.interop.twins import Metadata, mask
 
@@ -131,7 +133,11 @@ class Both:
     """Real etcd and pyetcd; what is done to one is done to the other, at the same time."""
 
     def __init__(self, goetcd: Path, factory: pytest.TempPathFactory) -> None:
-        self.servers = (Etcd(factory.mktemp("ours")), GoEtcd(goetcd, factory.mktemp("go")))
+        self._goetcd, self._factory = goetcd, factory
+        self.start()
+
+    def start(self) -> None:
+        self.servers = (Etcd(self._factory.mktemp("ours")), GoEtcd(self._goetcd, self._factory.mktemp("go")))
         self._pool = ThreadPoolExecutor(2)
 
     def same(self, what: Callable[[Client], Result]) -> Result:
@@ -309,12 +315,12 @@ def test_whoever_stops_waiting_leaves_no_key(
         )
         client.until_put(b"a/2")
         last = client.begin(request_type(name=b"a", lease=3))
-        client.until_put(b"a/3")
+        joined = client.until_put(b"a/3")
         if how == "cancel":
             waiting.cancel()
         elif how == "disconnect":
             other.close()
-        revision = client.until_deleted(b"a/2")
+        revision = max(joined, client.until_deleted(b"a/2"))  # the deadline may have come first
         other.close()
         keys = client.keys("a/")
         assert not last.done()
@@ -345,18 +351,28 @@ def test_a_lock_is_not_given_to_whose_lease_has_ended_in_the_meantime(both: Both
     assert isinstance(answers[1], LockResponse)
 
 
+@again_if_late
 def test_a_lease_that_runs_out_frees_what_it_held(both: Both) -> None:
     def run_out(client: Client) -> list[Answer]:
-        client.ask(LeaseGrantRequest(ID=1, TTL=2))
         client.grant(2)
+        granted = time.monotonic()
+        client.ask(LeaseGrantRequest(ID=1, TTL=2))
         client.ask(LockRequest(name=b"a", lease=1))
         client.ask(CampaignRequest(name=b"e", lease=1, value=b"v"))
-        calls = [client.begin(kind(name=name, lease=2)) for kind, name in ((LockRequest, b"a"),)]
+        calls = [client.begin(LockRequest(name=b"a", lease=2))]
         client.until_put(b"a/2")
         calls.append(client.begin(CampaignRequest(name=b"e", lease=2)))
+        client.until_put(b"e/2")
+        with within(2, since=granted):
+            assert client.keys() == [b"a/1", b"a/2", b"e/1", b"e/2"]
         return [client.end(call) for call in calls]
 
-    locked, won = both.same(run_out)
+    try:
+        locked, won = both.same(run_out)
+    except TooLate:  # their revisions may differ from now on
+        both.close()
+        both.start()
+        raise
     assert isinstance(locked, LockResponse)
     assert isinstance(won, CampaignResponse)
 

@@ -69,7 +69,7 @@ func main() {
 		Endpoints:            []string{os.Args[1]},
 		DialTimeout:          10 * time.Second,
 		DialKeepAliveTime:    5 * time.Second,
-		DialKeepAliveTimeout: 2 * time.Second,
+		DialKeepAliveTimeout: stepTime,
 		Logger:               zap.NewNop(),
 	})
 	if err != nil {
