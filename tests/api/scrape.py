@@ -15,7 +15,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.interop.servers import Server
 
 WAIT_SECONDS = 10
-LATE_SECONDS = 2  # how far real etcd's counts may lag behind its answers
 
 
 class Scrape:
@@ -103,11 +102,11 @@ def _outcome(
     act: Callable[[Server], object],
     awaited: tuple[int, ...] | None = None,
 ) -> Outcome:
-    """Run `act` and wait briefly for the `awaited` changes, since etcd counts some after responding."""
+    """Run `act` and wait for the `awaited` changes, since etcd counts some after responding."""
     before = _values(_fetch(server.client_url))
     answer = act(server)
     code, text = answer if isinstance(answer, tuple) else (str(answer), "")
-    deadline = time.monotonic() + LATE_SECONDS
+    deadline = time.monotonic() + WAIT_SECONDS
     while True:
         after = _values(_fetch(server.client_url))
         changes = tuple(int(after[name] - before[name]) for name in names)

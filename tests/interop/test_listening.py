@@ -12,6 +12,7 @@ import grpc
 import pytest
 
 from pyetcd.proto.rpc_pb2 import PutRequest
+from tests.clusters.cluster import until
 from tests.interop.servers import Etcd, free_port
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
@@ -63,7 +64,7 @@ def test_one_port_takes_tls_and_plain_text_when_both_are_asked_for(
     assert put(grpc.insecure_channel(f"127.0.0.1:{port}"))
     assert put(grpc.secure_channel(f"localhost:{port}", credentials))
     assert version(f"http://127.0.0.1:{port}") == version(f"https://localhost:{port}")
-    assert '"msg":"serving client traffic securely"' in member.printed.text()
+    until(lambda: '"msg":"serving client traffic securely"' in member.printed.text(), "it is logged")
 
 
 def test_https_alone_takes_no_plain_text(tmp_path: Path, started: list[Etcd]) -> None:

@@ -17,6 +17,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     AuthUserGrantRoleResponse,
 )
+from tests.clusters.cluster import until
 from tests.interop.servers import Etcd
 
 
@@ -44,17 +45,20 @@ def test_a_login_needs_no_pause_between_changes_of_roles(tmp_path: Path) -> None
                 add(AuthRoleAddRequest(name=str(len(added))), metadata=[("token", answer.token)], timeout=10)
                 added.append(1)
 
+        def logs_in_amid_changes() -> bool:
+            before = len(added)
+            told = server.call(
+                "Auth/Authenticate", AuthenticateRequest(name="u", password="p"), AuthenticateResponse
+            )
+            assert isinstance(told, AuthenticateResponse)
+            assert told.token
+            return len(added) > before
+
         changing = threading.Thread(target=change_roles)
         changing.start()
         try:
             for _ in range(3):
-                before = len(added)
-                told = server.call(
-                    "Auth/Authenticate", AuthenticateRequest(name="u", password="p"), AuthenticateResponse
-                )
-                assert isinstance(told, AuthenticateResponse)
-                assert told.token
-                assert len(added) > before, "roles have changed meanwhile"
+                until(logs_in_amid_changes, "roles change during a login")
         finally:
             stopped.set()
             changing.join()

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.twins import Pool, Twins
+from tests.interop.twins import CALL_SECONDS, Pool, Twins
 
 SECOND = b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n"
+LAST = b"GET /version HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
 BODY = b'{"key":"a"}'
 LINE = b"POST /v3/kv/range HTTP/1.1\r\n"
 HEAD = LINE + b"Host: h\r\n"
@@ -21,8 +22,6 @@ OLD = HEAD.replace(b"1.1", b"1.0")
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
 LENGTH = b"Content-Length: 11\r\n"
 CHUNK, END = b"b\r\n" + BODY + b"\r\n", b"0\r\n\r\n"
-SECONDS = 5.0
-QUIET_SECONDS = 0.3  # whoever waits for more says nothing
 
 REQUESTS = {
     "a length": HEAD + LENGTH + b"\r\n" + BODY,
@@ -101,9 +100,8 @@ def twins(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tw
 
 
 def statuses(port: int, data: bytes, *, closes_half: bool) -> list[int]:
-    """Of all the answers there are."""
-    with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
-        client.settimeout(SECONDS if closes_half else QUIET_SECONDS)
+    """Of all answers, up to the end of the connection."""
+    with socket.create_connection(("127.0.0.1", port), CALL_SECONDS) as client:
         told = b""
         try:
             client.sendall(data)
@@ -111,7 +109,9 @@ def statuses(port: int, data: bytes, *, closes_half: bool) -> list[int]:
                 client.shutdown(socket.SHUT_WR)
             while more := client.recv(65536):
                 told += more
-        except OSError:  # has hung up, or is silent
+        except TimeoutError:
+            raise
+        except OSError:  # has hung up
             pass
     return [int(status) for status in re.findall(rb"HTTP/1\.[01] (\d+)", told) if status != b"100"]
 
@@ -120,7 +120,7 @@ def statuses(port: int, data: bytes, *, closes_half: bool) -> list[int]:
 def test_no_second_request_is_answered_where_real_etcd_answers_none(twins: Twins, name: str) -> None:
     for closes_half in (False, True):
         ours, theirs = (
-            statuses(server.port, REQUESTS[name] + SECOND, closes_half=closes_half)
+            statuses(server.port, REQUESTS[name] + (SECOND if closes_half else LAST), closes_half=closes_half)
             for server in (twins.ours, twins.theirs)
         )
         assert len(ours) <= max(len(theirs), 1), f"ours: {ours}, real etcd: {theirs}"

@@ -239,14 +239,18 @@ def test_progress_of_a_watcher_of_the_future_is_not_told(twins: Twins, stream: T
 
 
 def test_progress_is_told_by_the_clock_to_those_who_want_it(twins: Twins, stream: TwinStreams) -> None:
-    stream.create(all_keys(watch_id=1, progress_notify=True))
-    stream.create(all_keys(watch_id=2))
-    stream.create(all_keys(watch_id=3, progress_notify=True, start_revision=twins.history.current + 1000))
-    notice = ("progress", twins.history.current)
+    """Each server has its own clock, so the numbers of their notices are not compared."""
+    for create in (
+        all_keys(watch_id=3, progress_notify=True, start_revision=twins.history.current + 1000),
+        all_keys(watch_id=2),
+        all_keys(watch_id=1, progress_notify=True),
+    ):
+        stream.send(WatchRequest(create_request=create))
+    created, notice = ("created", "", "", 0, twins.history.current), ("progress", twins.history.current)
     for side in (stream.ours, stream.theirs):
-        assert side.wait_for(lambda said: said.watchers[1].count(notice) >= 2)
-        assert notice not in side.transcript.watchers[2]
-        assert notice not in side.transcript.watchers[3]
+        assert side.wait_for(lambda said: len(said.watchers[1]) >= 3)
+        assert side.transcript.watchers[1][:3] == [created, notice, notice]
+        assert side.transcript.watchers[2] == side.transcript.watchers[3] == [created]
 
 
 def test_a_stream_whose_client_says_no_more_goes_on(twins: Twins, stream: TwinStreams) -> None:
