@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import random
 import signal
+import time
 import urllib.request
 from pathlib import Path
 
@@ -28,6 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     AuthUserListRequest,
     LeaseGrantRequest,
+    LeaseGrantResponse,
     PutRequest,
     RangeRequest,
     RangeResponse,
@@ -130,8 +132,16 @@ def test_a_locked_cluster_of_both_kinds_is_one(start: Start, leading: str) -> No
         assert low.told(chance.choice(members), "KV/Txn", both) == DENIED
     root.login(members[0])
     until(lambda: all_know_the_token(root), "all know the token")
-    assert root.told(members[1], "Lease/LeaseGrant", LeaseGrantRequest(ID=5, TTL=2)) == ""
-    assert root.told(members[2], "KV/Put", PutRequest(key=b"leased", lease=5)) == ""
+
+    def is_attached() -> bool:
+        began = time.monotonic()
+        answer = root.call(members[1], "Lease/LeaseGrant", LeaseGrantRequest(TTL=2))
+        lease = LeaseGrantResponse.FromString(answer)
+        told = root.told(members[2], "KV/Put", PutRequest(key=b"leased", lease=lease.ID))
+        assert not told or ("lease not found" in told and time.monotonic() - began >= lease.TTL), told
+        return not told
+
+    until(is_attached, "a put within the TTL")
 
     def gone() -> bool:
         answer = RangeResponse.FromString(root.call(members[0], "KV/Range", RangeRequest(key=b"leased")))
