@@ -32,19 +32,28 @@ def test_a_follower_killed_while_it_installs_a_snapshot_goes_on(start: Start) ->
     for number in range(200):  # 20 MB
         leader.client.ask("KV/Txn", large(100 * number), TxnResponse)
     behind.kill()
-    for number in range(500):
-        leader.client.put(b"many/%d" % (number % 50), b"%d" % number)
-    kills = 0
-    for step, later in KILLS:
+
+    def fall_behind() -> None:
+        for number in range(500):
+            leader.client.put(b"many/%d" % (number % 50), b"%d" % number)
+
+    def comes_to(step: str) -> bool:
         cluster.begin_restart(behind)
-        if not behind.output.wait(step, READY_SECONDS, unless=READY):
-            behind.wait_ready()
-            behind.kill()  # it has all it needs
-            break
+        if behind.output.wait(step, READY_SECONDS, unless=READY):
+            return True
+        behind.wait_ready()
+        behind.kill()  # it has all it needs
+        return False
+
+    fall_behind()
+    for step, later in KILLS:
+        if not comes_to(step):
+            if step == APPLYING:
+                break
+            fall_behind()  # the last kill came late
+            assert comes_to(step)
         time.sleep(later)  # into the midst of it
         behind.kill()
-        kills += 1
-    assert kills >= 3
     cluster.restart(behind)
     leader.client.put(b"last", b"")
     cluster.same_hashes()

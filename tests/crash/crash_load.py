@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import random
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -267,6 +268,15 @@ class Load:
         except BaseException as failure:
             self._failures.append(failure)
 
+    @property
+    def answers(self) -> int:
+        return sum(client.answers for client in self.clients)
+
+    def wait_answers(self, count: int) -> None:
+        """Wait until so many requests have been answered, or a client has ended."""
+        while self.answers < count and all(thread.is_alive() for thread in self._threads):
+            time.sleep(0.01)
+
     def end(self) -> int:
         """Wait for all clients once the server is gone. Return the number of answered requests."""
         for thread in self._threads:
@@ -274,4 +284,4 @@ class Load:
             assert not thread.is_alive(), "a client hangs"
         if self._failures:
             raise self._failures[0]
-        return sum(client.answers for client in self.clients)
+        return self.answers

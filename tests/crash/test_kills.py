@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import signal
-import threading
 from pathlib import Path
 
 from tests.crash.crash_check import check
@@ -34,7 +33,6 @@ def test_a_loaded_member_that_is_killed_many_times_has_everything_and_nothing_el
     forked = Crashable(tmp_path, backend_batch_limit=30, **flags)  # commits one after the other
     ledger = Ledger()
     answers = 0
-    pause = threading.Event()
     for number in range(KILLS * ROUNDS):
         # Every third start is of the executable as it is; the others have small files in the log.
         member = executable if number % 3 == 0 else forked
@@ -47,7 +45,7 @@ def test_a_loaded_member_that_is_killed_many_times_has_everything_and_nothing_el
                 member.start()
                 assert member.hash() == before, "the same after one more restart"
             load = Load(member, ledger, SEED + number)
-            pause.wait(rnd.uniform(0.1, 1.0))
+            load.wait_answers(rnd.randrange(200, 2400))
         finally:
             member.stop(signal.SIGKILL)
         answers += load.end()
