@@ -50,7 +50,10 @@ def test_a_follower_killed_while_it_installs_a_snapshot_goes_on(start: Start) ->
         if not comes_to(step):
             if step == APPLYING:
                 break
-            fall_behind()  # the last kill came late
+            # The last kill came late. A leader that has just sent a snapshot keeps its log, so another leads.
+            [leader] = cluster.others(leader, behind)
+            cluster.move_leader(leader)
+            fall_behind()
             assert comes_to(step)
         time.sleep(later)  # into the midst of it
         behind.kill()
