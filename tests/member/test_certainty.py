@@ -121,7 +121,7 @@ def test_who_gives_up_waiting_for_the_log_harms_nobody(tmp_path: Path) -> None:
             await asyncio.wait_for(stays, 5)
         assert failures == []
 
-    asyncio.run(scenario())
+    virtual_time.run(scenario())
 
 
 def test_who_gives_up_waiting_for_the_log_harms_nobody_when_time_is_over(tmp_path: Path) -> None:

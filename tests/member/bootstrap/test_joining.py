@@ -12,12 +12,12 @@ import pytest
 from pyetcd.cluster.bootstrap import BadCluster, Beginning, new_cluster
 from pyetcd.cluster.members import Member, new_member, to_json
 from pyetcd.config.server_config import DiscoveryConfig, ServerConfig, TlsConfig
-from pyetcd.member.bootstrap import initial as initial_module
 from pyetcd.member.bootstrap.joining import find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net import dns
 from pyetcd.net.urls import Url, parse_urls
 from pyetcd.peer.wire import Unreachable
+from tests.member import virtual_time
 from tests.member.driven_members import bare, settle
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.whole_members import configured
@@ -219,10 +219,9 @@ def test_a_name_that_is_none_is_asked_for_again_for_a_while(
         raise OSError(-2, "Name or service not known")
 
     monkeypatch.setattr(dns, "address", address)
-    monkeypatch.setattr(initial_module, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(initial_module, "RESOLVE_SECONDS", 0.1)
+    settings = config(tmp_path, initial_cluster="a=http://a.example:1")
     with pytest.raises(BadCluster) as caught:
-        find(config(tmp_path, initial_cluster="a=http://a.example:1"), silent())
+        virtual_time.run(find_cluster(settings, UnsyncedFiles(), silent(), InPlace()))
     assert str(caught.value) == (
         "--initial-cluster has a=http://a.example:1 but missing from "
         "--initial-advertise-peer-urls=http://127.0.0.1:2380 "
