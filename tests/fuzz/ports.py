@@ -23,7 +23,7 @@ from pyetcd._native import Limits, Tls
 from tests.fuzz.target import Target
 from tests.native.wire_harness import Harness, listen_tcp
 
-SECONDS = 10.0  # only ends a hang
+SECONDS = 5.0
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = struct.pack(">I", 0)[1:] + b"\x04\x00" + bytes(4)
 
