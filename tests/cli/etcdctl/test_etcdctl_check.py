@@ -16,10 +16,13 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from types import SimpleNamespace
+from unittest.mock import Mock
 from urllib.parse import quote, unquote
 
 import pytest
 
+from pyetcd.cli import program
+from pyetcd.cli.etcdctl import tree
 from pyetcd.cli.etcdctl.commands import check_perf, load
 from pyetcd.cli.etcdctl.commands.check_datascale import Unknown, memory_of
 from pyetcd.cli.etcdctl.commands.load import Tally, Work, shares
@@ -72,16 +75,24 @@ def test_a_cluster_that_keeps_up_passes_and_no_key_is_left(ctl: Etcdctl) -> None
     assert 0 < revision_of(ctl) - before <= 340, "150 writes a second at most"
 
 
-def test_the_small_load_is_150_writes_a_second_and_passes_at_5_ms_each(monkeypatch) -> None:
+def test_the_small_load_is_150_writes_a_second_and_passes_at_5_ms_each(ctl, monkeypatch) -> None:
     now = [0.0]
     clock = SimpleNamespace(monotonic=lambda: now[-1], sleep=lambda seconds: now.append(now[-1] + seconds))
     monkeypatch.setattr(load, "time", clock)
-    per_second, _ = check_perf.LOADS["s"]
-    writers = load._Writers(Work("p", 1, 1, 1, seconds=2, per_second=per_second))
-    writers.write(SimpleNamespace(call=lambda *arguments, reads: clock.sleep(0.005)))
-    assert (len(writers.tally.durations), now[-1]) == pytest.approx((300, 2), rel=0.01)
-    writers.tally.seconds = now[-1]
-    check_perf.judge(writers.tally, per_second)  # raises if the check fails
+    tallies = []
+
+    def crew(settings, work):
+        writers = load._Writers(work)
+        writers.write(SimpleNamespace(call=lambda *arguments, reads: clock.sleep(0.005)))
+        writers.tally.seconds = now[-1]
+        tallies.append(writers.tally)
+        return Mock(work=lambda *callbacks: writers.tally)
+
+    monkeypatch.setattr(check_perf, "Crew", crew)
+    monkeypatch.setattr(check_perf, "Interrupts", Mock())
+    line = ["etcdctl", "check", "perf", f"--endpoints={ctl.endpoint}"]
+    assert program.main(tree.root(), line, tree.help_of) == 0
+    assert (len(tallies[0].durations), now[-1]) == pytest.approx((150 * 60, 60), rel=0.01)
 
 
 def test_an_interrupt_ends_the_writing_and_the_verdict_is_given(ctl: Etcdctl) -> None:
