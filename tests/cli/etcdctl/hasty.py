@@ -1,6 +1,6 @@
 """Runs etcdctl with a keeper that renews a thousand times as often, so that tests can use a long TTL.
 
-It begins at the first endpoint instead of a random one, and is as quick to leave that one if it is silent.
+It begins at the first endpoint instead of a random one, and soon leaves that one if it is silent.
 `test_etcdctl_keeper.py` checks the real intervals, on a fake clock.
 """
 
@@ -10,19 +10,21 @@ from pyetcd.cli import executables
 from pyetcd.cli.etcdctl.connection import keeper
 
 HASTE = 1000
+PATIENCE_SECONDS = 1.0
 
 
 class HastyKeeper(keeper.Keeper):
     def __init__(self, session, *arguments):
         super().__init__(session, *arguments)
         session.client._current = 0
+        self._alive = keeper.Deadline(300)  # also the first renewal may take a whole TTL
 
     def _pause(self, seconds):
         super()._pause(seconds / HASTE)
 
     def _patience(self):
         client, seconds = self._session.client, super()._patience()
-        return max(seconds / HASTE, 0.3) if client.has_others and client._current == 0 else seconds
+        return PATIENCE_SECONDS if client.has_others and client._current == 0 else seconds
 
 
 if __name__ == "__main__":

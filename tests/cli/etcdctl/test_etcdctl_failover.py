@@ -62,6 +62,23 @@ def await_renewals(cluster: Cluster) -> None:
     until(lambda: renewals() >= before + 10, "ten renewals")
 
 
+def renewing_at_first(cluster: Cluster, held: Held, name: str) -> tuple[subprocess.Popen[bytes], bytes]:
+    """Return the holder of a lock and its key. A slow answer makes a holder move, so it may take another."""
+
+    def streams_elsewhere() -> int:
+        scrapes = map(metrics_of, cluster.members[1:])
+        return sum(each.whole("grpc_server_started_total", grpc_method="LeaseKeepAlive") for each in scrapes)
+
+    for _ in range(10):
+        before = streams_elsewhere()
+        holder = held.open("lock", name, "--ttl=300", is_hasty=True)
+        key, _ = lines_of(holder, 2)
+        if streams_elsewhere() == before:
+            return holder, key
+        assert end(holder) == (0, b"")
+    pytest.fail("no holder has stayed at the first member")
+
+
 @pytest.fixture
 def held(cluster: Cluster) -> Iterator[Held]:
     made = Held(Etcdctl(",".join(f"127.0.0.1:{member.port}" for member in cluster.members)))
@@ -78,8 +95,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(first)
-    holder = held.open("lock", "l", "--ttl=300", is_hasty=True)
-    key, _ = lines_of(holder, 2)
     leader = held.open("elect", "e", "me")
     candidate, _ = lines_of(leader, 2)
     observer = held.open("elect", "-l", "e")
@@ -87,6 +102,7 @@ def test_locks_elections_and_watches_go_on_at_other_members(cluster: Cluster, he
     watcher = held.open("watch", "w", "--rev=1")
     held.ctl("put", "w", "1")
     assert lines_of(watcher, 3) == [b"PUT", b"w", b"1"]
+    holder, key = renewing_at_first(cluster, held, "l")
 
     first.kill()
     cluster.leader(cluster.others(first))
@@ -130,8 +146,7 @@ def test_a_mirror_goes_on_at_another_member_of_its_source(cluster: Cluster, held
 def test_a_lock_is_kept_when_the_member_it_was_taken_at_falls_silent(cluster: Cluster, held: Held) -> None:
     first = cluster.members[0]
     cluster.move_leader(cluster.members[1])
-    holder = held.open("lock", "kept", "--ttl=300", is_hasty=True)
-    lines_of(holder, 2)
+    holder, _ = renewing_at_first(cluster, held, "kept")
     first.freeze()
     try:
         await_renewals(cluster)
