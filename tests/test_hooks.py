@@ -9,7 +9,7 @@ from pathlib import Path
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
 BUILDERS = {"member/member.py", "server/run.py"}
-OF_METRICS = {"read", "rows", "gatherers"}  # set by the code that registers the metric
+OF_METRICS = {"read", "rows"}  # set by the code that registers the metric
 EXCEPTIONS = {
     "storage/defrag.py": {"on_committed"},  # subscribes only during a defragmentation
     # A builder calls this method, which passes the hook on to a private part.
@@ -19,6 +19,7 @@ EXCEPTIONS = {
     "lease/checkpointer.py": {"on_checkpoint"},  # checkpoints
     "lease/revoker.py": {"on_deadline"},  # the expiry of leases
     "member/applying/state.py": {"before_commit"},  # the applied index in each commit
+    "member/telemetry/instruments.py": {"gatherers"},  # the samples of histograms
     "mvcc/deletion.py": {"on_forgotten"},  # freeing memory in slices
     "mvcc/watch/hub.py": {"on_overrun", "must_wait"},  # the flow control of the `Watch` service
     "peer/port.py": {"on_request"},  # all requests of peers
