@@ -23,8 +23,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
     WatchRequest,
 )
-from tests.interop.real_time import again_if_late, within
 from tests.interop.servers import Etcd
+from tests.real_time import again_if_late, within
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 SMALL_KEYS = 3000

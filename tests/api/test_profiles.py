@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import threading
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import AbstractContextManager, closing
-from itertools import pairwise
+from contextlib import closing
 
 import pytest
 
-from tests.interop.real_time import again_if_late, excused_if
 from tests.interop.servers import Etcd
+from tests.real_time import again_if_late, within
 
 
 @pytest.fixture(scope="module")
@@ -33,9 +31,8 @@ def get(member: Etcd, path: str) -> tuple[int, str]:
 
 
 @pytest.fixture
-def busy(member: Etcd) -> Iterator[list[float]]:
-    """Somebody puts all the while, each time a key of its own. Yields the times of the answers."""
-    answered: list[float] = []
+def busy(member: Etcd) -> Iterator[None]:
+    """Somebody puts all the while, each time a key of its own."""
     stop = threading.Event()
 
     def put() -> None:
@@ -43,30 +40,24 @@ def busy(member: Etcd) -> Iterator[list[float]]:
         while not stop.is_set():
             number += 1
             member.put(b"key %d" % number, bytes(100))
-            answered.append(time.monotonic())
 
     with ThreadPoolExecutor(1) as executor:
         putting = executor.submit(put)
-        yield answered
+        yield
         stop.set()
         putting.result()
 
 
-def unless_idle_for(seconds: float, answered: list[float]) -> AbstractContextManager[None]:
-    """A profile may show no work if the puts have paused this long."""
-    answered[:] = [time.monotonic()]
-    return excused_if(lambda: any(b - a >= seconds for a, b in pairwise([*answered, time.monotonic()])))
-
-
+@pytest.mark.usefixtures("busy")
 @again_if_late
-def test_a_profile_shows_the_stacks_of_a_busy_member(member: Etcd, busy: list[float]) -> None:
-    with unless_idle_for(1.5, busy):
-        status, text = get(member, "/profile?seconds=3")
-        assert status == 200
-        seen = {stack: int(times) for stack, _, times in (line.rpartition(" ") for line in text.splitlines())}
-        loop = {stack: times for stack, times in seen.items() if "pyetcd.cli.etcd.main" in stack}
-        assert 5 <= sum(loop.values()) == sum(seen.values()), "only the thread of the loop"
-        assert any("pyetcd.api.server._on_wake:" in stack for stack in loop), "it was seen at work"
+@within(3)
+def test_a_profile_shows_the_stacks_of_a_busy_member(member: Etcd) -> None:
+    status, text = get(member, "/profile?seconds=3")
+    assert status == 200
+    seen = {stack: int(times) for stack, _, times in (line.rpartition(" ") for line in text.splitlines())}
+    loop = {stack: times for stack, times in seen.items() if "pyetcd.cli.etcd.main" in stack}
+    assert 5 <= sum(loop.values()) == sum(seen.values()), "only the thread of the loop"
+    assert any("pyetcd.api.server._on_wake:" in stack for stack in loop), "it was seen at work"
 
 
 def test_only_one_profile_is_taken_at_a_time(tmp_path) -> None:
@@ -77,21 +68,22 @@ def test_only_one_profile_is_taken_at_a_time(tmp_path) -> None:
     assert refused == (500, "Could not enable CPU profiling: cpu profiling already in use\n")
 
 
+@pytest.mark.usefixtures("busy")
 @again_if_late
-def test_the_heap_shows_what_was_allocated_meanwhile_and_by_whom(member: Etcd, busy: list[float]) -> None:
-    with unless_idle_for(0.5, busy):
-        status, text = get(member, "/heap?seconds=1")
-        assert status == 200
-        total = int(text.split(" bytes in ", 1)[0])
-        rows = [line for line in text.splitlines() if " bytes in " in line][1:]
-        sizes = [int(row.split()[0]) for row in rows]
-        assert sizes == sorted(sizes, reverse=True)
-        assert 0 < sum(sizes) <= total
-        assert "pyetcd" in text
-        title, *parts = (line.split() for line in text.split("\n\n")[1].splitlines())
-        changes = {part: int(change) for part, _, change in parts}
-        assert title == ["part", "bytes", "change"]
-        assert min(changes["index"], changes["log"], changes["caches"]) > 0
+@within(1)
+def test_the_heap_shows_what_was_allocated_meanwhile_and_by_whom(member: Etcd) -> None:
+    status, text = get(member, "/heap?seconds=1")
+    assert status == 200
+    total = int(text.split(" bytes in ", 1)[0])
+    rows = [line for line in text.splitlines() if " bytes in " in line][1:]
+    sizes = [int(row.split()[0]) for row in rows]
+    assert sizes == sorted(sizes, reverse=True)
+    assert 0 < sum(sizes) <= total
+    assert "pyetcd" in text
+    title, *parts = (line.split() for line in text.split("\n\n")[1].splitlines())
+    changes = {part: int(change) for part, _, change in parts}
+    assert title == ["part", "bytes", "change"]
+    assert min(changes["index"], changes["log"], changes["caches"]) > 0
     assert get(member, "/heap?seconds=1")[0] == 200, "traced anew"
 
 

@@ -17,7 +17,6 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from tests.clusters.cluster_leases import ShortLeases
 from tests.clusters.members import Member
 
 WAIT_SECONDS = 10.0
@@ -99,12 +98,9 @@ class Watching(Stream):
 
 
 class KeepingAlive(Stream):
-    """Renews a lease every `every` seconds. `renewed` has the TTL and arrival time of each response.
-    Successful renewals are noted in `leases`."""
+    """Renews a lease every `every` seconds. `renewed` has the TTL and arrival time of each response."""
 
-    def __init__(self, member: Member, leases: ShortLeases, lease: int, every: float) -> None:
-        self._leases = leases
-        self._sent: list[float] = []
+    def __init__(self, member: Member, lease: int, every: float) -> None:
         self.renewed: list[tuple[int, float]] = []
         self._lease = lease
         self._every = every
@@ -112,15 +108,10 @@ class KeepingAlive(Stream):
 
     def _requests(self) -> Iterator[Message]:
         while not self._stopping.wait(self._every):
-            self._sent.append(time.monotonic())
             yield LeaseKeepAliveRequest(ID=self._lease)
 
     def _take(self, answer: object) -> None:
         assert isinstance(answer, LeaseKeepAliveResponse)
-        if answer.TTL > 0:
-            self._leases.renewed[self._lease] = self._sent[len(self.renewed)]
-        else:
-            self._leases.lost.setdefault(self._lease, time.monotonic())
         self.renewed.append((answer.TTL, time.monotonic()))
 
     def wait(self, since: float) -> None:

@@ -11,49 +11,35 @@ import pytest
 
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse
 from tests.clusters.cluster import Cluster, until
-from tests.clusters.cluster_leases import (
-    ATTEMPTS_SECONDS,
-    ShortLeases,
-    grant,
-    keep_alive,
-    leases,
-    time_to_live,
-)
+from tests.clusters.cluster_leases import grant, keep_alive, leases, time_to_live
 from tests.clusters.programs import GO
 from tests.clusters.rpc import Client
+from tests.real_time import again_if_late, within
 
 
+@again_if_late
+@within(2)
 def test_a_lease_is_granted_by_one_member_kept_alive_by_others_and_ends_on_all(led: Cluster) -> None:
+    until(lambda: not any(leases(member.client) for member in led.members), "an earlier attempt's leases end")
     seconds = 2
-    granted: set[int] = set()
-
-    def outlive_their_ttl() -> bool:
-        until(lambda: not any(leases(member.client) for member in led.members), "earlier leases end")
-        granted.clear()
-        short = ShortLeases(seconds)
-        with short.unless_overdue():
-            for member in led.members:
-                granted.add(lease := short.grant(member.client))
-                member.client.put(b"leased/%d" % lease, b"x", lease)
-            deadline = time.monotonic() + seconds + 1
-            while time.monotonic() < deadline:
-                for member in led.members:
-                    for lease in granted:
-                        short.renew(member.client, lease)
-                        left = time_to_live(member.client, lease).TTL
-                        passed = time.monotonic() - short.renewed[lease]
-                        assert int(seconds - passed) <= left <= seconds, member
-                time.sleep(0.3)
-            for member in led.members:
-                assert member.client.range(b"leased/", b"leased0").count == 3
-                assert leases(member.client) == granted
-            return True
-        return False
-
-    until(outlive_their_ttl, "renewals in time", ATTEMPTS_SECONDS)
+    granted = {member: grant(member.client, seconds) for member in led.members}
+    for member, lease in granted.items():
+        member.client.put(b"leased/%d" % lease, b"x", lease)
+    deadline = time.monotonic() + seconds + 1
+    while time.monotonic() < deadline:
+        for member in led.members:
+            for lease in granted.values():
+                renewed = time.monotonic()
+                assert keep_alive(member.client, lease) == seconds, member
+                left = time_to_live(member.client, lease).TTL
+                assert int(seconds - (time.monotonic() - renewed)) <= left <= seconds, member
+        time.sleep(0.3)
+    assert all(member.client.range(b"leased/", b"leased0").count == 3 for member in led.members)
+    for member in led.members:
+        assert leases(member.client) == set(granted.values())
     until(lambda: not led.leader().client.range(b"leased/", b"leased0").count, "leases end")
     for member in led.members:
-        for lease in granted:
+        for lease in granted.values():
             assert time_to_live(member.client, lease).TTL == -1
             assert keep_alive(member.client, lease) == 0
     led.same_hashes()
@@ -69,26 +55,18 @@ def test_renewals_that_a_follower_gathers_each_get_their_own_answer(led: Cluster
             assert dict(zip(ttls, told, strict=True)) == ttls, follower
 
 
+@again_if_late
+@within(3)
 def test_a_lease_lives_on_under_a_new_leader_and_ends_there(led: Cluster) -> None:
     leader = led.leader()
     successor = led.others(leader)[0]  # in a mixed cluster mostly of the other kind
-    short = ShortLeases(3)
-
-    def lives_on() -> bool:
-        led.move_leader(leader)
-        short.renewed.clear()
-        with short.unless_overdue():
-            lease = short.grant(leader.client)
-            leader.client.put(b"leased", b"x", lease)
-            led.move_leader(successor)
-            short.renew(leader.client, lease)
-            return True
-        return False
-
-    until(lives_on, "a renewal in time", ATTEMPTS_SECONDS)
-    [renewed] = short.renewed.values()
+    lease = grant(leader.client, 3)
+    leader.client.put(b"leased", b"x", lease)
+    led.move_leader(successor)
+    began = time.monotonic()
+    assert keep_alive(leader.client, lease) == 3
     until(lambda: leader.client.get(b"leased") is None, "the lease ends")
-    assert time.monotonic() - renewed > 2.5
+    assert time.monotonic() - began > 2.5
     led.same_hashes()
 
 

@@ -6,7 +6,6 @@ from __future__ import annotations
 import os
 import random
 import signal
-import time
 import urllib.request
 from pathlib import Path
 
@@ -45,6 +44,7 @@ from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
 from tests.interop.auth_twins import MORE_PATHS
 from tests.interop.random_auth import USERS, AuthRequests
+from tests.real_time import ahead_of_timer
 
 SECONDS = 15
 DENIED = "etcdserver: permission denied"
@@ -133,15 +133,12 @@ def test_a_locked_cluster_of_both_kinds_is_one(start: Start, leading: str) -> No
     root.login(members[0])
     until(lambda: all_know_the_token(root), "all know the token")
 
-    def is_attached() -> bool:
-        began = time.monotonic()
+    def attach() -> None:
         answer = root.call(members[1], "Lease/LeaseGrant", LeaseGrantRequest(TTL=2))
-        lease = LeaseGrantResponse.FromString(answer)
-        told = root.told(members[2], "KV/Put", PutRequest(key=b"leased", lease=lease.ID))
-        assert not told or ("lease not found" in told and time.monotonic() - began >= lease.TTL), told
-        return not told
+        lease = LeaseGrantResponse.FromString(answer).ID
+        assert root.told(members[2], "KV/Put", PutRequest(key=b"leased", lease=lease)) == ""
 
-    until(is_attached, "a put within the TTL")
+    ahead_of_timer(2, attach)
 
     def gone() -> bool:
         answer = RangeResponse.FromString(root.call(members[0], "KV/Range", RangeRequest(key=b"leased")))

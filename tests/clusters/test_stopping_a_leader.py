@@ -8,9 +8,10 @@ from contextlib import ExitStack
 
 from tests.clusters.client_streams import KeepingAlive, Watching
 from tests.clusters.cluster import Cluster, until
-from tests.clusters.cluster_leases import ATTEMPTS_SECONDS, ShortLeases
+from tests.clusters.cluster_leases import grant
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import ROUNDS, Start
+from tests.real_time import again_if_late, within
 
 
 def test_a_leader_that_is_stopped_hands_over_at_once(mixture: str, start: Start) -> None:
@@ -38,28 +39,24 @@ def stop_leader(cluster: Cluster, *, restart: bool = True) -> None:
 
 def test_streams_neither_keep_a_leader_nor_end_with_it_elsewhere(mixture: str, start: Start) -> None:
     """Watches, and leases that clients keep alive, at each member: those at the others go on."""
-    cluster = start(mixture, 3)
-    until(lambda: streams_outlast_the_leader(cluster), "renewals in time", ATTEMPTS_SECONDS)
-    cluster.same_hashes()
+    streams_outlast_the_leader(start(mixture, 3))
 
 
-def streams_outlast_the_leader(cluster: Cluster) -> bool:
-    """Return False if a lease has ended because its renewal was overdue."""
+@again_if_late
+@within(2)
+def streams_outlast_the_leader(cluster: Cluster) -> None:
+    for stopped in cluster.others(*cluster.answering):  # by an earlier attempt
+        cluster.restart(stopped)
     leader = cluster.leader()
     seconds = 2
-    short = {member: ShortLeases(seconds) for member in cluster.members}
     with ExitStack() as stack:
         watches = {m: stack.enter_context(Watching(m, b"watched/")) for m in cluster.members}
         alive = {}
         for member in cluster.members:
-            lease = short[member].grant(member.client)
-            stream = stack.enter_context(KeepingAlive(member, short[member], lease, 0.1))
-            stream.wait(0)
-            with short[member].unless_overdue():
-                member.client.put(b"leased/" + member.name.encode(), b"x", lease)
-                alive[member] = stream
-            if member not in alive:
-                return False
+            lease = grant(member.client, seconds)
+            alive[member] = stack.enter_context(KeepingAlive(member, lease, 0.1))
+            member.client.put(b"leased/" + member.name.encode(), b"x", lease)
+            alive[member].wait(0)
         leader.client.put(b"watched/a", b"before")
         for watch in watches.values():
             watch.wait(b"before")
@@ -75,12 +72,9 @@ def streams_outlast_the_leader(cluster: Cluster) -> bool:
             until(lambda of=stream: of.ended is not None, "what the leader served has ended")  # type: ignore[misc]
         ended = b"leased/" + leader.name.encode()
         until(lambda: others[0].client.get(ended) is None, "a lease that nobody keeps alive ends")
-        kept = []
         for member in others:
+            assert member.client.get(b"leased/" + member.name.encode()) == b"x"
             alive[member].wait(time.monotonic())
-            with short[member].unless_overdue():
-                assert member.client.get(b"leased/" + member.name.encode()) == b"x"
-                assert {ttl for ttl, _ in alive[member].renewed} == {seconds}
-                kept.append(member)
+            assert {ttl for ttl, _ in alive[member].renewed} == {seconds}
     cluster.restart(leader)
-    return kept == others
+    cluster.same_hashes()

@@ -9,11 +9,13 @@ import queue
 import signal
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from tests.interop.servers import Etcd
+from tests.real_time import again_if_late, within
 
 REPORT_SECONDS = 60
 STEPS = 20
@@ -53,8 +55,10 @@ class Client:
         self.process.communicate()
 
 
-def test_a_go_program_does_everything_it_does_with_etcd(goclient: Path, etcd: Etcd) -> None:
-    client = Client(goclient, etcd)
+@again_if_late
+def test_a_go_program_does_everything_it_does_with_etcd(goclient: Path, tmp_path_factory) -> None:
+    etcd = Etcd(tmp_path_factory.mktemp("etcd"))
+    client, began = Client(goclient, etcd), time.monotonic()
     done: dict[str, str] = {}
     ways = iter((signal.SIGTERM, signal.SIGKILL))
     try:
@@ -66,5 +70,8 @@ def test_a_go_program_does_everything_it_does_with_etcd(goclient: Path, etcd: Et
                 done[report["step"]] = report.get("error", "")
     finally:
         client.close()
+        etcd.close()
+    with within(2, began):  # the TTL of its leases
+        assert not done.get("leases that run out"), done
     assert {step: error for step, error in done.items() if error} == {}
     assert len(done) == STEPS

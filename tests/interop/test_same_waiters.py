@@ -46,9 +46,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from tests.interop.real_time import TooLate, again_if_late, within
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
 from tests.interop.twins import Metadata, mask
+from tests.real_time import TooLate, again_if_late, within
 
 SECONDS = 20
 PATHS: dict[type[Message], tuple[str, type[Message]]] = {

@@ -10,13 +10,13 @@ from tests.native.scripted_servers import OK, closing_after_each_answer, scripte
 from tests.native.wire_harness import (
     HOUR,
     Harness,
-    ahead_of_timer,
     eventually,
     listen_tcp,
     listen_unix,
     pem,
     serving,
 )
+from tests.real_time import ahead_of_timer
 
 
 @pytest.fixture

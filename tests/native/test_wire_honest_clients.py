@@ -21,12 +21,12 @@ from tests.native.wire_harness import (
     SETTINGS,
     Harness,
     Raw,
-    ahead_of_timer,
     eventually,
     frame,
     message,
     serving,
 )
+from tests.real_time import ahead_of_timer
 
 HALF_CLOSED_SECONDS = 2  # `HALF_CLOSED_MAX` in http1.rs
 

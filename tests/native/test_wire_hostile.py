@@ -8,7 +8,6 @@ import socket
 import struct
 import time
 from contextlib import suppress
-from itertools import pairwise
 
 import pytest
 
@@ -31,19 +30,18 @@ from tests.native.wire_harness import (
     PRIORITY,
     PROTOCOL_ERROR,
     PUSH,
-    RACES_MAX,
     RST_STREAM,
     SETTINGS,
     STREAM_CLOSED,
     WINDOW_UPDATE,
     Harness,
     Raw,
-    ahead_of_timer,
     eventually,
     frame,
     message,
     serving,
 )
+from tests.real_time import ahead_of_timer
 
 HEADER_SECONDS = 0.4
 
@@ -379,24 +377,14 @@ def test_a_silent_client_is_pinged_and_dropped_when_it_does_not_answer():
 def test_a_client_that_answers_pings_stays():
     interval, timeout, pings = 0.1, 0.3, 6
 
-    def stays(harness):
-        """False if the client was held up for so long that it had to be dropped."""
-        spoke_at = [time.monotonic()]
-        alive = Raw(harness.port)
-        try:
-            for _ in range(pings):
-                answer = frame(PING, ACK, 0, alive.until(PING).payload)
-                spoke_at.append(time.monotonic())
-                alive.send(answer)
-        except (AssertionError, ConnectionError):
-            silence = max(end - start for start, end in pairwise([*spoke_at, time.monotonic()]))
-            assert silence >= interval + timeout, "dropped although it answered in time"
-            return False
-        assert spoke_at[-1] - spoke_at[0] > (pings - 1) * interval
-        return True
+    def stays():
+        begun, alive = time.monotonic(), Raw(harness.port)
+        for _ in range(pings):
+            alive.send(frame(PING, ACK, 0, alive.until(PING).payload))
+        assert time.monotonic() - begun > (pings - 1) * interval
 
     with serving(Limits(keepalive_interval=interval, keepalive_timeout=timeout)) as harness:
-        assert any(stays(harness) for _ in range(RACES_MAX))
+        ahead_of_timer(timeout, stays)
 
 
 def test_memory_does_not_grow_with_connections_that_come_and_go():

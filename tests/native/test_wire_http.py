@@ -16,12 +16,12 @@ from tests.native.wire_harness import (
     HEADERS,
     HOUR,
     Raw,
-    ahead_of_timer,
     frame,
     listen_tcp,
     listen_unix,
     serving,
 )
+from tests.real_time import ahead_of_timer
 
 
 @pytest.fixture

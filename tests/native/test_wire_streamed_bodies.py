@@ -15,12 +15,12 @@ from tests.native.wire_harness import (
     HOUR,
     RST_STREAM,
     Raw,
-    ahead_of_timer,
     eventually,
     frame,
     pouring,
     serving,
 )
+from tests.real_time import ahead_of_timer
 
 AHEAD = 1 << 20
 EVENT = 512 << 10  # more than one event carries

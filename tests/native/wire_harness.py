@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import hpack
 
@@ -44,8 +44,6 @@ from pyetcd.net.urls import parse_url
 CERTS = Path(__file__).parent / "certs"
 HOUR = 3600.0  # a timeout that no test outlasts, so finishing proves that nothing waited for it
 HANG_SECONDS = 10.0
-RACES_MAX = 5
-Result = TypeVar("Result")
 METHODS = [
     ("/test.Echo/Say", False),  # answers with its payload
     ("/test.Echo/Hold", False),  # never answers by itself
@@ -234,21 +232,6 @@ def eventually(condition: Callable[[], bool], timeout: float = HANG_SECONDS) -> 
     while not condition():
         assert time.monotonic() < deadline, "the condition never came true"
         time.sleep(0.002)
-
-
-def ahead_of_timer(seconds: float, steps: Callable[[], Result]) -> Result:
-    """Run quick steps that must beat a real timer of the product, which they start themselves.
-
-    They begin again only if they failed and took long enough for the timer to fire. A hang is never excused.
-    """
-    for _ in range(RACES_MAX - 1):
-        begun = time.monotonic()
-        try:
-            return steps()
-        except (AssertionError, OSError):
-            if not seconds <= time.monotonic() - begun < HANG_SECONDS:
-                raise
-    return steps()
 
 
 @contextmanager

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from importlib.resources import files
 from pathlib import Path
 
+from tests.real_time import again_if_late, within
+
 RUN_ETCDCTL = "import sys; from pyetcd.cli.executables import etcdctl; sys.exit(etcdctl())"
 NOTE = re.compile(rb'^\{"level":"warn".*\n', re.MULTILINE)
 
@@ -72,12 +74,12 @@ class RealEtcd:
     socket: str
 
 
+@again_if_late
+@within(1)
 def beside_a_dead_endpoint(run: Callable[..., Ran], *args: str) -> Ran:
-    """Run a command until only the dead endpoint misses its timeout, which the live one has to meet too."""
-    for _ in range(5):
-        ran = run(*args, "--command-timeout=1s")
-        if (ran.out + ran.err).count(b"context deadline exceeded") <= 1:
-            break
+    """Run a command with a short timeout, which the dead endpoint misses and the live one must meet."""
+    ran = run(*args, "--command-timeout=1s")
+    assert (ran.out + ran.err).count(b"context deadline exceeded") <= 1, ran
     return ran
 
 

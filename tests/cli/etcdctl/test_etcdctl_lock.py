@@ -8,7 +8,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -20,6 +19,7 @@ from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
 from tests.clusters.cluster_leases import leases, revoke
 from tests.clusters.rpc import Client
+from tests.real_time import again_if_late, within
 
 PAIRS = [("real", "ours"), ("ours", "real"), ("ours", "ours")]
 STARTS = pytest.mark.parametrize("names", PAIRS, ids="-".join)
@@ -198,14 +198,12 @@ def test_a_lock_is_kept_through_many_signals_until_its_program_ends(line: Line) 
 
 
 @pytest.mark.parametrize("name", ["real", "ours"])
+@again_if_late
+@within(2)
 def test_a_lock_whose_lease_is_revoked_is_lost(line: Line, name: str) -> None:
-    while True:
-        began = time.monotonic()
-        holder = line.open(name, "lock", "l", "--ttl=2")
-        key = line_of(holder).decode().strip()
-        if line.ctl("lease", "revoke", key.removeprefix("l/")).code == 0:
-            break
-        assert time.monotonic() - began >= 2, "the lease was gone before its TTL"
+    holder = line.open(name, "lock", "l", "--ttl=2")
+    key = line_of(holder).decode().strip()
+    assert line.ctl("lease", "revoke", key.removeprefix("l/")).code == 0
     out, err = holder.communicate(timeout=60)
     assert (holder.returncode, out, err) == (1, b"\n", b"Error: session expired\n")
 

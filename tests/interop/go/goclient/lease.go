@@ -66,88 +66,52 @@ func leases(ctx context.Context, c *clientv3.Client) error {
 }
 
 // expiry: one lease is kept alive beyond its time, another runs out, and its key with it.
-// It begins again if it fails after a delay in the renewals that may have ended the kept lease.
 func expiry(ctx context.Context, c *clientv3.Client) error {
-	for attempt := 0; ; attempt++ {
-		renewed := gaps{last: time.Now()}
-		prefix := fmt.Sprintf("expiry/%d/", attempt)
-		events := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithFilterPut())
-		err := outlive(ctx, c, prefix, events, &renewed)
-		if err == nil {
-			last, err := take(ctx, events, 1)
-			return first(err, expect("the last to go", last, "[DELETE "+prefix+"kept=]"))
-		}
-		renewed.note()
-		if renewed.longest < shortTTL*time.Second-answerTime || ctx.Err() != nil {
-			return err
-		}
-	}
-}
-
-const (
-	shortTTL   = 2
-	answerTime = 200 * time.Millisecond // the library shows when a renewal was answered, not when it was made
-)
-
-// gaps measures the longest time between two notes.
-type gaps struct {
-	last    time.Time
-	longest time.Duration
-}
-
-func (g *gaps) note() {
-	now := time.Now()
-	g.last, g.longest = now, max(g.longest, now.Sub(g.last))
-}
-
-// outlive grants two leases, and renews one of them until the other has run out.
-func outlive(ctx context.Context, c *clientv3.Client, prefix string, events clientv3.WatchChan, renewed *gaps) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	begin := time.Now()
+	events := c.Watch(ctx, "expiry/", clientv3.WithPrefix(), clientv3.WithFilterPut())
 	ids := map[string]clientv3.LeaseID{}
 	for _, name := range []string{"kept", "left"} {
-		granted, err := c.Grant(ctx, shortTTL)
+		granted, err := c.Grant(ctx, 2)
 		if err != nil {
 			return err
 		}
 		ids[name] = granted.ID
-		if _, err = c.Put(ctx, prefix+name, "", clientv3.WithLease(granted.ID)); err != nil {
+		if _, err = c.Put(ctx, "expiry/"+name, "", clientv3.WithLease(granted.ID)); err != nil {
 			return err
 		}
 	}
-	renewals, err := c.KeepAlive(ctx, ids["kept"])
+	keep, stop := context.WithCancel(ctx)
+	defer stop()
+	renewals, err := c.KeepAlive(keep, ids["kept"])
 	if err != nil {
 		return err
 	}
-	var gone []string
-	var took time.Duration
-	for heard := 0; heard < 3 || gone == nil; {
-		select {
-		case _, ok := <-renewals:
-			if !ok {
-				return errors.New("the renewals have ended")
-			}
-			renewed.note()
-			heard++
-		case resp, ok := <-events:
-			if !ok {
-				return errors.New("the watch has ended")
-			}
-			took = time.Since(begin)
-			for _, event := range resp.Events {
-				gone = append(gone, fmt.Sprintf("%s %s", event.Type, event.Kv.Key))
-			}
+	begin := time.Now()
+	found, err := take(ctx, events, 1)
+	if err != nil {
+		return err
+	}
+	took := time.Since(begin)
+	heard := 0
+	for heard < 3 { // each a third of its time after the other
+		if _, ok := <-renewals; !ok {
+			return errors.New("the renewals have ended")
 		}
+		heard++
 	}
-	kept, err := c.Get(ctx, prefix+"kept")
+	kept, err := c.Get(ctx, "expiry/kept")
 	if err != nil {
 		return err
 	}
+	stop()
+	last, err := take(ctx, events, 1)
 	return first(
-		expect("the first to go", gone, "[DELETE "+prefix+"left]"),
+		err,
+		expect("the first to go", found, "[DELETE expiry/left=]"),
 		expect(fmt.Sprint("not gone early, but after ", took), took > time.Second, true),
 		expect("kept", len(kept.Kvs), 1),
+		expect("the last to go", last, "[DELETE expiry/kept=]"),
 	)
 }
 
