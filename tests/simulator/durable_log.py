@@ -40,11 +40,10 @@ class DurableLog:
     """The log of one start of a member. It is brought up to date by `catch_up`.
 
     `on_state(term, vote)` is called when another term or vote becomes durable, and `on_replaced(index)` when
-    the entries from that index on are replaced. `on_append` is called before each write is queued.
+    the entries from that index on are replaced. `on_append` is called whenever a write may follow.
     """
 
     def __init__(self, appender: Appender, files: SimulatedFiles, read: MemoryStorage, syncs: bool) -> None:
-        self.completed = appender.completed
         self.on_state: Callable[[int, int], None] = lambda term, vote: None
         self.on_replaced: Callable[[int], None] = lambda index: None
         self.on_append: Callable[[], None] = lambda: None
@@ -67,6 +66,11 @@ class DurableLog:
         if sync or not self._syncs:
             self._synced.append((sequence, fd))
         return sequence
+
+    def completed(self) -> int:
+        """A log that closes asks this, and then writes its last commit index without the appender."""
+        self.on_append()
+        return self._appender.completed()
 
     @property
     def last_index(self) -> int:
