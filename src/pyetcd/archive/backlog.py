@@ -263,10 +263,10 @@ class ProvingRecorder(Recorder):
         earliest, requested = self._current_at, now
         if turns and turns[0][0] <= self._applied_index:
             earliest = turns[0][2]
-            for _, last_index, begun in turns:
-                if last_index >= index:
-                    requested = begun
-                    break
+        for _, last_index, begun in turns:
+            if last_index >= index:
+                requested = begun
+                break
         if earliest > requested:  # the clock was set back
             earliest = 0.0
         self._backlog.note(index, revision, requested, earliest)
