@@ -40,13 +40,13 @@ class DurableLog:
     """The log of one start of a member. It is brought up to date by `catch_up`.
 
     `on_state(term, vote)` is called when another term or vote becomes durable, and `on_replaced(index)` when
-    the entries from that index on are replaced. `on_append` is called whenever a write may follow.
+    the entries from that index on are replaced. `before_write` is called whenever a write may follow.
     """
 
     def __init__(self, appender: Appender, files: SimulatedFiles, read: MemoryStorage, syncs: bool) -> None:
         self.on_state: Callable[[int, int], None] = lambda term, vote: None
         self.on_replaced: Callable[[int], None] = lambda index: None
-        self.on_append: Callable[[], None] = lambda: None
+        self.before_write: Callable[[], None] = lambda: None
         state, _ = read.initial_state()
         self.term, self.vote = state.term, state.vote
         self._commit = state.commit
@@ -60,7 +60,7 @@ class DurableLog:
         self._synced: deque[tuple[int, int]] = deque()  # sequence numbers and descriptors
 
     def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
-        self.on_append()
+        self.before_write()
         sequence = self._appender.append(fd, offset, data, sync)
         self._written.append((sequence, (data,) if isinstance(data, bytes) else data))
         if sync or not self._syncs:
@@ -69,7 +69,7 @@ class DurableLog:
 
     def completed(self) -> int:
         """A log that closes asks this, and then writes its last commit index without the appender."""
-        self.on_append()
+        self.before_write()
         return self._appender.completed()
 
     @property

@@ -124,7 +124,7 @@ class _Watcher:
         self._apply, consensus._apply = consensus._apply, self._applying
         self._on_read_state, consensus._on_read_state = consensus._on_read_state, self._told_read_index
         self._ask, reads._ask = reads._ask, self._asking
-        log.on_append, log.on_state, log.on_replaced = self._look, self._state_written, self._replaced
+        log.before_write, log.on_state, log.on_replaced = self._look, self._state_written, self._replaced
         self._check_start()
 
     # The disk
