@@ -1,14 +1,20 @@
 """A lease is renewed in time, also when a member fails. The clock and the members are fakes."""
 
+import sys
 import time
+from contextlib import suppress
+from itertools import count
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from pyetcd.cli.etcdctl.connection.keeper import Keeper
+from pyetcd.cli.etcdctl.connection.keeper import HeldLease, Keeper
+from pyetcd.cli.etcdctl.interrupts import Canceled
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveResponse
 
 TTL = 4
+HANG_SECONDS = 10
 
 
 class Electing:
@@ -64,3 +70,23 @@ def test_a_renewal_is_awaited_until_the_ttl_has_passed(elected_at, renewals, mon
 def test_renewals_come_every_third_of_the_ttl_and_a_silent_member_costs_one(monkeypatch):
     thirds = [at / (TTL / 3) for at in renewal_times(FallingSilent(), monkeypatch)]
     assert thirds == pytest.approx([0, 1, 2, 3, 4, 5, 7, 8])
+
+
+def test_a_signal_at_any_call_of_the_wait_leaves_the_lease_fit_to_let_go(monkeypatch):
+    """Python may run a signal handler when a function begins, and after one has returned."""
+    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.keeper.SLICE_SECONDS", 1e-6)
+    monkeypatch.setattr(Keeper, "run", lambda keeper: keeper._stopped.wait())
+    for signalled in range(60):
+        lease, places = HeldLease(Mock(settings=Mock(dial_timeout=2.0)), TTL), count()
+
+        def signal(frame, event, argument, places=places, signalled=signalled):
+            if event in ("call", "c_return") and next(places) == signalled:
+                raise Canceled  # which also ends the profiling
+
+        with suppress(Canceled):
+            sys.setprofile(signal)
+            lease.wait_until_lost()
+            pytest.fail("the lease was not lost")
+        lease._keeper.stop()
+        lease._thread.join(HANG_SECONDS)
+        assert not lease._thread.is_alive()

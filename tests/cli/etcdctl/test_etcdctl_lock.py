@@ -163,7 +163,7 @@ def test_a_lock_is_handed_on_when_its_holder_is_told_to_stop(line: Line, names: 
     key = line_of(holder).rstrip(b"\n")
     waiter = line.open(names[1], "lock", "l")
     line.await_line_of("l/", 2)
-    assert end(holder)[0] == 0
+    assert end(holder) == (0, b"\n", b"")
     second = line_of(waiter).rstrip(b"\n")
     assert second != key
     assert second.startswith(b"l/")

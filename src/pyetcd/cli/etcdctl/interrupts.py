@@ -1,7 +1,8 @@
 """Turns SIGINT and SIGTERM into an orderly exit, for commands that must release something.
 
 The first signal is remembered, and later ones are ignored. It interrupts only code inside `cancelable`. Steps
-that must finish, such as releasing a lock, run outside it.
+that must finish, such as releasing a lock, run outside it. Code inside it must not wait on an Event, a
+Condition or a Queue: an exception at the wrong line of those leaves their inner lock in the wrong state.
 """
 
 from __future__ import annotations

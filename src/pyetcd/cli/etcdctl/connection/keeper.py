@@ -7,7 +7,7 @@ lease.
 from __future__ import annotations
 
 from collections.abc import Callable
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 
 from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
@@ -98,7 +98,8 @@ class HeldLease:
         answer_type = "etcdserverpb.LeaseGrantResponse"
         answer = session.client.call(GRANT, request, answer_type, Deadline(), reads=False)
         self.id = answer.number("ID")
-        self._lost = Event()
+        self._keeping = Lock()  # not an Event, because a signal may cancel the wait (see `interrupts`)
+        self._keeping.acquire()
         self._keeper = Keeper(session, self.id, lambda _: None)
         self._thread = Thread(target=self._keep, daemon=True)
         self._thread.start()
@@ -107,7 +108,7 @@ class HeldLease:
         try:
             self._keeper.run()
         finally:
-            self._lost.set()
+            self._keeping.release()
 
     def wait_until_lost(self) -> None:
         """Wait until the lease can no longer be kept alive.
@@ -115,8 +116,9 @@ class HeldLease:
         The wait is sliced because Python runs a signal handler only when the main thread wakes. The kernel
         may deliver a signal to another thread when several arrive at once.
         """
-        while not self._lost.wait(SLICE_SECONDS):
+        while not self._keeping.acquire(timeout=SLICE_SECONDS):
             pass
+        self._keeping.release()
 
     def let_go(self) -> None:
         """Stop renewing. As in etcdctl, the lease is left to expire and is not revoked."""
