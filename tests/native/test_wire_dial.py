@@ -255,8 +255,10 @@ def test_an_upload_given_up_breaks_off(harness, peer):
 
 
 def test_an_upload_that_waits_for_python_is_not_idle(harness, peer):
-    call = harness.server.dial(at(peer), "POST", "/hold/upload", [], b"some", upload=True, idle_timeout=0.1)
+    call = harness.server.dial(at(peer), "POST", "/hold/upload", [], upload=True, idle_timeout=0.1)
+    peer.wait("HTTP")
     time.sleep(0.3)
+    assert harness.server.send_many([(call, b"late")]) != [-1], "the upload is still open"
     harness.server.finish_many([(call, 0, "")])
     assert reason(harness).endswith("i/o timeout")
 
