@@ -22,6 +22,7 @@ DONE_ALREADY = (
     "etcdserver: member not found",
     "etcdserver: can only promote a learner member",
 )
+LEADER_CHANGED = "etcdserver: leader changed"
 UNSYNCED_MEMBER = "etcdserver: can only promote a learner member which is in sync with leader"
 
 
@@ -277,6 +278,15 @@ class Cluster:
 
     # Consistency checks
 
+    def revision(self) -> int:
+        """Return the current revision. If an election interrupts the read, ask the next leader once."""
+        try:
+            return self.leader().client.range(b"\0").header.revision
+        except grpc.RpcError as error:
+            if error.details() != LEADER_CHANGED:
+                raise
+        return self.leader().client.range(b"\0").header.revision
+
     def wait_revision(self, revision: int, members: Iterable[Member] | None = None) -> None:
         """Wait until `members` (default: all responsive ones) have applied `revision`."""
 
@@ -292,7 +302,7 @@ class Cluster:
 
     def same_hashes(self) -> HashKVResponse:
         """Assert that all voters have the same HashKV at the current revision. Learners do not serve it."""
-        revision = self.leader().client.range(b"\0").header.revision
+        revision = self.revision()
         self.wait_revision(revision)
         hashes = {member: member.client.hash_kv(revision) for member in self.voters}
         told = {(answer.hash, answer.compact_revision, answer.hash_revision) for answer in hashes.values()}

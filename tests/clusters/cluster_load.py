@@ -79,7 +79,7 @@ class Load:
         self._cluster = cluster
         self._watching = watching
         self._stopping = threading.Event()
-        self._first = cluster.leader().client.range(self.prefix).header.revision
+        self._first = cluster.revision()
         self._watchers: dict[str, Watcher] = {}
         self._workers = [Worker(cluster, self._stopping, seed * 1000 + at) for at in range(clients)]
         self.report: Report | None = None
@@ -129,7 +129,7 @@ class Load:
             assert not worker.is_alive(), "a client hangs"
             if worker.failure is not None:
                 raise worker.failure
-        last = self._cluster.leader().client.range(self.prefix).header.revision
+        last = self._cluster.revision()
         self.watch_new_members()
         alive = {member.name for member in self._cluster.answering}
         complete = [watcher for name, watcher in self._watchers.items() if name in alive]
