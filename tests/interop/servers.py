@@ -34,8 +34,6 @@ ETCD = Path(sys.executable).parent / "etcd"
 READY = "ready to serve client requests"
 READY_SECONDS = 30.0
 STOP_SECONDS = 20.0
-# By itself etcdctl gives up after 2 s without a connection, or 5 s without an answer.
-NO_TIMEOUTS = {"ETCDCTL_DIAL_TIMEOUT": "1h", "ETCDCTL_COMMAND_TIMEOUT": "1h"}
 LINES_KEPT = 400
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", -1),

@@ -57,11 +57,12 @@ def generated(
     made.close()
 
 
-def run(etcdctl: Path, *arguments: object, timeout: str = "1h") -> tuple[int, str]:
-    """A command that is refused tries until its `timeout`."""
+def run(etcdctl: Path, *arguments: object, timeout: str = "") -> tuple[int, str]:
+    """A command that is refused tries until its `timeout`. The others keep etcdctl's defaults."""
+    limits = [f"--command-timeout={timeout}", f"--dial-timeout={timeout}"] if timeout else []
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
     done = subprocess.run(
-        [str(etcdctl), f"--command-timeout={timeout}", f"--dial-timeout={timeout}", *map(str, arguments)],
+        [str(etcdctl), *limits, *map(str, arguments)],
         env={**environment, "ETCDCTL_API": "3"},
         capture_output=True,
         text=True,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.gateway_twins import SECONDS, Asked, GatewayTwins, ask
+from tests.interop.gateway_twins import Asked, GatewayTwins, ask
 from tests.interop.random_gateway import RandomRequests
 from tests.interop.servers import Etcd, GoEtcd
 
@@ -241,7 +241,7 @@ HEADERS = [
     get({"key": b64("b")}, *headers)
     for headers in (
         ["Grpc-Timeout: 5"],
-        [f"Grpc-Timeout: {SECONDS}S"],
+        ["Grpc-Timeout: 5S"],
         ["Grpc-Timeout: 0S"],
         ["Grpc-Timeout: -5S"],
         ["Grpc-Timeout: 5x"],

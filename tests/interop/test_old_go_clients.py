@@ -80,7 +80,6 @@ def test_etcdctl_3_4_asks_members_one_by_one(places: Places, endpoint: str) -> N
 
     def run(*arguments: str) -> str:
         flags = [f"--endpoints={where}", *([f"--cacert={places.authority}"] if "tls" in endpoint else [])]
-        flags += ["--dial-timeout=1h", "--command-timeout=1h"]  # its move-leader refuses them as variables
         environment = {**os.environ, "ETCDCTL_API": "3"}
         command = [go_program("etcdctl34"), *flags, *arguments]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.servers import NO_TIMEOUTS
 from tests.packaging.dockerfile_steps import CONTAINER, instructions, of_the_image
 from tests.ports import free_port
 
@@ -73,7 +72,7 @@ def test_its_command_serves_with_its_variables(tmp_path: Path) -> None:
         assert any("ready to serve client requests" in line for line in server.stderr)
         environment["ETCDCTL_ENDPOINTS"] = f"http://127.0.0.1:{ports[0]}"
         done = subprocess.run(
-            [str(BIN / check[0]), *check[1:]], env=environment | NO_TIMEOUTS, capture_output=True, timeout=60
+            [str(BIN / check[0]), *check[1:]], env=environment, capture_output=True, timeout=60
         )
         assert done.returncode == 0, done.stderr
         assert (tmp_path / "data/member/wal").is_dir(), "ETCD_DATA_DIR says where"

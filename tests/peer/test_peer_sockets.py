@@ -19,14 +19,14 @@ from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire, Unreachable
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
-from tests.native.wire_harness import HOUR, refusing_address
+from tests.native.wire_harness import refusing_address
 from tests.peer.go_cluster import free_port
 from tests.peer.peer_fakes import Data, FakeRaft
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
 CLUSTER_ID = 0xCDF818194E3A8C32
 HANG_SECONDS = 20.0
-TIMEOUTS = Timeouts(read_seconds=HOUR, write_seconds=HOUR)
+TIMEOUTS = Timeouts()
 
 
 def pem(name: str) -> bytes:
@@ -42,7 +42,7 @@ class Member:
         loop = asyncio.get_running_loop()
         tls = ClientTls(ca=pem("ca.pem"), cert=pem("client.pem"), key=pem("client.key")) if secure else None
         self.id, self.url, self.raft = id, url, FakeRaft()
-        self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=HOUR)
+        self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
         self.transport = Transport(id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts)
         self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
         served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None
@@ -222,7 +222,7 @@ def test_one_address_serves_both_schemes(tmp_path: Path) -> None:
         port_number = free_port()
         plain, secure = (parse_url(f"{scheme}://127.0.0.1:{port_number}") for scheme in ("http", "https"))
         tls = ClientTls(ca=pem("ca.pem"))
-        wire = PeerWire(loop, tls=tls, dial_timeout_seconds=HOUR)
+        wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
         transport = Transport(1, CLUSTER_ID, [plain.text], wire, FakeRaft(), loop)
         port = PeerPort(wire, transport, {"/hello": _hello}, {})
         served = Tls(pem("server.pem"), pem("server.key"))

@@ -105,7 +105,7 @@ def test_a_go_leader_replicates_to_us_and_counts_our_answers(trio: Trio) -> None
 
 def test_we_lead_two_go_members_which_read_what_we_send(trio: Trio) -> None:
     async def scenario(ours: RaftMember) -> None:
-        trio.start(election_timeout=50_000)  # etcd's maximum: they do not depose a leader that is held up
+        trio.start()
         await put(trio.go["a"], b"first", b"1")
         await ours.until(lambda: ours.has_applied(b"first"))
         lead = ours.node.status().soft_state.lead

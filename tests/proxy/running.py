@@ -14,7 +14,7 @@ from pathlib import Path
 from pyetcd.proxy.http import GET_SECONDS
 from tests.cli.etcdctl.ctl_runner import Etcdctl, real_program
 from tests.clusters.members import Output
-from tests.interop.servers import NO_TIMEOUTS, free_port
+from tests.interop.servers import free_port
 from tests.real_time import ahead_of_timer
 
 OURS = Path(sys.executable).parent / "etcd"
@@ -73,7 +73,7 @@ def both_etcdctls_work(address: str) -> None:
     real = subprocess.run(
         [str(real_program("etcdctl")), "--endpoints", address, "get", "k"],
         capture_output=True,
-        env={"ETCDCTL_API": "3", **NO_TIMEOUTS},
+        env={"ETCDCTL_API": "3"},
         timeout=SECONDS,
         check=True,
     )
