@@ -583,7 +583,7 @@ class Channel:
         server_name: str | None = ...,
         insecure_skip_verify: bool = ...,
         connect_timeout: float = ...,
-        keepalive_time: float = ...,  # seconds between two pings, 0: none
+        keepalive_time: float = ...,  # seconds of silence before a ping, 0: no pings
         keepalive_timeout: float = ...,
         keepalive_idle: bool = ...,  # also while there is no call
     ) -> None: ...

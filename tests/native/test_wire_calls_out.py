@@ -12,6 +12,7 @@ import grpc
 import pytest
 
 from pyetcd._native import Calls, Channel, RpcError, Wake
+from tests.real_time import again_if_late, within
 
 SECONDS = 20.0
 
@@ -178,10 +179,28 @@ def test_a_stream_that_is_not_read_stops_and_others_go_on(
 
 
 def test_a_connection_without_a_sign_of_life_is_given_up(caller: Caller) -> None:
-    import socket
-
     with socket.create_server(("127.0.0.1", 0)) as silent:
         target = f"127.0.0.1:{silent.getsockname()[1]}"
         channel = Channel(target, keepalive_time=0.1, keepalive_timeout=0.2)
         call = caller.calls.unary(channel, "/s/Echo", b"")
-        assert caller.next()[:3] == (call, None, 14)
+        assert caller.next() == (call, None, 14, "keepalive ping failed to receive ACK within timeout")
+
+
+@pytest.mark.parametrize("is_pinged", [False, True])
+@again_if_late
+@within(1)
+def test_any_byte_is_a_sign_of_life(is_pinged: bool) -> None:
+    """On a slow link, the answer to a ping waits behind other frames."""
+    ping, long_unknown_frame = b"\0\0\x08\x06\0\0\0\0\0", b"\0\x10\0\xff\0\0\0\0\0"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        channel = Channel(f"127.0.0.1:{listener.getsockname()[1]}", keepalive_time=0.2, keepalive_timeout=1)
+        stream, received = channel.stream("/s/Each"), b""
+        with listener.accept()[0] as server:
+            while is_pinged and ping not in received:
+                received += server.recv(4096)
+            server.sendall(long_unknown_frame)
+            for _ in range(30):
+                server.sendall(b"x")
+                time.sleep(0.05)
+            with pytest.raises(RpcError, match="keepalive ping failed"):
+                stream.recv()

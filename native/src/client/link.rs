@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::client::SendRequest;
-use h2::{Ping, PingPong};
 use http::uri::{Authority, Scheme};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use super::keep_alive::{KeepAlive, Monitored, NO_ACK};
 use crate::dial::{DialTls, Proxies, Proxy, Target};
 use crate::error_text::words;
 use crate::grpc::Status;
@@ -26,16 +26,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
-/// The settings for keepalive pings.
-#[derive(Clone, Copy)]
-pub struct KeepAlive {
-    pub every: Duration,
-    /// How long an answer may take.
-    pub patience: Duration,
-    /// Whether to ping while no call is open.
-    pub idle: bool,
-}
 
 /// The current connection, or the last dial error.
 #[derive(Default)]
@@ -143,6 +133,8 @@ impl ChannelLink {
                 Status::new(UNAVAILABLE, text)
             })?),
         };
+        let wire = Monitored::new(wire);
+        let liveness = wire.liveness.clone();
         let mut builder = h2::client::Builder::new();
         builder
             .initial_window_size(WINDOW_BYTES)
@@ -153,13 +145,15 @@ impl ChannelLink {
         let users = self.users.clone();
         // The result is dropped because the calls on the connection report its errors.
         let driver = tokio::spawn(async move {
-            let connection = std::pin::pin!(connection);
+            let mut connection = std::pin::pin!(connection);
             let _hang_up = HangUp(descriptor); // dropped before the connection, which owns the descriptor
             match pings {
                 None => drop(connection.await),
                 Some((keep, pings)) => tokio::select! {
-                    ended = connection => drop(ended),
-                    () = silence(keep, pings, users) => {}
+                    biased; // after a pause of this process, first read what has arrived meanwhile
+                    ended = &mut connection => drop(ended),
+                    // One more poll passes the reason on to the calls.
+                    () = liveness.monitor(keep, pings, users) => drop(timeout(Duration::ZERO, connection).await),
                 },
             }
         });
@@ -190,20 +184,6 @@ impl Drop for HangUp {
     }
 }
 
-/// Send keepalive pings, and return when one is not acknowledged in time.
-async fn silence(keep: KeepAlive, mut pings: PingPong, users: Arc<()>) {
-    loop {
-        sleep(keep.every).await;
-        // The link and this task each hold one reference.
-        if !keep.idle && Arc::strong_count(&users) <= 2 {
-            continue;
-        }
-        if !matches!(timeout(keep.patience, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
-            return;
-        }
-    }
-}
-
 fn dialling(what: &str) -> Status {
     Status::new(UNAVAILABLE, format!("connection error: desc = \"transport: Error while dialing: {what}\""))
 }
@@ -211,6 +191,7 @@ fn dialling(what: &str) -> Status {
 pub fn unavailable(error: &h2::Error) -> Status {
     let what = match error.get_io() {
         None => error.to_string(),
+        Some(error) if error.to_string() == NO_ACK => return Status::new(UNAVAILABLE, NO_ACK),
         // Go reports a plain "EOF" for a close between two TLS records, even without close_notify.
         Some(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
         Some(error) => words(error),

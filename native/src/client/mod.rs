@@ -5,6 +5,7 @@
 
 mod call;
 mod calls;
+mod keep_alive;
 mod link;
 mod process;
 
@@ -26,7 +27,8 @@ use crate::grpc::Status;
 use crate::x509::Allowed;
 use call::{Failure, Outgoing, RequestHead};
 pub use calls::Calls;
-use link::{ChannelLink, ChannelRoute, KeepAlive, UNAVAILABLE};
+use keep_alive::KeepAlive;
+use link::{ChannelLink, ChannelRoute, UNAVAILABLE};
 use process::{runtime, Local};
 
 create_exception!(pyetcd._native, RpcError, PyException, "A gRPC status other than OK.");
