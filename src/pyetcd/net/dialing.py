@@ -15,6 +15,8 @@ from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
 # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
 AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"
 NOT_CONNECTED = "connection error: "  # the start of gRPC's message when it has no connection
+PING_SECONDS_MIN = 10.0  # gRPC's own lower bound, whatever a flag says
+PONG_SECONDS = 20.0  # gRPC's default, for a flag that is 0
 IN_GOS_WORDS = {  # maps the wire's connection errors to Go's wording
     "error reading from server: ": "",
     "stream closed because of a broken pipe": "EOF",
@@ -95,8 +97,8 @@ def open_channel(
 ) -> Channel:
     """Return a channel that connects on first use. Raise ValueError if a setting is unusable.
 
-    With `ping_seconds`, a connection in use (with `ping_idle`, any) is pinged that often. It is closed if a
-    reply takes as long, or `pong_seconds` if given.
+    With `ping_seconds`, a connection in use (with `ping_idle`, any) is pinged after so long a silence. It is
+    closed if it stays silent as long again, or for `pong_seconds` if given.
     """
     return Channel(
         target.address,
@@ -112,6 +114,11 @@ def open_channel(
         keepalive_timeout=ping_seconds if pong_seconds is None else pong_seconds,
         keepalive_idle=ping_idle,
     )
+
+
+def keepalive(time_seconds: float, timeout_seconds: float) -> tuple[float, float]:
+    """Return `ping_seconds` and `pong_seconds` for a pair of keepalive flags, as clientv3 reads them."""
+    return max(time_seconds, PING_SECONDS_MIN) if time_seconds > 0 else 0.0, timeout_seconds or PONG_SECONDS
 
 
 def cannot_dial(target: Target) -> str:

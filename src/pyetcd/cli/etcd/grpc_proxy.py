@@ -23,7 +23,7 @@ from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
-from pyetcd.net.dialing import Tls, open_channel, uses_tls
+from pyetcd.net.dialing import Tls, keepalive, open_channel, uses_tls
 from pyetcd.net.endpoints import Target
 from pyetcd.net.listen import Entrance, Sockets
 from pyetcd.net.urls import Url, UrlError, parse_url, split_host_port
@@ -258,10 +258,8 @@ class _Dialling:
         self.changed(self.tls)
 
     def dial(self, target: Target) -> Channel:
-        ping = max(self._keepalive, 10.0) if self._keepalive > 0 else 0.0
-        return open_channel(
-            target, self._settings, DIAL_SECONDS, ping, self._keepalive_timeout, ping_idle=self._idle
-        )
+        ping, pong = keepalive(self._keepalive, self._keepalive_timeout)
+        return open_channel(target, self._settings, DIAL_SECONDS, ping, pong, ping_idle=self._idle)
 
 
 def _check_common_name(path: str, pem: bytes) -> None:

@@ -43,7 +43,7 @@ def global_flags() -> list[Flag]:
         switch("hex", "print keys, values and IDs in hexadecimal"),
         span("dial-timeout", 2, "how long one attempt to connect may take"),
         span("command-timeout", 5, "how long a short command may take, connecting included"),
-        span("keepalive-time", 2, "pause between keepalive pings"),
+        span("keepalive-time", 2, "silence before a keepalive ping"),
         span("keepalive-timeout", 6, "how long a keepalive ping may stay unanswered"),
         number("max-request-bytes", "largest request in bytes (0: 2 MiB)"),
         number("max-recv-bytes", "largest answer in bytes (0: no limit)"),

@@ -18,7 +18,7 @@ from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
 from pyetcd.net.dialing import Deadline as Deadline
-from pyetcd.net.dialing import cannot_dial, open_channel, silence
+from pyetcd.net.dialing import cannot_dial, keepalive, open_channel, silence
 from pyetcd.net.endpoints import Target
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import AUTHENTICATE, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE
@@ -209,8 +209,9 @@ class Client:
     def _dial(self, target: Target) -> Channel:
         if target.problem:
             raise CallError(UNAVAILABLE, cannot_dial(target), unsent=True)
+        ping, pong = keepalive(self.settings.keepalive_seconds, self.settings.keepalive_timeout)
         try:
-            return open_channel(target, self.settings.tls, self._patience or self._dial_seconds)
+            return open_channel(target, self.settings.tls, self._patience or self._dial_seconds, ping, pong)
         except ValueError as error:
             raise Exit(BAD_ARGS, str(error)) from None
 

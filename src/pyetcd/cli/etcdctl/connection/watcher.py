@@ -9,15 +9,16 @@ from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer
 from pyetcd.former_names import renamed
+from pyetcd.net.dialing import PING_SECONDS_MIN
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
-from pyetcd.proto.retries import UNAVAILABLE, may_reopen
+from pyetcd.proto.retries import may_reopen
 
 WATCH = "/etcdserverpb.Watch/Watch"
 NO_LEADER = "etcdserver: no leader"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 RECONNECT_SECONDS = (0.001, 0.1)  # the first pause and the longest
-KEEPALIVE_SECONDS_MIN = 10.0  # gRPC's own lower bound, whatever --keepalive-time says
+KEEPALIVE_SECONDS_MIN = PING_SECONDS_MIN  # its name in earlier releases
 
 
 class WatchRunner:
@@ -71,7 +72,7 @@ class WatchRunner:
             return
         stream.send(Message("etcdserverpb.WatchRequest", create_request=self._request).encode())
         while True:
-            data = self._next(stream)
+            data = stream.recv()
             if data is None:
                 return
             answer = lite.decode("etcdserverpb.WatchResponse", data)
@@ -81,22 +82,6 @@ class WatchRunner:
             self._note_progress(answer)
             if not answer.flag("created"):
                 yield WatchAnswer(answer.child("header"), answer.children("events"))
-
-    def _next(self, stream: ClientStream) -> bytes | None:
-        """Return the next message, or None at the end of the stream.
-
-        After a long silence, probe the server and raise CallError if it does not respond. Raise RpcError if
-        the stream breaks.
-        """
-        settings = self._client.settings
-        while True:
-            try:
-                return stream.recv(max(settings.keepalive_seconds, KEEPALIVE_SECONDS_MIN))
-            except TimeoutError:
-                if not self._client.is_alive(settings.keepalive_timeout):
-                    stream.cancel()
-                    why = "keepalive ping failed to receive ACK within timeout"
-                    raise CallError(UNAVAILABLE, why) from None
 
     def _note_progress(self, answer: Message) -> None:
         """Remember the revision at which a new stream must resume."""
