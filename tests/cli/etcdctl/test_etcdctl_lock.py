@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -179,6 +180,16 @@ def test_who_waits_and_is_told_to_stop_leaves_the_line(line: Line, name: str) ->
     line.await_line_of("l/", 2)
     assert end(waiter) == (1, b"", b"Error: context canceled\n")
     line.await_line_of("l/", 1)
+
+
+@pytest.mark.parametrize("name", ["real", "ours"])
+def test_further_signals_do_not_change_the_exit_status(line: Line, name: str) -> None:
+    holder = line.open(name, "lock", "l")
+    line_of(holder)
+    while holder.poll() is None:
+        holder.terminate()
+        time.sleep(0.001)
+    assert holder.returncode == 0
 
 
 def test_a_lock_is_kept_through_many_signals_until_its_program_ends(line: Line) -> None:

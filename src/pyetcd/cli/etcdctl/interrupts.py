@@ -7,6 +7,7 @@ Condition or a Queue: an exception at the wrong line of those leaves their inner
 
 from __future__ import annotations
 
+import atexit
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -28,6 +29,7 @@ class Interrupts:
         self._cancels = False
         for number in numbers:
             signal.signal(number, self._on_signal)
+            atexit.register(signal.signal, number, signal.SIG_IGN)  # else Python restores the default action
 
     @contextmanager
     def cancelable(self) -> Iterator[None]:
