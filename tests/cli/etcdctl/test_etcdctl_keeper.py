@@ -4,6 +4,7 @@ import sys
 import time
 from contextlib import suppress
 from itertools import count
+from threading import Event
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -27,7 +28,7 @@ class Electing:
         self.answers = [(0.0, TTL), (elected_at, TTL), (elected_at, 0)]
         self.send = self.cancel = self.next_endpoint = lambda *arguments: None
 
-    def stream(self, path, deadline):
+    def stream(self, path, deadline, opening):
         return self
 
     def wait(self, seconds):
@@ -90,3 +91,12 @@ def test_a_signal_at_any_call_of_the_wait_leaves_the_lease_fit_to_let_go(monkeyp
         lease._keeper.stop()
         lease._thread.join(HANG_SECONDS)
         assert not lease._thread.is_alive()
+
+
+def test_letting_go_does_not_wait_for_a_keeper_that_is_logging_in(monkeypatch):
+    logged_in = Event()
+    monkeypatch.setattr(Keeper, "run", lambda keeper: logged_in.wait(HANG_SECONDS))
+    lease = HeldLease(Mock(settings=Mock(dial_timeout=2.0)), TTL)
+    lease.let_go()
+    assert lease._thread.is_alive()
+    logged_in.set()

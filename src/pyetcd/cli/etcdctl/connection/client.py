@@ -87,14 +87,20 @@ class Client:
         """Call the method at `path`, with retries. Raise CallError if it finally fails."""
         return lite.decode(answer_type, self._call(path, _encoded(request), deadline, reads))
 
-    def stream(self, path: str, deadline: Deadline, *, has_leader: bool = False) -> ClientStream:
-        """Open a stream at the current endpoint. Raises CallError; the stream's `recv` raises RpcError."""
+    def stream(
+        self, path: str, deadline: Deadline, *, has_leader: bool = False, opening: Deadline | None = None
+    ) -> ClientStream:
+        """Open a stream at the current endpoint. Raises CallError; the stream's `recv` raises RpcError.
+
+        `opening` limits the dial and the login, for a stream that may itself last longer.
+        """
+        opening = opening or deadline
         if self._streams and self._has_login():
             # A restarted server may have forgotten the token, and only unary calls report that.
-            self._authenticate(deadline)
+            self._authenticate(opening)
         self._streams += 1
         metadata = retries.metadata(self._token, has_leader=has_leader)
-        return self._channel(deadline).stream(path, metadata, deadline.left())
+        return self._channel(opening).stream(path, metadata, deadline.left())
 
     @property
     def token(self) -> str:

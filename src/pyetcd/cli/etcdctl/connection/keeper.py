@@ -48,7 +48,8 @@ class Keeper:
         while not (self._alive.passed() or self._stopped.is_set()):
             retry = Deadline(RETRY_SECONDS)
             try:
-                stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline())
+                opening = Deadline(self._patience())
+                stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline(), opening=opening)
                 try:
                     if not self._renew_on(stream):
                         return
@@ -123,4 +124,4 @@ class HeldLease:
     def let_go(self) -> None:
         """Stop renewing. As in etcdctl, the lease is left to expire and is not revoked."""
         self._keeper.stop()
-        self._thread.join()
+        self._thread.join(SLICE_SECONDS)  # a dial or a login cannot be canceled
