@@ -70,6 +70,7 @@ func expiry(ctx context.Context, c *clientv3.Client) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	events := c.Watch(ctx, "expiry/", clientv3.WithPrefix(), clientv3.WithFilterPut())
+	begin := time.Now()
 	ids := map[string]clientv3.LeaseID{}
 	for _, name := range []string{"kept", "left"} {
 		granted, err := c.Grant(ctx, 2)
@@ -87,7 +88,6 @@ func expiry(ctx context.Context, c *clientv3.Client) error {
 	if err != nil {
 		return err
 	}
-	begin := time.Now()
 	found, err := take(ctx, events, 1)
 	if err != nil {
 		return err
