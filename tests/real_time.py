@@ -25,22 +25,23 @@ Result = TypeVar("Result")
 
 
 class TooLate(Exception):
-    """A check has failed after a timer of `seconds` may have fired."""
+    """A check has failed after a timer of `seconds`, begun at `since`, may have fired."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: float, since: float) -> None:
         super().__init__(f"the failure above came after the timer's {seconds} s")
         self.seconds = seconds
+        self.since = since
 
 
 @contextmanager
 def within(seconds: float, since: float | None = None) -> Iterator[None]:
     """Mark a block that races a timer of `seconds`, which began now or at `since`."""
-    end = (time.monotonic() if since is None else since) + seconds
+    since = time.monotonic() if since is None else since
     try:
         yield
     except (AssertionError, OSError, grpc.RpcError) as error:
-        if time.monotonic() >= end:
-            raise TooLate(seconds) from error
+        if time.monotonic() >= since + seconds:
+            raise TooLate(seconds, since) from error
         raise
 
 
@@ -72,7 +73,7 @@ def again_if_late(attempt: Callable[Arguments, Result]) -> Callable[Arguments, R
                 with _ticking() as ticks:
                     return attempt(*arguments, **named)
             except TooLate as late:
-                pause = max(after - before for before, after in pairwise(ticks))
+                pause = max(after - max(before, late.since) for before, after in pairwise(ticks))
                 if pause < late.seconds / 2:
                     raise
                 warnings.warn(f"began again after a pause of {pause:.1f} s: {late.__cause__!r}", stacklevel=2)

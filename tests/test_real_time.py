@@ -26,6 +26,11 @@ def test_a_delay_of_the_product_is_no_excuse(monkeypatch):
         fail_once(monkeypatch, 3, [tick / 10 for tick in range(31)])
 
 
+def test_a_pause_before_the_timer_began_is_no_excuse(monkeypatch):
+    with pytest.raises(real_time.TooLate):
+        fail_once(monkeypatch, 3, [-5, *(tick / 10 for tick in range(31))])
+
+
 def test_a_failure_before_the_timer_is_no_race(monkeypatch):
     with pytest.raises(AssertionError):
         fail_once(monkeypatch, 1.5, [0, 1.5])
