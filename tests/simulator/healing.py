@@ -41,8 +41,12 @@ class Healing:
                 continue
             if sound := (cluster.removed & cluster.served) - cluster.expendable:
                 raise Violation(f"the autopilot has removed {min(sound):x}, which has lost nothing")
+            with_data = cluster.served - cluster.removed
+            if cluster.lost is not None and not cluster.lost_image:
+                # If no peer answers, an emptied member begins a log. It moves that aside once one does.
+                with_data -= {cluster.lost.member_id}
             for at, name, _, line in lines:
-                if MOVED in line and self._ran_as.get(name, 0) in cluster.served - cluster.removed:
+                if MOVED in line and self._ran_as.get(name, 0) in with_data:
                     raise Violation(f"{name} has moved the data of a listed member aside at {at:.3f}")
             self._ran_as |= {each.name: each.member.id for each in cluster.machines if each.member}
             if cluster.lost is not None:
@@ -53,7 +57,7 @@ class Healing:
         listed, image = cluster.listed(machine), cluster.lost_image
         aside = moved_aside(machine, image)
         if machine.member_id not in cluster.removed:
-            if aside:
+            if aside and image:
                 raise Violation(f"{machine.name} has moved its data aside before its removal: {aside[0]}")
             if self._has_caught_up(machine):
                 cluster.lost, machine.has_lost_data = None, False
