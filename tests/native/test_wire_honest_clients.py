@@ -19,6 +19,7 @@ from tests.native.wire_harness import (
     PING,
     RST_STREAM,
     SETTINGS,
+    WINDOW_UPDATE,
     Harness,
     Raw,
     eventually,
@@ -202,3 +203,13 @@ def test_pings_after_a_response_are_all_acknowledged_in_order(raw: Raw, count: i
     pings = [b"%8d" % number for number in range(count)]
     raw.send(b"".join(frame(PING, 0, 0, ping) for ping in pings))
     assert [raw.until(PING).payload for _ in pings] == pings
+
+
+def test_a_slow_upload_gets_signs_of_life(harness: Harness) -> None:
+    """A client that hears nothing pings, and gives up while that ping waits behind its upload."""
+    raw = Raw(harness.port)
+    raw.until(WINDOW_UPDATE, 0)  # of the greeting
+    raw.request(1, payload=None)
+    time.sleep(1.1)  # `RETURN_INTERVAL` in session.rs
+    raw.send(frame(DATA, 0, 1, message(bytes(9000))[:5000]))
+    assert raw.until(WINDOW_UPDATE, 0).payload == struct.pack(">I", 5000)

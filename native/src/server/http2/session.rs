@@ -12,6 +12,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
@@ -53,6 +54,9 @@ const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
 const LATE_FRAMES: u32 = 3;
 /// DATA of this size on a closed stream is the rest of an upload. It costs its sender more than us.
 const UPLOAD_BYTES_MIN: usize = 4 << 10;
+/// A slow upload gets its bytes back this often. They are the client's only sign of life, because its keepalive ping
+/// waits behind the upload.
+const RETURN_INTERVAL: Duration = Duration::from_secs(1);
 /// Enlarging all windows visits every stream, and is charged as one unproductive frame for this many of them. gRPC
 /// clients do it several times as they measure the bandwidth, so it must stay affordable with `STREAMS_MAX` streams.
 const STREAMS_PER_IDLE_FRAME: usize = 256;
@@ -178,6 +182,7 @@ pub struct Session {
     streams_max: usize,
     header_bytes_max: usize,
     unreturned: u32,
+    returned_at: Instant,
     pub idle_frames: Budget,
     /// The final GOAWAY is sent, and new requests are ignored.
     is_leaving: bool,
@@ -220,6 +225,7 @@ impl Session {
             streams_max: if limits.concurrent_streams == 0 { STREAMS_MAX } else { limits.concurrent_streams as usize },
             header_bytes_max: limits.header_bytes as usize,
             unreturned: 0,
+            returned_at: now,
             idle_frames: Budget::new(IDLE_FRAMES.0, IDLE_FRAMES.1, now),
             is_leaving: false,
         };
@@ -429,7 +435,10 @@ impl Session {
 
     /// Return what has been read to the connection's window. SETTINGS that narrow the streams must go out before.
     pub fn open_connection(&mut self) {
-        if self.unreturned >= CONNECTION_WINDOW_BYTES / 4 {
+        let now = self.core.last_read;
+        let is_overdue = self.unreturned as usize >= UPLOAD_BYTES_MIN && now >= self.returned_at + RETURN_INTERVAL;
+        if is_overdue || self.unreturned >= CONNECTION_WINDOW_BYTES / 4 {
+            self.returned_at = now;
             let more = std::mem::take(&mut self.unreturned);
             self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
         }
