@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
-from pyetcd._native import Calls, Channel, RpcError, Wake
+from pyetcd._native import Calls, Channel, Limits, RpcError, Wake
+from tests.native.wire_harness import HOUR, serving
 from tests.real_time import again_if_late, within
 
 SECONDS = 20.0
@@ -204,3 +205,13 @@ def test_any_byte_is_a_sign_of_life(is_pinged: bool) -> None:
                 time.sleep(0.05)
             with pytest.raises(RpcError, match="keepalive ping failed"):
                 stream.recv()
+
+
+def test_a_channel_that_was_sent_away_for_its_pings_pings_half_as_often() -> None:
+    with serving(Limits(keepalive_min_time=HOUR)) as harness:
+        channel = Channel(f"127.0.0.1:{harness.port}", keepalive_time=0.02)
+        for _ in range(5):
+            begun = time.monotonic()
+            with pytest.raises(RpcError, match="Unavailable"):
+                channel.stream("/test.Echo/Drip").recv()
+        assert time.monotonic() - begun > 0.02 * 2**4

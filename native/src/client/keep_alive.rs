@@ -4,7 +4,7 @@
 //! megabytes of a response.
 
 use std::io;
-use std::pin::{pin, Pin};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{ready, Context, Poll};
@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use h2::{Ping, PingPong};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{sleep, Instant};
 
 pub const NO_ACK: &str = "keepalive ping failed to receive ACK within timeout";
+/// After a suspension of this process, timers fire before it has read what arrived meanwhile.
+const TIME_TO_READ: Duration = Duration::from_millis(20);
 
 /// The settings for keepalive pings.
 #[derive(Clone, Copy)]
@@ -25,6 +27,18 @@ pub struct KeepAlive {
     pub patience: Duration,
     /// Whether to ping while no call is open.
     pub idle: bool,
+}
+
+impl KeepAlive {
+    /// Double the interval for each rebuke, as grpc-go does.
+    pub fn slowed(self, rebukes: u32) -> Self {
+        Self { every: self.every.saturating_mul(2u32.saturating_pow(rebukes)), ..self }
+    }
+}
+
+/// Whether the server has ended the connection because we pinged too often.
+pub fn is_rebuke(error: &h2::Error) -> bool {
+    error.is_go_away() && error.to_string().contains("too_many_pings")
 }
 
 /// What is known of the server at the other end of one connection.
@@ -53,13 +67,20 @@ impl Liveness {
                 sleep(keep.every).await;
                 continue;
             }
-            let mut pong = pin!(pings.ping(Ping::opaque()));
-            let answered = match timeout(keep.patience, &mut pong).await {
-                Ok(answer) => answer.is_ok(),
-                Err(_) => tokio::select! {
-                    answer = pong => answer.is_ok(),
-                    () = self.silence_of(keep.every.saturating_add(keep.patience)) => false,
-                },
+            let lasting_silence = async {
+                sleep(keep.patience).await;
+                let limit = keep.every.saturating_add(keep.patience);
+                loop {
+                    self.silence_of(limit).await;
+                    sleep(TIME_TO_READ).await;
+                    if self.silent_for() >= limit {
+                        break;
+                    }
+                }
+            };
+            let answered = tokio::select! {
+                answer = pings.ping(Ping::opaque()) => answer.is_ok(),
+                () = lasting_silence => false,
             };
             if !answered {
                 self.is_given_up.store(true, Ordering::Relaxed);

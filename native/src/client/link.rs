@@ -1,7 +1,7 @@
 //! Opens and monitors a channel's connection. The error texts are grpc-go's.
 
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use http::uri::{Authority, Scheme};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::keep_alive::{KeepAlive, Monitored, NO_ACK};
+use super::keep_alive::{is_rebuke, KeepAlive, Monitored, NO_ACK};
 use crate::dial::{DialTls, Proxies, Proxy, Target};
 use crate::error_text::words;
 use crate::grpc::Status;
@@ -40,6 +40,8 @@ pub struct ChannelRoute {
     proxy: Option<Proxy>,
     connect_timeout: Duration,
     keep_alive: Option<KeepAlive>,
+    /// How often the server has ended a connection for too many pings.
+    rebukes: AtomicU32,
     pub authority: Authority,
 }
 
@@ -54,7 +56,7 @@ impl ChannelRoute {
         let authority = Authority::try_from(authority.clone()).map_err(|_| format!("bad authority {authority:?}"))?;
         // gRPC also tunnels plaintext connections through the proxy.
         let proxy = Proxies::from_environment().toward(&target);
-        Ok(Self { target, proxy, connect_timeout, keep_alive, authority })
+        Ok(Self { target, proxy, connect_timeout, keep_alive, rebukes: AtomicU32::new(0), authority })
     }
 }
 
@@ -141,7 +143,9 @@ impl ChannelLink {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .enable_push(false);
         let (sender, mut connection) = builder.handshake(wire).await.map_err(|error| unavailable(&error))?;
-        let pings = self.route.keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
+        let route = self.route.clone();
+        let keep_alive = route.keep_alive.map(|keep| keep.slowed(route.rebukes.load(Ordering::Relaxed)));
+        let pings = keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
         let users = self.users.clone();
         // The result is dropped because the calls on the connection report its errors.
         let driver = tokio::spawn(async move {
@@ -150,8 +154,10 @@ impl ChannelLink {
             match pings {
                 None => drop(connection.await),
                 Some((keep, pings)) => tokio::select! {
-                    biased; // after a pause of this process, first read what has arrived meanwhile
-                    ended = &mut connection => drop(ended),
+                    biased;
+                    ended = &mut connection => if ended.is_err_and(|error| is_rebuke(&error)) {
+                        route.rebukes.fetch_add(1, Ordering::Relaxed);
+                    },
                     // One more poll passes the reason on to the calls.
                     () = liveness.monitor(keep, pings, users) => drop(timeout(Duration::ZERO, connection).await),
                 },
