@@ -100,3 +100,10 @@ def test_letting_go_does_not_wait_for_a_keeper_that_is_logging_in(monkeypatch):
     lease.let_go()
     assert lease._thread.is_alive()
     logged_in.set()
+
+
+def test_a_login_may_take_all_the_time_that_the_lease_has_left(monkeypatch):
+    members, limits = FallingSilent(), []
+    members.stream = lambda path, deadline, opening: limits.append(members.now + opening.left()) or members
+    last_before_the_silence = renewal_times(members, monkeypatch)[5]
+    assert limits[1] == pytest.approx(last_before_the_silence + TTL)

@@ -48,8 +48,9 @@ class Keeper:
         while not (self._alive.passed() or self._stopped.is_set()):
             retry = Deadline(RETRY_SECONDS)
             try:
-                opening = Deadline(self._patience())
-                stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline(), opening=opening)
+                stream = self._stream = self._session.client.stream(
+                    KEEP_ALIVE, Deadline(), opening=self._alive
+                )
                 try:
                     if not self._renew_on(stream):
                         return
