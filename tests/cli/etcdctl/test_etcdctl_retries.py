@@ -8,10 +8,12 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import grpc
 import pytest
 
+from pyetcd.cli.etcdctl.connection.client import Client, Deadline
 from pyetcd.proto import rpc_pb2
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 
@@ -184,3 +186,23 @@ def test_the_time_of_a_command_ends_its_tries(serve) -> None:  # type: ignore[no
     ran = Etcdctl(serve(refusing))("get", "a", "--command-timeout=300ms")
     assert (ran.code, ran.err) == (1, b"Error: context deadline exceeded\n")
     assert len(refusing.calls) < 100
+
+
+def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
+    dialled = []
+
+    def dial(client, target):
+        dialled.append(target.name)
+        return Mock(stream=Mock(return_value=target.name))
+
+    monkeypatch.setattr(Client, "_dial", dial)
+    client = Client(Mock(dial_timeout=2.0, username="", token=""), ["a:1", "b:1"])
+    with ThreadPoolExecutor(1) as keeper:
+        lost = client.stream("/watch", Deadline())
+        assert keeper.submit(client.stream, "/renew", Deadline()).result() == lost
+        keeper.submit(client.next_endpoint).result()
+    client.next_endpoint()
+    assert client.stream("/watch", Deadline()) != lost
+    client.next_endpoint()
+    assert client.stream("/watch", Deadline()) == lost
+    assert dialled.count(lost) == 2, "a new connection is probed before its use"

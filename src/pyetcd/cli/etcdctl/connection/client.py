@@ -12,6 +12,7 @@ handshake. Without the check, a write would be lost with such a connection.
 from __future__ import annotations
 
 import os
+from _thread import get_ident  # `threading` would slow the start of every command
 
 from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
@@ -64,6 +65,7 @@ class Client:
             raise Exit(BAD_CONNECTION, "etcdclient: no available endpoints")
         self._channels: list[Channel | None] = [None] * len(self._targets)
         self._current = int.from_bytes(os.urandom(2), "big") % len(self._targets)  # spreads the load
+        self._tried: dict[int, int] = {}  # the endpoint of each thread's latest attempt
         self._dial_seconds = settings.dial_timeout if settings.dial_timeout > 0 else LONGEST_DIAL_SECONDS
         several = len(self._targets) > 1
         self._patience = min(self._dial_seconds, FIRST_ROUND_SECONDS) if several else 0.0
@@ -113,13 +115,22 @@ class Client:
         return len(self._targets) > 1
 
     def is_alive(self, seconds: float) -> bool:
-        """Return whether the current endpoint responds within `seconds`."""
+        """Return whether the current endpoint responds within `seconds`. Kept for released programs."""
         channel = self._channels[self._current]
         return channel is not None and silence(channel, seconds) is None
 
     def next_endpoint(self) -> None:
-        """Switch to the next endpoint after the current one has failed."""
-        self._current = (self._current + 1) % len(self._targets)
+        """Switch to the next endpoint after this thread's stream has failed."""
+        failed = self._leave_endpoint()
+        if self.has_others:
+            self._channels[failed] = None  # so that it is probed before its next use
+
+    def _leave_endpoint(self) -> int:
+        """Leave the endpoint that this thread has tried, unless another thread already has. Return it."""
+        failed = self._tried.pop(get_ident(), self._current)
+        if self._current == failed:
+            self._current = (failed + 1) % len(self._targets)
+        return failed
 
     def _once(self, path: str, payload: bytes, deadline: Deadline) -> bytes:
         """Make one attempt at the current endpoint. Raise CallError if it fails."""
@@ -142,7 +153,7 @@ class Client:
             except CallError as error:
                 failure = error
             if retries.never_sent(failure.code, failure.unsent):
-                self.next_endpoint()
+                self._leave_endpoint()
                 unreachable += 1
                 if unreachable % len(self._targets) == 0:
                     deadline.sleep(pause)
@@ -159,7 +170,7 @@ class Client:
             attempt += 1
             if not (stale or self._may_repeat(failure, reads)) or attempt >= retries.ATTEMPTS_MAX:
                 raise failure
-            self.next_endpoint()
+            self._leave_endpoint()
             if attempt % (len(self._targets) // 2 + 1) == 0:
                 deadline.sleep(retries.RETRY_SECONDS)  # after each round over a quorum of the endpoints
 
@@ -195,15 +206,16 @@ class Client:
 
     def _channel(self, deadline: Deadline) -> Channel:
         """Return the current endpoint's channel. Raise CallError if the endpoint is invalid or silent."""
-        channel = self._channels[self._current]
+        at = self._tried[get_ident()] = self._current
+        channel = self._channels[at]
         if channel is None:
-            channel = self._dial(self._targets[self._current])
+            channel = self._dial(self._targets[at])
             why = silence(channel, deadline.cap(self._patience or self._dial_seconds))
             if why is not None:
                 channel.close()
                 self._note_silence()
                 raise CallError(UNAVAILABLE, why, unsent=True)
-            self._channels[self._current] = channel
+            self._channels[at] = channel
         return channel
 
     def _note_silence(self) -> None:
