@@ -13,7 +13,8 @@ from unittest.mock import Mock
 import grpc
 import pytest
 
-from pyetcd.cli.etcdctl.connection.client import Client, Deadline
+from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.net.dialing import keepalive
 from pyetcd.proto import rpc_pb2
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 
@@ -192,8 +193,8 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
     dialled = []
 
     def dial(client, target):
-        dialled.append(target.name)
-        return Mock(stream=Mock(return_value=target.name))
+        dialled.append(Mock(stream=Mock(return_value=target.name)))
+        return dialled[-1]
 
     monkeypatch.setattr(Client, "_dial", dial)
     client = Client(Mock(dial_timeout=2.0, username="", token=""), ["a:1", "b:1"])
@@ -205,4 +206,18 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
     assert client.stream("/watch", Deadline()) != lost
     client.next_endpoint()
     assert client.stream("/watch", Deadline()) == lost
-    assert dialled.count(lost) == 2, "a new connection is probed before its use"
+    probes = [channel.unary.call_count for channel in dialled]
+    assert probes == [2, 1], "it is probed again, on the channel that knows how often it may ping"
+
+    client.next_endpoint()
+    with monkeypatch.context() as patch:
+        patch.setattr("pyetcd.cli.etcdctl.connection.client.silence", lambda *_: "silent")
+        with pytest.raises(CallError, match="silent"):
+            client.stream("/watch", Deadline())
+    client.stream("/watch", Deadline())
+    assert len(dialled) == 3, "a silent channel is replaced"
+
+
+@pytest.mark.parametrize(("flags", "meant"), [((2, 6), (10, 6)), ((30, 0), (30, 20)), ((0, 6), (0, 6))])
+def test_the_keepalive_flags_have_grpcs_minimum_and_default(flags, meant):
+    assert keepalive(*flags) == meant

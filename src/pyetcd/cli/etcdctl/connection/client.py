@@ -66,6 +66,7 @@ class Client:
         self._channels: list[Channel | None] = [None] * len(self._targets)
         self._current = int.from_bytes(os.urandom(2), "big") % len(self._targets)  # spreads the load
         self._tried: dict[int, int] = {}  # the endpoint of each thread's latest attempt
+        self._suspects: set[int] = set()  # endpoints to probe again before their next use
         self._dial_seconds = settings.dial_timeout if settings.dial_timeout > 0 else LONGEST_DIAL_SECONDS
         several = len(self._targets) > 1
         self._patience = min(self._dial_seconds, FIRST_ROUND_SECONDS) if several else 0.0
@@ -123,7 +124,7 @@ class Client:
         """Switch to the next endpoint after this thread's stream has failed."""
         failed = self._leave_endpoint()
         if self.has_others:
-            self._channels[failed] = None  # so that it is probed before its next use
+            self._suspects.add(failed)
 
     def _leave_endpoint(self) -> int:
         """Leave the endpoint that this thread has tried, unless another thread already has. Return it."""
@@ -208,14 +209,15 @@ class Client:
         """Return the current endpoint's channel. Raise CallError if the endpoint is invalid or silent."""
         at = self._tried[get_ident()] = self._current
         channel = self._channels[at]
-        if channel is None:
-            channel = self._dial(self._targets[at])
+        if channel is None or at in self._suspects:
+            channel = channel or self._dial(self._targets[at])
             why = silence(channel, deadline.cap(self._patience or self._dial_seconds))
             if why is not None:
-                channel.close()
+                self._channels[at] = None  # it closes once no other thread's call uses it
                 self._note_silence()
                 raise CallError(UNAVAILABLE, why, unsent=True)
             self._channels[at] = channel
+            self._suspects.discard(at)
         return channel
 
     def _note_silence(self) -> None:
