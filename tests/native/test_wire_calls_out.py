@@ -198,7 +198,9 @@ def test_any_byte_is_a_sign_of_life(is_pinged: bool) -> None:
         stream, received = channel.stream("/s/Each"), b""
         with listener.accept()[0] as server:
             while is_pinged and ping not in received:
-                received += server.recv(4096)
+                more = server.recv(4096)
+                assert more, "the client has hung up without a ping"
+                received += more
             server.sendall(long_unknown_frame)
             for _ in range(30):
                 server.sendall(b"x")

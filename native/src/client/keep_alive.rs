@@ -58,6 +58,18 @@ impl Liveness {
         }
     }
 
+    async fn silence_after_ping(&self, keep: KeepAlive) {
+        sleep(keep.patience).await;
+        let limit = keep.every.saturating_add(keep.patience);
+        loop {
+            self.silence_of(limit).await;
+            sleep(TIME_TO_READ).await;
+            if self.silent_for() >= limit {
+                return;
+            }
+        }
+    }
+
     /// Ping the server after each silence, and return if it stays silent. Reading then fails with `NO_ACK`.
     pub async fn monitor(&self, keep: KeepAlive, mut pings: PingPong, users: Arc<()>) {
         loop {
@@ -67,20 +79,9 @@ impl Liveness {
                 sleep(keep.every).await;
                 continue;
             }
-            let lasting_silence = async {
-                sleep(keep.patience).await;
-                let limit = keep.every.saturating_add(keep.patience);
-                loop {
-                    self.silence_of(limit).await;
-                    sleep(TIME_TO_READ).await;
-                    if self.silent_for() >= limit {
-                        break;
-                    }
-                }
-            };
             let answered = tokio::select! {
                 answer = pings.ping(Ping::opaque()) => answer.is_ok(),
-                () = lasting_silence => false,
+                () = self.silence_after_ping(keep) => false,
             };
             if !answered {
                 self.is_given_up.store(true, Ordering::Relaxed);

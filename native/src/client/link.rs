@@ -147,14 +147,14 @@ impl ChannelLink {
         let keep_alive = route.keep_alive.map(|keep| keep.slowed(route.rebukes.load(Ordering::Relaxed)));
         let pings = keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
         let users = self.users.clone();
-        // The result is dropped because the calls on the connection report its errors.
+        // The calls on the connection report its errors.
         let driver = tokio::spawn(async move {
             let mut connection = std::pin::pin!(connection);
             let _hang_up = HangUp(descriptor); // dropped before the connection, which owns the descriptor
             match pings {
                 None => drop(connection.await),
                 Some((keep, pings)) => tokio::select! {
-                    biased;
+                    biased; // a broken connection also fails its ping, and its own error says more
                     ended = &mut connection => if ended.is_err_and(|error| is_rebuke(&error)) {
                         route.rebukes.fetch_add(1, Ordering::Relaxed);
                     },
