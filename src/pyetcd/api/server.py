@@ -356,7 +356,7 @@ class ClientServer:
         if self._metrics_port is not None:
             await self._metrics_port.close()
         self._outbox.flush()
-        self._member.turn.watches = self._member.turn.answers = None
+        self._member.disconnect_client_port()
         self._loop.remove_reader(self._wake.fileno())
         await self._loop.run_in_executor(None, self._server.shutdown, STOP_GRACE_SECONDS)
 

@@ -378,6 +378,10 @@ class Member:
         self.pause_guard.has_backlog = has_backlog
         self.identity.on_named = on_named
 
+    def disconnect_client_port(self) -> None:
+        """Stop sending events and responses at the end of each turn, because the wire is shutting down."""
+        self.turn.watches = self.turn.answers = None
+
     def connect_metrics(
         self,
         on_commit: Callable[[CommitTimes], None],
