@@ -42,7 +42,7 @@ def tls(tmp_path_factory):
     flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "bcrypt_cost": 4}
     with closing(TlsServer(None, directory, **flags)) as member:
         options = {"endpoints": member.client_url, "cacert": authority.ca, "cert": cert, "key": key}
-        with pyetcd.connect(**options, timeout=SECONDS) as client:
+        with pyetcd.connect(**options) as client:
             for name in "root", "ann":
                 client.auth.add_user(name, "secret")
                 client.auth.add_role(name)
@@ -74,14 +74,13 @@ def test_a_grpc_client_logs_in_over_tls_and_may_use_only_its_prefix(tls):
 
 def test_etcdctl_saves_a_snapshot_that_etcdutl_restores(tls, tmp_path):
     etcdctl = ["etcdctl", *(f"--{name}={value}" for name, value in tls.items()), "--user=root:secret"]
-    etcdctl += [f"--command-timeout={SECONDS}s", f"--dial-timeout={SECONDS}s"]
     revision = json.loads(run(*etcdctl, "put", "greeting", "hello", "-w=json"))["header"]["revision"]
     assert run(*etcdctl, "get", "greeting") == "greeting\nhello\n"
     run(*etcdctl, "snapshot", "save", tmp_path / "snapshot")
     run("etcdutl", "snapshot", "restore", tmp_path / "snapshot", f"--data-dir={tmp_path / 'data'}")
     with (
         closing(Etcd(tmp_path)) as restored,
-        pyetcd.connect(restored.client_url, user="root", password="secret", timeout=SECONDS) as client,
+        pyetcd.connect(restored.client_url, user="root", password="secret") as client,
     ):
         found = client.get("greeting")
     assert (found.value, found.mod_revision) == (b"hello", revision)

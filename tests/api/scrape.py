@@ -15,6 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.interop.servers import Server
 
 WAIT_SECONDS = 10
+LATE_SECONDS = 2  # how far real etcd's counts may lag behind its answers
 
 
 class Scrape:
@@ -106,7 +107,7 @@ def _outcome(
     before = _values(_fetch(server.client_url))
     answer = act(server)
     code, text = answer if isinstance(answer, tuple) else (str(answer), "")
-    deadline = time.monotonic() + WAIT_SECONDS
+    deadline = time.monotonic() + LATE_SECONDS
     while True:
         after = _values(_fetch(server.client_url))
         changes = tuple(int(after[name] - before[name]) for name in names)

@@ -13,7 +13,6 @@ from pyetcd.proto.rpc_pb2 import HashKVResponse
 from tests.clusters.members import READY_SECONDS, Member
 from tests.clusters.programs import executable
 from tests.clusters.proxies import Network, State
-from tests.clusters.rpc import CHANGE_SECONDS
 
 SETTLE_SECONDS = 20.0
 POLL_SECONDS = 0.02
@@ -198,9 +197,7 @@ class Cluster:
         """Add a member that is not started yet."""
         executable(kind)
         member = self._make(kind)
-        self.retried(
-            lambda: self.leader().client.member_add(member.peer_url, learner=learner, seconds=CHANGE_SECONDS)
-        )
+        self.retried(lambda: self.leader().client.member_add(member.peer_url, learner=learner))
         self.members.append(member)
         return member
 
@@ -216,7 +213,7 @@ class Cluster:
 
         def promoted() -> bool:
             try:
-                self.leader().client.member_promote(id, CHANGE_SECONDS)
+                self.leader().client.member_promote(id)
             except grpc.RpcError as error:
                 if error.details() != UNSYNCED_MEMBER:
                     raise
@@ -229,7 +226,7 @@ class Cluster:
         """Remove a member and, with `stop`, wait for it to exit by itself."""
         id = self.id_of(member)
         asked = next(other for other in self.answering if other is not member)
-        self.retried(lambda: asked.client.member_remove(id, CHANGE_SECONDS))
+        self.retried(lambda: asked.client.member_remove(id))
         self.members.remove(member)
         if stop:
             member.wait_end()

@@ -18,7 +18,7 @@ FOUND_SECONDS = 60.0
 
 def report_on(cluster: Cluster, user: str | None = None) -> Report:
     """Examine the cluster through one endpoint."""
-    with pyetcd.connect(cluster.answering[0].client_url, user=user, timeout=FOUND_SECONDS) as client:
+    with pyetcd.connect(cluster.answering[0].client_url, user=user) as client:
         return examine(client, seconds=0.1)
 
 

@@ -18,11 +18,11 @@ from types import TracebackType
 
 from pyetcd.raft import Message
 from pyetcd.raft.codec import encode_message
-from tests.clusters.rpc import CALL_SECONDS
 
 VERSION = "3.7.4"
 LOWEST_VERSION = "3.0.0"
 PIECE = 1 << 16
+REPLY_SECONDS = 5.0
 RECEIVED_BYTES_MAX = 1 << 20
 
 Headers = tuple[tuple[str, str], ...]
@@ -59,10 +59,10 @@ class Heard:
         return self.status == 204
 
 
-def converse(port: int, pieces: Iterable[bytes], *, seconds: float = CALL_SECONDS, then_end: bool) -> Heard:
+def converse(port: int, pieces: Iterable[bytes], *, seconds: float = REPLY_SECONDS, then_end: bool) -> Heard:
     """Send `pieces` and, with `then_end`, close the sending side. Return when the response is complete, the
     other side has closed, or `seconds` have passed."""
-    with socket.create_connection(("127.0.0.1", port), timeout=CALL_SECONDS) as connection:
+    with socket.create_connection(("127.0.0.1", port)) as connection:
         deadline = time.monotonic() + seconds
         connection.setblocking(False)
         source, rest, sent, received = iter(pieces), memoryview(b""), 0, bytearray()
@@ -197,9 +197,7 @@ class FakeMember:
         self._listener.close()
         self._hang_up()
 
-    def say(
-        self, answer: Answer, to: Iterable[int], kinds: Iterable[str], seconds: float = CALL_SECONDS
-    ) -> None:
+    def say(self, answer: Answer, to: Iterable[int], kinds: Iterable[str], seconds: float = 5.0) -> None:
         """Serve `answer` until each member in `to` has received it twice on each kind of stream. The second
         time proves that the first was read to its end."""
         with self._changed:
@@ -211,7 +209,7 @@ class FakeMember:
             told = self._changed.wait_for(lambda: all(self._served[one] > 1 for one in wanted), seconds)
             assert told, f"streams asked for: {self._served}, wanted {wanted}"
 
-    def post(self, answer: bytes, seconds: float = CALL_SECONDS) -> None:
+    def post(self, answer: bytes, seconds: float = 5.0) -> None:
         """Respond to posted messages with `answer` until several have got it."""
         with self._changed:
             self._post, self._posts = answer, 0

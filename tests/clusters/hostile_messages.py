@@ -15,7 +15,6 @@ from pyetcd.cluster.members import Member as MemberRecord
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_message
 from tests.clusters.hostile import Pretender
-from tests.clusters.rpc import CALL_SECONDS
 
 M = MessageType
 LAST = (1 << 64) - 1
@@ -51,7 +50,7 @@ class Case:
     statuses: tuple[int | None, ...]
     unsettles: bool = False
     then_end: bool = False
-    seconds: float = CALL_SECONDS
+    seconds: float = 5.0
 
 
 def _removal(scene: Scene) -> bytes:

@@ -19,7 +19,6 @@ from tests.clusters.hostile_messages import (
     snapshot_at,
     to_member,
 )
-from tests.clusters.rpc import CALL_SECONDS
 
 OTHER_CLUSTER = 0xC0FFEE
 MEGABYTE = bytes(1 << 20)
@@ -206,9 +205,7 @@ def path_cases() -> Iterator[Case]:
         for name, (pieces, statuses) in _ill(method, path).items():
             if name in TAKES_LONG and path not in WITH_LARGE_BODIES:
                 continue
-            yield Case(
-                f"{path} {name}", pieces, statuses, seconds=0.1 if name == "that stalls" else CALL_SECONDS
-            )
+            yield Case(f"{path} {name}", pieces, statuses, seconds=0.1 if name == "that stalls" else 5.0)
 
 
 def _asked(method: str, path: str, headers: Headers, body: bytes = b"") -> Callable[[Scene], list[bytes]]:

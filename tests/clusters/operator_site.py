@@ -26,7 +26,6 @@ from pyetcd.proto.rpc_pb2 import SnapshotRequest, SnapshotResponse
 from tests.clusters.cluster import DONE_ALREADY
 from tests.clusters.members import READY, Member
 from tests.clusters.programs import GO, OUR_ETCD
-from tests.clusters.rpc import CHANGE_SECONDS
 from tests.go_programs import go_program
 
 NAMES = ("m1", "m2", "m3")
@@ -250,7 +249,7 @@ class Site:
         def remove(asked: Machine) -> None:
             for listed in asked.client.members().members:
                 if machine.peer_url in listed.peerURLs:
-                    asked.client.member_remove(listed.ID, CHANGE_SECONDS)
+                    asked.client.member_remove(listed.ID)
 
         self._ask(history, remove)
         history.members.discard(machine.name)
@@ -259,7 +258,7 @@ class Site:
         """Remove the member if the cluster of `beside` lists it, and add it again without data."""
         machine, history = self._stopped(name), self.machines[beside].history
         self._unlist(machine, history)
-        self._ask(history, lambda asked: asked.client.member_add(machine.peer_url, seconds=CHANGE_SECONDS))
+        self._ask(history, lambda asked: asked.client.member_add(machine.peer_url))
         history.members.add(name)
         machine.erase()
         machine.history, machine.is_sound = history, True

@@ -33,7 +33,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 
 CALL_SECONDS = 10.0
-CHANGE_SECONDS = 3.0  # for a membership change that is retried, because etcd never answers one that it drops
+CHANGE_SECONDS = 3.0  # short, because etcd never answers a membership change that it drops
 OPTIONS = (
     ("grpc.max_receive_message_length", -1),
     ("grpc.enable_retries", 0),
@@ -121,7 +121,7 @@ class Client:
         found = self.range(key, serializable=serializable, seconds=seconds).kvs
         return found[0].value if found else None
 
-    def status(self, seconds: float = CALL_SECONDS) -> StatusResponse:
+    def status(self, seconds: float = 2.0) -> StatusResponse:
         return self.ask("Maintenance/Status", StatusRequest(), StatusResponse, seconds)
 
     def hash_kv(self, revision: int) -> HashKVResponse:
@@ -132,21 +132,23 @@ class Client:
             "Cluster/MemberList", MemberListRequest(linearizable=linearizable), MemberListResponse
         )
 
-    def member_add(
-        self, url: str, *, learner: bool = False, seconds: float = CALL_SECONDS
-    ) -> MemberAddResponse:
+    def member_add(self, url: str, *, learner: bool = False) -> MemberAddResponse:
         request = MemberAddRequest(peerURLs=[url], isLearner=learner)
-        return self.ask("Cluster/MemberAdd", request, MemberAddResponse, seconds)
+        return self.ask("Cluster/MemberAdd", request, MemberAddResponse, CHANGE_SECONDS)
 
-    def member_remove(self, id: int, seconds: float = CALL_SECONDS) -> MemberRemoveResponse:
-        return self.ask("Cluster/MemberRemove", MemberRemoveRequest(ID=id), MemberRemoveResponse, seconds)
+    def member_remove(self, id: int) -> MemberRemoveResponse:
+        return self.ask(
+            "Cluster/MemberRemove", MemberRemoveRequest(ID=id), MemberRemoveResponse, CHANGE_SECONDS
+        )
 
-    def member_update(self, id: int, url: str, seconds: float = CALL_SECONDS) -> MemberUpdateResponse:
+    def member_update(self, id: int, url: str) -> MemberUpdateResponse:
         request = MemberUpdateRequest(ID=id, peerURLs=[url])
-        return self.ask("Cluster/MemberUpdate", request, MemberUpdateResponse, seconds)
+        return self.ask("Cluster/MemberUpdate", request, MemberUpdateResponse, CHANGE_SECONDS)
 
-    def member_promote(self, id: int, seconds: float = CALL_SECONDS) -> MemberPromoteResponse:
-        return self.ask("Cluster/MemberPromote", MemberPromoteRequest(ID=id), MemberPromoteResponse, seconds)
+    def member_promote(self, id: int) -> MemberPromoteResponse:
+        return self.ask(
+            "Cluster/MemberPromote", MemberPromoteRequest(ID=id), MemberPromoteResponse, CHANGE_SECONDS
+        )
 
     def move_leader(self, id: int) -> MoveLeaderResponse:
         """Transfer the leadership. This client must be connected to the leader."""

@@ -12,7 +12,6 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
-from tests.clusters.rpc import CHANGE_SECONDS
 from tests.ports import free_port
 
 # By strict reconfiguration a change waits until all members have been connected for five seconds; where it
@@ -60,7 +59,7 @@ def test_a_lost_member_is_removed_and_a_new_one_takes_its_place(mixture: str, st
         lost = cluster.follower()
         id = cluster.id_of(lost)
         lost.kill()
-        cluster.retried(lambda: cluster.leader().client.member_remove(id, CHANGE_SECONDS))
+        cluster.retried(lambda: cluster.leader().client.member_remove(id))
         cluster.members.remove(lost)
         lost.discard()
         cluster.add(lost.kind)
@@ -74,7 +73,7 @@ def test_a_removed_member_that_was_down_is_told_when_it_comes_back(mixture: str,
     lost = cluster.follower()
     id = cluster.id_of(lost)
     lost.kill()
-    cluster.retried(lambda: cluster.leader().client.member_remove(id, CHANGE_SECONDS))
+    cluster.retried(lambda: cluster.leader().client.member_remove(id))
     cluster.begin_restart(lost)
     lost.wait_end()
     assert lost.output.has("the member has been permanently removed from the cluster")
@@ -85,7 +84,7 @@ def test_a_removed_member_is_told_so_when_it_comes_back_without_its_data(mixture
     lost, initial = cluster.follower(), cluster.initial()
     id = cluster.id_of(lost)
     lost.kill()
-    cluster.retried(lambda: cluster.leader().client.member_remove(id, CHANGE_SECONDS))
+    cluster.retried(lambda: cluster.leader().client.member_remove(id))
     for other in cluster.others(lost):
         other.client.put(b"it has applied the removal", b"")
     shutil.rmtree(lost.data)
@@ -114,7 +113,7 @@ def move(cluster: Cluster, member: Member) -> None:
     cluster.leader()
     member.peer_port = free_port()
     member.listen_peer_url = member.peer_url = f"http://127.0.0.1:{member.peer_port}"
-    cluster.retried(lambda: cluster.leader().client.member_update(id, member.peer_url, CHANGE_SECONDS))
+    cluster.retried(lambda: cluster.leader().client.member_update(id, member.peer_url))
     cluster.restart(member)
 
 

@@ -101,7 +101,7 @@ def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pyt
     bounded = report_on(cluster)
     assert (bounded.state, bounded.verdict) == ("warning", "1 problem found. The hashes were not compared.")
     assert "--full" in bounded.unchecked[0]
-    with pyetcd.connect(victim.client_url, timeout=FOUND_SECONDS) as client:
+    with pyetcd.connect(victim.client_url) as client:
         assert [each.check for each in examine(client, Effort.FULL, seconds=0).findings] == ["hashes"]
 
     for member in cluster.members[1:]:
@@ -134,7 +134,7 @@ def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[s
     leader, victims = cluster.members[0], cluster.members[-2:]
     for member in victims:
         preload(member, "hanging_syncs")
-    with cluster, pyetcd.connect(leader.client_url, timeout=FOUND_SECONDS) as client:
+    with cluster, pyetcd.connect(leader.client_url) as client:
         cluster.move_leader(leader)
         client.put("a", "b")
         cluster.same_hashes()
@@ -151,7 +151,7 @@ def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[s
 @pytest.mark.parametrize("kind", [OURS, GO])
 def test_hashes_are_compared_after_a_compaction_at_the_latest_revision(start: Start, kind: str) -> None:
     cluster = start([GO, GO, kind], 3, unsafe_no_fsync=True)
-    with pyetcd.connect(cluster.members[2].client_url, timeout=FOUND_SECONDS) as client:
+    with pyetcd.connect(cluster.members[2].client_url) as client:
         client.put("a", "b")
         client.compact(2, physical=True)
     cluster.members[2].stop()  # it forgets the compaction's hash
@@ -165,7 +165,7 @@ def test_a_proxy_is_not_taken_for_a_member_that_is_down(start: Start) -> None:
     command += [f"--listen-addr={address}", f"--advertise-client-url={address}"]
     with ExitStack() as stack:
         stack.callback(stack.enter_context(subprocess.Popen(command, cwd=cluster.directory)).kill)
-        client = stack.enter_context(pyetcd.connect(address, timeout=FOUND_SECONDS))
+        client = stack.enter_context(pyetcd.connect(address))
         client.put("a", "b")
         [finding] = examine(client, seconds=0).findings
         assert finding.summary == "The quorum's margin is unknown."
@@ -191,7 +191,7 @@ def test_what_the_autopilot_refuses_is_found_with_its_reason(start: Start) -> No
         told = [refusal(member, b"hot", VALUE) for _ in range(2)]
         return "too many requests" in told[-1] and "rewritten faster" in refused()
 
-    with pyetcd.connect(member.client_url, timeout=FOUND_SECONDS) as client:
+    with pyetcd.connect(member.client_url) as client:
         client.put("hot", VALUE)
         until(is_full, "the reason `space`", FOUND_SECONDS)
         until(is_throttled, "the reason `history`", FOUND_SECONDS)
@@ -265,7 +265,7 @@ def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -
             "cert": str(cert),
             "key": str(key),
         }
-        with pyetcd.connect(**tls, user="root:secret", timeout=FOUND_SECONDS) as client:
+        with pyetcd.connect(**tls, user="root:secret") as client:
             client.auth.add_user("root", "secret")
             client.auth.grant_role("root", "root")
             client.auth.enable()
@@ -306,7 +306,7 @@ def test_a_damaged_member_says_so_until_its_database_is_replaced(start: Start) -
         texts = {path: fetch(member.client_url + path, None, FOUND_SECONDS) for path in paths}
         return [path for path, text in texts.items() if text != "ok\n" and '"true"' not in text]
 
-    with pyetcd.connect(member.client_url, timeout=FOUND_SECONDS) as client:
+    with pyetcd.connect(member.client_url) as client:
         client.put("a", PRECIOUS + bytes(2000))
         client.maintenance.defragment()
         damage_page(member)

@@ -12,7 +12,6 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import TEST_SECONDS
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
-from tests.clusters.rpc import CHANGE_SECONDS
 
 KEYS = [b"key %d" % number for number in range(20)]
 END_SECONDS = 40.0
@@ -107,6 +106,6 @@ def test_a_member_put_back_to_an_older_image_ends_for_good_and_can_be_replaced(t
         cluster.begin_restart(third)  # another leader would bring it up to date
         refuses(third, "has lost what it had acknowledged")
         cluster.restart(first)
-        cluster.retried(lambda: cluster.leader().client.member_remove(third_id, CHANGE_SECONDS))
+        cluster.retried(lambda: cluster.leader().client.member_remove(third_id))
         cluster.members.remove(third)
         assert has_all(cluster.add(OURS))

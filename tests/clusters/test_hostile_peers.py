@@ -33,6 +33,7 @@ GROWTH_BYTES_MAX = 256 << 20  # beyond what a member has before: three bodies of
 TAKEN_BYTES_MAX = 96 << 20  # of one request: what is allowed, and what is under way
 LOAD_PAUSE_SECONDS = 0.05
 WAITING = 50  # connections to each member
+SERVES_SECONDS = 5.0
 HEARTBEAT_SECONDS = 0.2  # twice what a leader lets pass
 
 
@@ -117,8 +118,8 @@ class World:
         """A write and a linearizable read."""
         self.rounds += 1
         value = b"%d" % self.rounds
-        member.client.put(b"attacked", value)
-        assert member.client.get(b"attacked") == value
+        member.client.put(b"attacked", value, seconds=SERVES_SECONDS)
+        assert member.client.get(b"attacked", seconds=SERVES_SECONDS) == value
 
     def settles(self) -> None:
         """Whoever leads, all follow, and have heard so after what was said."""

@@ -21,7 +21,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
     """What it found."""
     for kind in kinds:
         executable(kind)  # built now, because the namespace has no network
-    (directory / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")
     (directory / "hosts").write_text("127.0.0.1 localhost\n" if name != "who comes" else "")
     mounts = " && ".join(f"mount --bind {directory / file} /etc/{file}" for file in ("resolv.conf", "hosts"))
     begin = f"{mounts} && ip link set lo up"

@@ -13,7 +13,7 @@ from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
 
-PAUSE_SECONDS = 0.4  # a request is slow from 0.1
+PAUSE_SECONDS = 0.2  # a request is slow from 0.1
 ETCDS = {"trace_id", "operation", "detail", "duration", "start", "end", "steps", "step_count"}
 
 
@@ -49,7 +49,7 @@ def trace(member: Member, operation: str, detail: str = "") -> dict[str, object]
 
 
 def test_a_put_and_a_read_that_waited_for_the_others_say_so(mixture: str, start: Start) -> None:
-    cluster = start(mixture, 3, election_timeout=5000, unsafe_no_fsync=True)
+    cluster = start(mixture, 3, unsafe_no_fsync=True)
     leader = cluster.leader()
     leader.client.put(b"a", b"1")
     delayed(cluster, leader, lambda: leader.client.put(b"slow", b"2"))

@@ -57,7 +57,7 @@ def test_requests_fail_in_time_and_serializable_reads_go_on(mixture: str, start:
     with ThreadPoolExecutor(len(requests)) as threads:
         pending = {name: threads.submit(failure, call, alone) for name, call in requests.items()}
         while not all(one.done() for one in pending.values()):
-            assert alone.client.get(b"a", serializable=True) == b"1"
+            assert alone.client.get(b"a", serializable=True, seconds=1) == b"1"
             assert alone.client.members(linearizable=False).members
             alone.client.status()
             time.sleep(0.1)

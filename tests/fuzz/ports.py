@@ -71,7 +71,7 @@ SEEDS = [
 
 def connections() -> Target:
     """Send mutated requests to a plaintext port."""
-    harness = Harness(Limits(http_body_bytes=1 << 16, keepalive_min_time=0))
+    harness = Harness(Limits(header_timeout=1.0, http_body_bytes=1 << 16, keepalive_min_time=0))
     harness.listen()
 
     def run(data: bytes) -> None:
@@ -118,7 +118,7 @@ def handshakes() -> Target:
     authority = _certificate(key, "authority", [(x509.BasicConstraints(ca=True, path_length=None), True)])
     names = x509.SubjectAlternativeName([x509.DNSName("h"), x509.IPAddress(IPv4Address("127.0.0.1"))])
     good = _certificate(key, "localhost", [(names, False)])
-    harness = Harness()
+    harness = Harness(Limits(handshake_timeout=2.0, keepalive_min_time=0))
     tls = Tls(good + authority, secret, authority, allowed_hostnames=["h"], check_address=True)
     port = listen_tcp(harness.server, tls=tls)
     seeds = [

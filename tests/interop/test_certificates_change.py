@@ -45,7 +45,7 @@ class Load:
             )
             while not self._over.is_set():
                 try:
-                    put(PutRequest(key=b"k", value=b"v"), timeout=DEADLINE_SECONDS)
+                    put(PutRequest(key=b"k", value=b"v"), timeout=5)
                     self.done[0] += 1
                 except grpc.RpcError as error:
                     self.failed.append(str(error))

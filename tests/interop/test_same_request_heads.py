@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.twins import CALL_SECONDS, Pool, Twins
+from tests.interop.twins import Pool, Twins
 
 SECOND = b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n"
 LAST = b"GET /version HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
@@ -22,6 +22,7 @@ OLD = HEAD.replace(b"1.1", b"1.0")
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
 LENGTH = b"Content-Length: 11\r\n"
 CHUNK, END = b"b\r\n" + BODY + b"\r\n", b"0\r\n\r\n"
+SECONDS = 5.0
 
 REQUESTS = {
     "a length": HEAD + LENGTH + b"\r\n" + BODY,
@@ -101,7 +102,7 @@ def twins(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tw
 
 def statuses(port: int, data: bytes, *, closes_half: bool) -> list[int]:
     """Of all answers, up to the end of the connection."""
-    with socket.create_connection(("127.0.0.1", port), CALL_SECONDS) as client:
+    with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
         told = b""
         try:
             client.sendall(data)

@@ -31,7 +31,7 @@ BACKLOG = 4500  # entries; beyond 5,000 a snapshot goes out instead
 STEP_CALLS_MAX = 80_000  # the largest step makes 30,000; unsliced work makes 300,000 or more
 STEP_OBJECTS_MAX = 25_000
 
-pytestmark = pytest.mark.timeout(400 + KEYS // 500)
+pytestmark = pytest.mark.timeout(60 + KEYS // 500)
 
 
 @pytest.fixture(scope="module")

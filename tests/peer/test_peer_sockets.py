@@ -155,18 +155,18 @@ def test_a_member_that_comes_back_is_heard_again(kind: str, tmp_path: Path) -> N
 @kinds
 def test_other_requests_are_answered_and_failures_have_a_text(kind: str, tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
-        response = await one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS)
+        response = await one.wire.request(two.url, "GET", "/hello", timeout_seconds=5)
         assert (response.status, response.body) == (200, b"hello")
-        response = await one.wire.request(two.url, "GET", "/nothing", timeout_seconds=HANG_SECONDS)
+        response = await one.wire.request(two.url, "GET", "/nothing", timeout_seconds=5)
         assert (response.status, response.body) == (404, b"404 page not found\n")
         answers: list[Awaitable[Any]] = [
-            one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS) for _ in range(50)
+            one.wire.request(two.url, "GET", "/hello", timeout_seconds=5) for _ in range(50)
         ]
         assert {found.status for found in await asyncio.gather(*answers)} == {200}
         await until(lambda: len(one.wire._owners) == 4)  # two streams each way, once no probe is under way
         await two.close()
         with pytest.raises(Unreachable, match="connect: "):
-            await one.wire.request(two.url, "GET", "/hello", timeout_seconds=HANG_SECONDS)
+            await one.wire.request(two.url, "GET", "/hello", timeout_seconds=5)
 
     play(kind, tmp_path, work)
 
@@ -174,11 +174,9 @@ def test_other_requests_are_answered_and_failures_have_a_text(kind: str, tmp_pat
 def test_a_request_that_cannot_be_made_fails_as_others_do(tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
         with pytest.raises(Unreachable):
-            await one.wire.request(two.url, "NO METHOD", "/hello", timeout_seconds=HANG_SECONDS)
+            await one.wire.request(two.url, "NO METHOD", "/hello", timeout_seconds=5)
         with pytest.raises(Unreachable):
-            await one.wire.request(
-                two.url, "GET", "/hello", [("bad name", "x")], timeout_seconds=HANG_SECONDS
-            )
+            await one.wire.request(two.url, "GET", "/hello", [("bad name", "x")], timeout_seconds=5)
 
     play("http", tmp_path, work)
 
@@ -229,7 +227,7 @@ def test_one_address_serves_both_schemes(tmp_path: Path) -> None:
         port.listen(Sockets().bind([plain, secure], served, grpc=False))
         wire.start()
         for url in (plain, secure):
-            assert (await wire.request(url, "GET", "/hello", timeout_seconds=HANG_SECONDS)).body == b"hello"
+            assert (await wire.request(url, "GET", "/hello", timeout_seconds=5)).body == b"hello"
         await transport.stop()
         await port.close()
         await wire.close()
@@ -313,10 +311,8 @@ def test_a_turn_in_which_a_handler_raises_is_a_turn_like_others(tmp_path: Path) 
             raise RuntimeError("a bug")
 
         two.wire.on_request = broken
-        assert (await one.wire.request(two.url, "GET", "/early", timeout_seconds=HANG_SECONDS)).status == 500
-        assert (
-            await one.wire.request(two.url, "GET", "/late", timeout_seconds=HANG_SECONDS)
-        ).body == b"answered"
+        assert (await one.wire.request(two.url, "GET", "/early", timeout_seconds=5)).status == 500
+        assert (await one.wire.request(two.url, "GET", "/late", timeout_seconds=5)).body == b"answered"
         assert two.transport.internal_errors == 2
         one.transport.send([append(10, 1, 10)])
         await until(lambda: two.raft.got)

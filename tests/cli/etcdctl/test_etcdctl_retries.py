@@ -71,7 +71,7 @@ def test_what_a_proxy_says_of_its_own_loss_does_not_have_a_write_sent_again(serv
     """Go's gRPC proxy passes on what grpc-go says of a connection that broke while it waited."""
     lost = 'connection error: desc = "error reading from server: EOF"'
     proxies = [Counting(grpc.StatusCode.UNAVAILABLE, lost) for _ in range(2)]
-    ran = Etcdctl(",".join(serve(proxy) for proxy in proxies))("put", "a", "b", "--command-timeout=1h")
+    ran = Etcdctl(",".join(serve(proxy) for proxy in proxies))("put", "a", "b", "--command-timeout=2s")
     assert (ran.code, ran.err) == (1, f"Error: rpc error: code = Unavailable desc = {lost}\n".encode())
     assert sum(len(proxy.calls) for proxy in proxies) == 1
 

@@ -320,13 +320,13 @@ def test_a_busy_client_of_a_real_member_is_named(own: Etcd) -> None:
 
 def test_endpoints_that_do_not_answer_are_shown_beside_the_others(server: Etcdctl) -> None:
     both = Etcdctl(f"{server.endpoint},127.0.0.1:1")
-    ran = both("top", "--once", "--interval=100ms", "--command-timeout=60s", "--prefixes=false")
+    ran = both("top", "--once", "--interval=100ms", "--command-timeout=1s", "--prefixes=false")
     assert (ran.code, ran.err) == (0, b"")
     assert "1 of 2 endpoints answer" in ran.text
     assert "no status: 127.0.0.1:1: connection refused" in ran.text
     assert "Clients cannot write through 127.0.0.1:1." in ran.text
     assert "HOTTEST" not in ran.text
-    ran = Etcdctl("127.0.0.1:1")("top", "--once", "--interval=100ms", "--command-timeout=60s")
+    ran = Etcdctl("127.0.0.1:1")("top", "--once", "--interval=100ms", "--command-timeout=1s")
     assert ran.code == 1
     assert "0 of 1 endpoints answer" in ran.text
 

@@ -69,7 +69,7 @@ func main() {
 		Endpoints:            []string{os.Args[1]},
 		DialTimeout:          10 * time.Second,
 		DialKeepAliveTime:    5 * time.Second,
-		DialKeepAliveTimeout: stepTime,
+		DialKeepAliveTimeout: 2 * time.Second,
 		Logger:               zap.NewNop(),
 	})
 	if err != nil {
