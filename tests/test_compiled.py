@@ -6,7 +6,10 @@ import json
 import runpy
 import subprocess
 import sys
+from collections.abc import Iterator
 from dataclasses import replace
+from graphlib import TopologicalSorter
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
@@ -67,11 +70,44 @@ for name in sys.argv[1:]:
 """
 
 
-def test_each_module_can_be_the_first_import() -> None:
+def name_of(path: Path) -> str:
+    return ".".join(path.relative_to(ROOT / "src").with_suffix("").parts).removesuffix(".__init__")
+
+
+def test_each_compiled_module_can_be_the_first_import() -> None:
     """A compiled NamedTuple crashes if a field's class is imported only for type checking."""
-    paths = [path.relative_to(ROOT / "src").with_suffix("") for path in (ROOT / "src").rglob("*.py")]
-    names = [".".join(path.parts).removesuffix(".__init__") for path in paths if path.name != "__main__"]
+    names = map(name_of, compiled["PRODUCT"].sources())
     assert subprocess.check_output([sys.executable, "-c", EACH_FIRST, *names], text=True).split() == []
+
+
+def imports(node: ast.AST) -> Iterator[str]:
+    """The dotted names that are imported when this code is loaded."""
+    match node:
+        case ast.Import(names):
+            yield from (each.name for each in names)
+        case ast.ImportFrom(module, names):
+            yield from (f"{module}.{each.name}" for each in names)
+        case ast.If(ast.Name("TYPE_CHECKING"), orelse=[]) | ast.FunctionDef() | ast.AsyncFunctionDef():
+            pass
+        case _:
+            for child in ast.iter_child_nodes(node):
+                yield from imports(child)
+
+
+def test_all_modules_load_and_have_no_import_cycle() -> None:
+    """A cycle may fail only if a program enters it at a certain module."""
+    paths = {name_of(path): path for path in (ROOT / "src").rglob("*.py") if path.stem != "__main__"}
+
+    def loaded_for(name: str) -> list[str]:
+        return [each for each in accumulate(name.split("."), "{}.{}".format) if each in paths]
+
+    graph: TopologicalSorter[str] = TopologicalSorter()
+    for name, path in paths.items():
+        graph.add(name)
+        for imported in filter(None, map(loaded_for, imports(ast.parse(path.read_text())))):
+            # Its own packages are being loaded already, which matters only if it takes a name from one.
+            graph.add(name, imported[-1], *set(imported) - set(loaded_for(name)))
+    subprocess.run([sys.executable, "-c", f"import {', '.join(graph.static_order())}"], check=True)
 
 
 @pytest.mark.parametrize("name", ["src/pyetcd/mvcc/writer.py", "src/pyetcd/proto/errors.py"])
