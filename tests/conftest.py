@@ -1,6 +1,7 @@
 """Settings for all tests. Hypothesis has no deadlines, because timing depends on the machine. The session
 refuses to run on compiled modules that do not match their sources, and ends by saying what it skipped."""
 
+import gc
 import os
 import runpy
 import signal
@@ -35,6 +36,13 @@ def _lanes(request):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYETCD_LANES", os.environ.get("PYETCD_LANES", lanes))
         yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _short_collections():
+    """A full collection would visit all that pytest and earlier files hold, and pause a test meanwhile."""
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

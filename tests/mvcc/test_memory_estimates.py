@@ -26,11 +26,9 @@ KEYS = 2000
 
 @pytest.fixture
 def traced() -> Iterator[Callable[[], int]]:
-    gc.freeze()  # collections need not visit what other tests have left
     tracemalloc.start()
     yield lambda: tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
-    gc.unfreeze()
 
 
 def put_all(store: Store, prefix: bytes = b"/registry/pods/default/") -> None:
