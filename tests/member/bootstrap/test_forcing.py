@@ -19,6 +19,7 @@ from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState
 from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage import wal
+from pyetcd.storage.bolt import database
 from pyetcd.storage.files import OsFiles
 from tests.member.bootstrap.test_opening_several import CLUSTER, NAMES, URLS, config, stop, trio
 from tests.member.driven_members import BareMember, bare, elect, settle
@@ -291,7 +292,10 @@ def test_the_flag_does_not_let_a_member_rejoin_that_it_cannot_force(tmp_path: Pa
         forced(tmp_path)
 
 
-def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(tmp_path: Path) -> None:
+def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(database, "GROW_BYTES", 64 << 10)  # each power cut copies the file
     (root := tmp_path / "live").mkdir()
     files = RecordingFiles(root)
     founder = bare(config(root, "a"), files=files)
