@@ -30,6 +30,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.crash.crash_fork import ForkedProcess
 from tests.interop.auth_twins import AuthTwins
 from tests.interop.servers import ETCD, free_port
 
@@ -335,23 +336,28 @@ def test_a_key_of_another_curve_signs_nothing(files: Files, start: Start) -> Non
 def refused(executable: Path, directory: Path, auth_token: str) -> tuple[int, str]:
     """Exit code, and the error of the last line of the log."""
     urls = [f"http://127.0.0.1:{free_port()}" for _ in range(2)]
-    ended = subprocess.run(
-        [
-            str(executable),
-            f"--data-dir={directory}",
-            f"--listen-client-urls={urls[0]}",
-            f"--advertise-client-urls={urls[0]}",
-            f"--listen-peer-urls={urls[1]}",
-            f"--initial-advertise-peer-urls={urls[1]}",
-            f"--initial-cluster=default={urls[1]}",
-            f"--auth-token={auth_token}",
-        ],
-        capture_output=True,
-        text=True,
-        timeout=END_SECONDS,
-    )
-    last = json.loads([line for line in ended.stderr.splitlines() if line.startswith("{")][-1])
-    return ended.returncode, last["error"]
+    command = [
+        str(executable),
+        f"--data-dir={directory}",
+        f"--listen-client-urls={urls[0]}",
+        f"--advertise-client-urls={urls[0]}",
+        f"--listen-peer-urls={urls[1]}",
+        f"--initial-advertise-peer-urls={urls[1]}",
+        f"--initial-cluster=default={urls[1]}",
+        f"--auth-token={auth_token}",
+        "--unsafe-no-fsync",
+    ]
+    if executable == ETCD:
+        process = ForkedProcess(command)
+    else:
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    with process.stdout as lines:
+        try:
+            code = process.wait(END_SECONDS)
+        finally:
+            process.kill()
+        last = json.loads([line for line in lines if line.startswith("{")][-1])
+    return code, last["error"]
 
 
 def test_options_that_cannot_be_used_are_refused_in_the_same_words(

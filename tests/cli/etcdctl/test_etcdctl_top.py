@@ -467,19 +467,17 @@ def test_it_ends_at_once_while_nobody_answers() -> None:
 
 
 def test_users_see_what_they_may(tmp_path: Path) -> None:
-    member = Etcd(tmp_path)
+    member = Etcd(tmp_path, bcrypt_cost=4)
     try:
         plain = Etcdctl(f"127.0.0.1:{member.port}")
-        for line in (
-            ["user", "add", "root:r"],
-            ["user", "grant-role", "root", "root"],
-            ["user", "add", "ann:a"],
-            ["role", "add", "own"],
-            ["role", "grant-permission", "own", "readwrite", "own/", "--prefix=true"],
-            ["user", "grant-role", "ann", "own"],
-            ["auth", "enable"],
-        ):
-            assert plain(*line).code == 0, line
+        with pyetcd.connect(member.client_url) as client:
+            client.auth.add_user("root", "r")
+            client.auth.grant_role("root", "root")
+            client.auth.add_user("ann", "a")
+            client.auth.add_role("own")
+            client.auth.grant_permission("own", "readwrite", "own/", prefix=True)
+            client.auth.grant_role("ann", "own")
+            client.auth.enable()
         root, ann, wrong = (plain.with_variables(ETCDCTL_USER=user) for user in ("root:r", "ann:a", "ann:x"))
         once = ["top", "--once", "--interval=300ms"]
         assert ann("put", "own/key", "1").code == 0
