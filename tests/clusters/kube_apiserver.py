@@ -7,6 +7,7 @@ import json
 import ssl
 import subprocess
 import threading
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
@@ -76,6 +77,7 @@ class ApiServer:
     def _is_ready(self) -> bool:
         assert self.process.poll() is None, f"the API server has ended, see {self.log}"
         try:
+            time.sleep(0.25)  # each probe costs the starting server a handshake and all of its checks
             return self.connect().ask("GET", "/readyz")[0] == 200
         except OSError:
             return False

@@ -212,7 +212,7 @@ def test_random_changes_leave_the_same_users_and_roles_on_members_of_both_kinds(
     start: Start, leading: str
 ) -> None:
     """What is asked of any is answered alike by all, and so is what their databases hold in the end."""
-    cluster = start([OURS, GO], 3, bcrypt_cost=4)
+    cluster = start([OURS, GO], 3, bcrypt_cost=4, unsafe_no_fsync=True)
     cluster.move_leader(next(member for member in cluster.members if member.kind == leading))
     chance = random.Random(SEED)
     requests, everybody = AuthRequests(chance), Everybody(cluster, chance)

@@ -59,7 +59,7 @@ def all_tell(cluster: Cluster, storage: str, enabled: bool, target: str) -> None
 def started(start: Start, kinds: Sequence[str]) -> Cluster:
     """Three members at 3.7, led by the first."""
     executable(GO36)
-    cluster = start(kinds, 3)
+    cluster = start(kinds, 3, downgrade_check_time="200ms", unsafe_no_fsync=True)
     cluster.move_leader(cluster.members[0])
     all_tell(cluster, "3.7.0", False, "")
     return cluster

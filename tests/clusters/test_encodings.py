@@ -65,7 +65,7 @@ def alarms(member: Member) -> list[tuple[int, int]]:
 
 
 def test_all_members_apply_any_encoding_alike(start: Start) -> None:
-    cluster = start([OURS, GO, GO36], 3, bcrypt_cost=4)
+    cluster = start([OURS, GO, GO36], 3, bcrypt_cost=4, unsafe_no_fsync=True)
     ours, chance = cluster.members[0], random.Random(SEED)
     succeeded: Counter[str] = Counter()
 

@@ -170,7 +170,9 @@ def first_end(client: Client, prefix: bytes, revision: int) -> WatchResponse:
 def test_no_watch_cache_of_an_api_server_is_stale_or_misses_an_event(
     start: Start, mixture: str, size: int
 ) -> None:
-    cluster = start(kinds_of(mixture, size), size, watch_progress_notify_interval="300ms")
+    cluster = start(
+        kinds_of(mixture, size), size, watch_progress_notify_interval="300ms", unsafe_no_fsync=True
+    )
     with ExitStack() as stack:
         servers = [
             stack.enter_context(WatchCaches(member.client, RESOURCES, notified=number % 2 == 0))

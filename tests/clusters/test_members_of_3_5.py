@@ -10,6 +10,8 @@ import pytest
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import GO35, OURS
 
+FLAGS = {"strict_reconfig_check": "false", "unsafe_no_fsync": True}
+
 
 def listed(cluster: Cluster) -> list[list[tuple[int, list[str], bool]]]:
     """The members as each member lists them."""
@@ -21,7 +23,7 @@ def listed(cluster: Cluster) -> list[list[tuple[int, list[str], bool]]]:
 
 @pytest.mark.parametrize("snapshot_count", [2, 10_000], ids=["in a snapshot", "in the log"])
 def test_promoted_members_stay_voters_through_a_rolling_upgrade(tmp_path: Path, snapshot_count: int) -> None:
-    with Cluster(tmp_path, [GO35], snapshot_count=snapshot_count, strict_reconfig_check="false") as cluster:
+    with Cluster(tmp_path, [GO35], snapshot_count=snapshot_count, **FLAGS) as cluster:
         for _ in range(2):
             cluster.promote(cluster.add(GO35, learner=True))
         last = cluster.members[-1]
@@ -44,7 +46,7 @@ def test_promoted_members_stay_voters_through_a_rolling_upgrade(tmp_path: Path, 
 
 
 def test_the_snapshot_of_an_old_leader_does_not_demote_its_voters(tmp_path: Path) -> None:
-    with Cluster(tmp_path, [GO35], snapshot_count=100, strict_reconfig_check="false") as cluster:
+    with Cluster(tmp_path, [GO35], snapshot_count=100, **FLAGS) as cluster:
         cluster.promote(cluster.add(GO35, learner=True))
         leader = cluster.leader()
         with ThreadPoolExecutor(50) as writers:  # it keeps 5,000 entries for members that lag

@@ -43,7 +43,7 @@ def test_a_member_joins_two_of_the_other_kind_and_leads_them(some: str, other: s
 @both_ways
 def test_all_members_are_replaced_by_those_of_the_other_kind(some: str, other: str, start: Start) -> None:
     """As somebody migrates who keeps the old data directories: learner, promotion, removal, one by one."""
-    cluster = start([some], 3, strict_reconfig_check="false")
+    cluster = start([some], 3, strict_reconfig_check="false", unsafe_no_fsync=True)
     with Load(cluster) as load:
         for old in list(cluster.members):
             load.wait_writes(20)

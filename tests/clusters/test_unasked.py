@@ -142,7 +142,14 @@ def test_an_alarm_is_kept_while_there_is_no_room(start: Start) -> None:
 
 
 def test_learners_are_promoted_unasked(start: Start) -> None:
-    cluster = start([OURS], 3, strict_reconfig_check="false", auto_promote_learners="true", max_learners=2)
+    cluster = start(
+        [OURS],
+        3,
+        strict_reconfig_check="false",
+        auto_promote_learners="true",
+        max_learners=2,
+        unsafe_no_fsync=True,
+    )
     for number in range(50):
         cluster.leader().client.put(b"%d" % number, b"x")
     added = [cluster.add(OURS, learner=True) for _ in range(2)]

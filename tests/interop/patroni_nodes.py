@@ -100,8 +100,9 @@ class Node:
             "restapi": {"listen": f"127.0.0.1:{self.rest_port}"},
             "etcd3": {"hosts": [etcd]},
             "bootstrap": {
-                "dcs": {"ttl": TTL_SECONDS, "loop_wait": 2, "retry_timeout": 5},
+                "dcs": {"ttl": TTL_SECONDS, "loop_wait": 1, "retry_timeout": 5},
                 "initdb": [
+                    "no-sync",
                     {"encoding": "UTF8"},
                     {"locale": "C"},
                     {"auth-local": "trust"},
@@ -113,6 +114,7 @@ class Node:
                 "connect_address": f"127.0.0.1:{self.port}",
                 "data_dir": str(self._directory / "data"),
                 "bin_dir": str(binaries),
+                "basebackup": ["no-sync", {"checkpoint": "fast"}],
                 "pgpass": str(self._directory / "pgpass"),
                 "pg_hba": ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"],
                 "parameters": {"unix_socket_directories": str(self._directory), "fsync": "off"},
