@@ -8,6 +8,7 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from threading import Barrier, Event
 from unittest.mock import Mock
 
 import grpc
@@ -197,6 +198,7 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
         return dialled[-1]
 
     monkeypatch.setattr(Client, "_dial", dial)
+    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.client.FIRST_ROUND_SECONDS", None)  # one at a time
     client = Client(Mock(dial_timeout=2.0, username="", token=""), ["a:1", "b:1"])
     with ThreadPoolExecutor(1) as keeper:
         lost = client.stream("/watch", Deadline())
@@ -221,3 +223,48 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
 @pytest.mark.parametrize(("flags", "meant"), [((2, 6), (10, 6)), ((30, 0), (30, 20)), ((0, 6), (0, 6))])
 def test_the_keepalive_flags_have_grpcs_minimum_and_default(flags, meant):
     assert keepalive(*flags) == meant
+
+
+@pytest.mark.parametrize("answering", range(3))
+def test_a_slow_endpoint_is_still_awaited_while_the_others_are_probed(monkeypatch, answering):
+    """On a long link, each endpoint needs more than its head start."""
+    dialled, all_probed, ended = [], Barrier(3, timeout=20), Event()
+
+    def silence(channel, seconds):
+        assert seconds == 7, "each gets the whole dial timeout"
+        all_probed.wait()
+        if channel is not dialled[answering]:
+            ended.wait()
+
+    def dial(client, target):
+        dialled.append(channel := Mock())
+        return channel
+
+    monkeypatch.setattr(Client, "_dial", dial)
+    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.client.silence", silence)
+    client = Client(Mock(dial_timeout=7, username="", token=""), ["a:1", "b:1", "c:1"])
+    try:
+        streams = [client.stream("/watch", Deadline()) for _ in range(2)]
+    finally:
+        ended.set()
+    assert streams == [dialled[answering].stream.return_value] * 2
+
+
+def test_other_threads_keep_the_token_while_one_logs_in_again(monkeypatch):
+    channel, kept = Mock(), []
+    channel.unary.return_value = rpc_pb2.AuthenticateResponse(token="old").SerializeToString()
+    monkeypatch.setattr(Client, "_dial", lambda *_: channel)
+    settings = Mock(
+        dial_timeout=2.0, username="u", password="p", token="", send_bytes_max=99, recv_bytes_max=0
+    )
+    client = Client(settings, ["a:1"])
+
+    def log_in(path, payload, metadata, seconds):
+        assert "token" not in dict(metadata), "a server refuses a login with a stale token"
+        kept.append(client.token)
+        return rpc_pb2.AuthenticateResponse(token="new").SerializeToString()
+
+    channel.unary.side_effect = log_in
+    for _ in range(2):
+        client.stream("/watch", Deadline())
+    assert (kept, client.token) == (["old"], "new")

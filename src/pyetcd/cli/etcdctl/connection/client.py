@@ -12,7 +12,11 @@ handshake. Without the check, a write would be lost with such a connection.
 from __future__ import annotations
 
 import os
-from _thread import get_ident  # `threading` would slow the start of every command
+from _queue import Empty, SimpleQueue
+from _thread import (
+    get_ident,
+    start_new_thread,
+)  # `threading` and `queue` would slow the start of every command
 
 from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
@@ -31,7 +35,7 @@ LOGGER = "etcd-client"
 CANCELED = 1
 RESOURCE_EXHAUSTED = 8
 
-FIRST_ROUND_SECONDS = 0.5  # how long one of several endpoints may take before the next is tried
+FIRST_ROUND_SECONDS = 0.5  # how long one of several endpoints may take before the next is tried too
 
 
 class CallError(Exception):
@@ -68,9 +72,6 @@ class Client:
         self._tried: dict[int, int] = {}  # the endpoint of each thread's latest attempt
         self._suspects: set[int] = set()  # endpoints to probe again before their next use
         self._dial_seconds = settings.dial_timeout if settings.dial_timeout > 0 else LONGEST_DIAL_SECONDS
-        several = len(self._targets) > 1
-        self._patience = min(self._dial_seconds, FIRST_ROUND_SECONDS) if several else 0.0
-        self._silent = 0
         self._token = settings.token
         self._streams = 0
         if self._has_login():
@@ -136,7 +137,7 @@ class Client:
     def _once(self, path: str, payload: bytes, deadline: Deadline) -> bytes:
         """Make one attempt at the current endpoint. Raise CallError if it fails."""
         _check_size(len(payload), self.settings.send_bytes_max, sent=True)
-        metadata = retries.metadata(self._token)
+        metadata = retries.metadata("" if path == AUTHENTICATE else self._token)
         try:
             answer = self._channel(deadline).unary(path, payload, metadata, deadline.left())
         except RpcError as error:
@@ -196,42 +197,73 @@ class Client:
         request = lite.Message(
             "etcdserverpb.AuthenticateRequest", name=self.settings.username, password=self.settings.password
         )
-        self._token = ""
         try:
             answer = self._call(AUTHENTICATE, _encoded(request), deadline, False)
         except CallError as error:
             if error.message != retries.AUTH_NOT_ENABLED:
                 raise
+            self._token = ""
             return
         self._token = lite.decode("etcdserverpb.AuthenticateResponse", answer).text("token")
 
     def _channel(self, deadline: Deadline) -> Channel:
-        """Return the current endpoint's channel. Raise CallError if the endpoint is invalid or silent."""
-        at = self._tried[get_ident()] = self._current
-        channel = self._channels[at]
-        if channel is None or at in self._suspects:
-            channel = channel or self._dial(self._targets[at])
-            why = silence(channel, deadline.cap(self._patience or self._dial_seconds))
-            if why is not None:
-                self._channels[at] = None  # it closes once no other thread's call uses it
-                self._note_silence()
-                raise CallError(UNAVAILABLE, why, unsent=True)
-            self._channels[at] = channel
+        """Return the current endpoint's channel, or move to one that answers sooner. Raises CallError."""
+        first = self._tried[get_ident()] = self._current
+        channel = self._channels[first]
+        if channel is None or first in self._suspects:
+            at, channel = self._first_to_answer(first, deadline)
             self._suspects.discard(at)
+            self._tried[get_ident()] = at
+            if self._current == first:
+                self._current = at
         return channel
 
-    def _note_silence(self) -> None:
-        """Count a silent endpoint. After a whole round of them, each gets the full dial timeout."""
-        self._silent += 1
-        if self._silent >= len(self._targets):
-            self._patience = 0.0
+    def _first_to_answer(self, first: int, deadline: Deadline) -> tuple[int, Channel]:
+        """Probe `first`, and while it is silent the following endpoints too.
+
+        No probe is given up for a later one, because on a long link all endpoints are slow.
+        """
+        results: SimpleQueue[tuple[int, Channel | Exception]] = SimpleQueue()
+
+        def probe(at: int) -> None:
+            try:
+                results.put((at, self._probe(at, deadline)))
+            except Exception as error:
+                results.put((at, error))
+
+        begun = failed = 0
+        while True:
+            if begun < len(self._targets):
+                start_new_thread(probe, ((first + begun) % len(self._targets),))
+                begun += 1
+            try:
+                at, result = results.get(timeout=FIRST_ROUND_SECONDS)
+            except Empty:
+                continue
+            if not isinstance(result, Exception):
+                return at, result
+            failed += 1
+            if failed == begun or deadline.passed() or not isinstance(result, CallError):
+                raise result
+
+    def _probe(self, at: int, deadline: Deadline) -> Channel:
+        """Return an endpoint's channel once it answers. Raise CallError if it is invalid or silent."""
+        channel = self._channels[at] or self._dial(self._targets[at])
+        why = silence(channel, deadline.cap(self._dial_seconds))
+        if why is not None:
+            if self._channels[at] is channel:
+                self._channels[at] = None  # it closes once no other thread's call uses it
+            raise CallError(UNAVAILABLE, why, unsent=True)
+        self._suspects.add(at)  # if another has answered sooner, this one may lie unused for long
+        self._channels[at] = channel
+        return channel
 
     def _dial(self, target: Target) -> Channel:
         if target.problem:
             raise CallError(UNAVAILABLE, cannot_dial(target), unsent=True)
         ping, pong = keepalive(self.settings.keepalive_seconds, self.settings.keepalive_timeout)
         try:
-            return open_channel(target, self.settings.tls, self._patience or self._dial_seconds, ping, pong)
+            return open_channel(target, self.settings.tls, self._dial_seconds, ping, pong)
         except ValueError as error:
             raise Exit(BAD_ARGS, str(error)) from None
 
