@@ -62,7 +62,7 @@ class Heard:
 def converse(port: int, pieces: Iterable[bytes], *, seconds: float = REPLY_SECONDS, then_end: bool) -> Heard:
     """Send `pieces` and, with `then_end`, close the sending side. Return when the response is complete, the
     other side has closed, or `seconds` have passed."""
-    with socket.create_connection(("127.0.0.1", port)) as connection:
+    with socket.create_connection(("127.0.0.1", port), timeout=REPLY_SECONDS) as connection:
         deadline = time.monotonic() + seconds
         connection.setblocking(False)
         source, rest, sent, received = iter(pieces), memoryview(b""), 0, bytearray()

@@ -20,7 +20,7 @@ START_SECONDS = 120.0  # where others compute as well
 @pytest.mark.timeout(1200)
 def test_no_request_fails_while_members_restart(mixture: str, start: Start, tmp_path: Path) -> None:
     conda_program("kube-apiserver")
-    cluster = start(mixture, 3, unsafe_no_fsync=True)
+    cluster = start(mixture, 3)
     with ApiServer(tmp_path / "apiserver", [member.client_url for member in cluster.members]) as server:
         creators = [Creator(server, f"c{number}") for number in range(CREATORS)]
 

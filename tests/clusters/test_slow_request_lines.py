@@ -13,7 +13,7 @@ from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
 
-PAUSE_SECONDS = 0.2  # a request is slow from 0.1
+PAUSE_SECONDS = 0.4  # a request is slow from 0.1
 ETCDS = {"trace_id", "operation", "detail", "duration", "start", "end", "steps", "step_count"}
 
 

@@ -57,9 +57,9 @@ def generated(
     made.close()
 
 
-def run(etcdctl: Path, *arguments: object, timeout: str = "") -> tuple[int, str]:
-    """A command that is refused tries until its `timeout`. The others keep etcdctl's defaults."""
-    limits = [f"--command-timeout={timeout}", f"--dial-timeout={timeout}"] if timeout else []
+def run(etcdctl: Path, *arguments: object, timeout: str = "2s") -> tuple[int, str]:
+    """A command that is refused tries until its `timeout`."""
+    limits = [f"--command-timeout={timeout}", f"--dial-timeout={timeout}"]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
     done = subprocess.run(
         [str(etcdctl), *limits, *map(str, arguments)],
@@ -121,7 +121,7 @@ def test_top_sees_all_with_certificates_and_says_what_it_lacks_without(
         rates = printed.splitlines()[1]
         assert rates.endswith(" reads/s")
         assert " - " not in rates, "the metrics are read with the same certificates"
-    code, printed = run(OURS, f"--endpoints={server.client_url}", *once, timeout="2s")
+    code, printed = run(OURS, f"--endpoints={server.client_url}", *once)
     assert code == 1
     assert "0 of 1 endpoints answer" in printed
     assert "no status: " in printed
