@@ -11,7 +11,7 @@ from pyetcd import logs
 from pyetcd.config.flag_table import BY_NAME
 from pyetcd.config.server_config import ServerConfig
 
-_OWN_MEMBER: Final = "the gateway does not connect to its own member"
+_OWN_MEMBER: Final = "the JSON gateway needs no certificate to call its own member"
 
 # Flag, and why nothing changes.
 FLAGS: Final[dict[str, str]] = {
