@@ -8,12 +8,15 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from queue import SimpleQueue
 from threading import Barrier, Event
 from unittest.mock import Mock
 
 import grpc
 import pytest
 
+from pyetcd.cli.etcdctl.connection import client as connection
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
 from pyetcd.net.dialing import keepalive
 from pyetcd.proto import rpc_pb2
@@ -198,7 +201,7 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
         return dialled[-1]
 
     monkeypatch.setattr(Client, "_dial", dial)
-    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.client.FIRST_ROUND_SECONDS", None)  # one at a time
+    monkeypatch.setattr(connection, "FIRST_ROUND_SECONDS", 3600)  # one at a time
     client = Client(Mock(dial_timeout=2.0, username="", token=""), ["a:1", "b:1"])
     with ThreadPoolExecutor(1) as keeper:
         lost = client.stream("/watch", Deadline())
@@ -213,7 +216,7 @@ def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
 
     client.next_endpoint()
     with monkeypatch.context() as patch:
-        patch.setattr("pyetcd.cli.etcdctl.connection.client.silence", lambda *_: "silent")
+        patch.setattr(connection, "silence", lambda *_: "silent")
         with pytest.raises(CallError, match="silent"):
             client.stream("/watch", Deadline())
     client.stream("/watch", Deadline())
@@ -241,7 +244,7 @@ def test_a_slow_endpoint_is_still_awaited_while_the_others_are_probed(monkeypatc
         return channel
 
     monkeypatch.setattr(Client, "_dial", dial)
-    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.client.silence", silence)
+    monkeypatch.setattr(connection, "silence", silence)
     client = Client(Mock(dial_timeout=7, username="", token=""), ["a:1", "b:1", "c:1"])
     try:
         streams = [client.stream("/watch", Deadline()) for _ in range(2)]
@@ -268,3 +271,37 @@ def test_other_threads_keep_the_token_while_one_logs_in_again(monkeypatch):
     for _ in range(2):
         client.stream("/watch", Deadline())
     assert (kept, client.token) == (["old"], "new")
+
+
+def test_a_refusing_endpoint_is_probed_again_while_another_is_silent(monkeypatch):
+    frozen, refusing, restarted, ended = Mock(), Mock(), Mock(), Event()
+
+    def silence(channel, seconds):
+        if channel is frozen:
+            ended.wait(20)
+        return None if channel is restarted else "no answer"
+
+    monkeypatch.setattr(Client, "_dial", Mock(side_effect=[frozen, refusing, restarted]))
+    monkeypatch.setattr(connection, "silence", silence)
+    client = Client(Mock(dial_timeout=2.0, username="", token=""), ["a:1", "b:1"])
+    assert client.stream("/watch", Deadline()) is restarted.stream.return_value
+    ended.set()
+
+
+def test_a_head_start_fits_the_deadline_and_grows_for_an_endpoint_that_was_slow(monkeypatch):
+    """Otherwise a learner nearby would always answer before a distant voter."""
+    waits = []
+
+    class Results(SimpleQueue):
+        def get(self, timeout):
+            waits.append(timeout)
+            return super().get()
+
+    monkeypatch.setattr(Client, "_dial", Mock())
+    monkeypatch.setattr(connection, "SimpleQueue", Results)
+    monkeypatch.setattr(connection, "monotonic", count(step=3).__next__)  # each probe takes 3 s
+    client = Client(Mock(dial_timeout=5.0, username="", token=""), ["a:1", "b:1"])
+    for deadline in (Deadline(), Mock(cap=lambda seconds: min(seconds, 0.4)), Deadline()):
+        client.stream("/watch", deadline)
+        client.next_endpoint()
+    assert waits == [0.5, 0.2, 3.5]

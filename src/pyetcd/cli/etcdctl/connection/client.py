@@ -17,6 +17,7 @@ from _thread import (
     get_ident,
     start_new_thread,
 )  # `threading` and `queue` would slow the start of every command
+from time import monotonic
 
 from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
@@ -71,6 +72,7 @@ class Client:
         self._current = int.from_bytes(os.urandom(2), "big") % len(self._targets)  # spreads the load
         self._tried: dict[int, int] = {}  # the endpoint of each thread's latest attempt
         self._suspects: set[int] = set()  # endpoints to probe again before their next use
+        self._probe_seconds = [0.0] * len(self._targets)  # how long each one's latest answer took
         self._dial_seconds = settings.dial_timeout if settings.dial_timeout > 0 else LONGEST_DIAL_SECONDS
         self._token = settings.token
         self._streams = 0
@@ -221,7 +223,8 @@ class Client:
     def _first_to_answer(self, first: int, deadline: Deadline) -> tuple[int, Channel]:
         """Probe `first`, and while it is silent the following endpoints too.
 
-        No probe is given up for a later one, because on a long link all endpoints are slow.
+        No probe is given up for a later one, because on a long link all endpoints are slow. One that has been
+        slow gets a longer head start, or a learner nearby would always answer before a distant voter.
         """
         results: SimpleQueue[tuple[int, Channel | Exception]] = SimpleQueue()
 
@@ -229,31 +232,40 @@ class Client:
             try:
                 results.put((at, self._probe(at, deadline)))
             except Exception as error:
-                results.put((at, error))
+                results.put((at, error.with_traceback(None)))  # its frames would keep the channel open
 
-        begun = failed = 0
+        count, turn = len(self._targets), 0
+        head_start = deadline.cap(count * FIRST_ROUND_SECONDS) / count
+        pending: set[int] = set()
         while True:
-            if begun < len(self._targets):
-                start_new_thread(probe, ((first + begun) % len(self._targets),))
-                begun += 1
+            at = (first + turn) % count
+            if at not in pending and (turn < count or first in pending):  # one that refused may be back
+                pending.add(at)
+                seconds = head_start + self._probe_seconds[at]
+                start_new_thread(probe, (at,))
+            else:
+                seconds = head_start
+            turn += 1
             try:
-                at, result = results.get(timeout=FIRST_ROUND_SECONDS)
+                at, result = results.get(timeout=seconds)
             except Empty:
                 continue
             if not isinstance(result, Exception):
                 return at, result
-            failed += 1
-            if failed == begun or deadline.passed() or not isinstance(result, CallError):
+            pending.remove(at)
+            if not pending or deadline.passed() or not isinstance(result, CallError):
                 raise result
 
     def _probe(self, at: int, deadline: Deadline) -> Channel:
         """Return an endpoint's channel once it answers. Raise CallError if it is invalid or silent."""
         channel = self._channels[at] or self._dial(self._targets[at])
+        began = monotonic()
         why = silence(channel, deadline.cap(self._dial_seconds))
         if why is not None:
             if self._channels[at] is channel:
                 self._channels[at] = None  # it closes once no other thread's call uses it
             raise CallError(UNAVAILABLE, why, unsent=True)
+        self._probe_seconds[at] = monotonic() - began
         self._suspects.add(at)  # if another has answered sooner, this one may lie unused for long
         self._channels[at] = channel
         return channel
