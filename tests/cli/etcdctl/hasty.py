@@ -16,7 +16,7 @@ PATIENCE_SECONDS = 1.0
 class HastyKeeper(keeper.Keeper):
     def __init__(self, session, *arguments):
         super().__init__(session, *arguments)
-        session.client._current = 0
+        session.client._balancer._current = 0
         self._alive = keeper.Deadline(300)  # also the first renewal may take a whole TTL
 
     def _pause(self, seconds):
@@ -24,7 +24,7 @@ class HastyKeeper(keeper.Keeper):
 
     def _patience(self):
         client, seconds = self._session.client, super()._patience()
-        return PATIENCE_SECONDS if client.has_others and client._current == 0 else seconds
+        return PATIENCE_SECONDS if client.has_others and client._balancer._current == 0 else seconds
 
 
 if __name__ == "__main__":
