@@ -65,7 +65,8 @@ def build(name: str) -> Path:
         if modules.returncode:
             raise CannotBuild(f"the Go modules of {name} cannot be downloaded: {modules.stderr[-400:]}")
         new = target.with_suffix(".new")  # another session may be running the old one
-        subprocess.run(["go", "build", "-o", str(new), package], cwd=source, check=True)
+        # Debugging information only slows the linker.
+        subprocess.run(["go", "build", "-ldflags=-w", "-o", str(new), package], cwd=source, check=True)
         new.replace(target)
     return target
 
