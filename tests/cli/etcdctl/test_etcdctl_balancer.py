@@ -125,10 +125,11 @@ def test_a_head_start_fits_the_deadline_and_grows_for_an_endpoint_that_was_slow(
     monkeypatch.setattr(balancer, "SimpleQueue", Results)
     monkeypatch.setattr(balancer, "monotonic", count(step=3).__next__)  # each probe takes 3 s
     client = Client(Mock(dial_timeout=5.0, username="", token=""), ["a:1", "b:1"])
-    for deadline in (Deadline(), Mock(cap=lambda seconds: min(seconds, 0.4)), Deadline()):
+    near = Mock(cap=lambda seconds: min(seconds, 0.4))
+    for deadline in (Deadline(), near, Deadline(), near):
         client.stream("/watch", deadline)
         client.next_endpoint()
-    assert waits == [0.5, 0.2, 3.5]
+    assert waits == [0.5, 0.2, 3.5, 0.2]
 
 
 def test_a_silent_channel_is_freed_without_the_garbage_collector(monkeypatch):

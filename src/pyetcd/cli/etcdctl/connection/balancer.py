@@ -100,19 +100,19 @@ class Balancer:
                 results.put((at, error.with_traceback(None)))  # its frames would keep the channel open
 
         count, turn = len(self.targets), 0
-        head_start = deadline.cap(count * FIRST_ROUND_SECONDS) / count
+        share = deadline.cap(float("inf")) / count  # so that the last endpoint has its turn in time
         pending: set[int] = set()
         while True:
             at = (first + turn) % count
             if at not in pending and (turn < count or first in pending):  # one that refused may be back
                 pending.add(at)
-                seconds = head_start + self._probe_seconds[at]
+                head_start = FIRST_ROUND_SECONDS + self._probe_seconds[at]
                 start_new_thread(probe, (at,))
             else:
-                seconds = head_start
+                head_start = FIRST_ROUND_SECONDS
             turn += 1
             try:
-                at, result = results.get(timeout=seconds)
+                at, result = results.get(timeout=min(head_start, share))
             except Empty:
                 continue
             if not isinstance(result, Exception):
