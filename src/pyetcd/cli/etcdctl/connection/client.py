@@ -18,6 +18,7 @@ from pyetcd.cli.exits import BAD_CONNECTION, Exit
 from pyetcd.net.dialing import Deadline as Deadline
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import AUTHENTICATE, DEADLINE_EXCEEDED, INTERNAL
+from pyetcd.proto.retries import UNAVAILABLE as UNAVAILABLE
 
 REDIAL_SECONDS = (0.05, 1.0)  # the first pause after no endpoint could be reached, and the longest
 LOGGER = "etcd-client"
