@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -184,3 +185,17 @@ def test_the_time_of_a_command_ends_its_tries(serve) -> None:
     ran = Etcdctl(serve(refusing))("get", "a", "--command-timeout=300ms")
     assert (ran.code, ran.err) == (1, b"Error: context deadline exceeded\n")
     assert len(refusing.calls) < 100
+
+
+def test_ctrl_c_does_not_wait_for_the_health_of_silent_endpoints() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        endpoint = f"127.0.0.1:{silent.getsockname()[1]}"
+        etcdctl = Etcdctl(f"{endpoint},{endpoint}")
+        command = etcdctl.command("endpoint", "health", "--command-timeout=1h")
+        with subprocess.Popen(command, env=etcdctl.variables()) as process:
+            try:
+                with silent.accept()[0], silent.accept()[0]:
+                    process.send_signal(signal.SIGINT)
+                    assert process.wait(60) == -signal.SIGINT
+            finally:
+                process.kill()

@@ -120,9 +120,10 @@ def endpoint_health(call: Invocation) -> None:
         from concurrent.futures import ThreadPoolExecutor, as_completed
 
         # Check in parallel, so that dead members' timeouts do not add up. Print in order of completion.
-        with ThreadPoolExecutor(max_workers=max(1, len(endpoints))) as pool:
-            asked = [pool.submit(_health, settings, endpoint) for endpoint in endpoints]
-            healths = [health.result() for health in as_completed(asked)]
+        pool = ThreadPoolExecutor(max_workers=max(1, len(endpoints)))
+        asked = [pool.submit(_health, settings, endpoint) for endpoint in endpoints]
+        pool.shutdown(wait=False)  # or Ctrl-C would wait for a silent member
+        healths = [health.result() for health in as_completed(asked)]
     printer.endpoint_health(healths)
     if any(health.error for health in healths):
         raise Exit(ERROR, "unhealthy cluster")
