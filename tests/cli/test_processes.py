@@ -27,6 +27,21 @@ def until(happened: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
+def wait_until_idle(server: Etcd) -> None:
+    """Python's dump of the stacks takes no lock, and may crash on that of a running thread."""
+
+    def is_idle() -> bool:
+        files = list(Path(f"/proc/{server.process.pid}/task").glob("*/status"))
+        try:
+            # A status counts context switches, so a thread with the same one twice has not run meanwhile.
+            first, second = ([file.read_text() for file in files] for _ in range(2))
+        except (FileNotFoundError, ProcessLookupError):
+            return False
+        return first == second and all("S (sleeping)" in status for status in first)
+
+    until(is_idle)
+
+
 def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -44,6 +59,7 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
         for name in NOT_LISTENED_FOR:
             server.process.send_signal(signal.Signals[f"SIG{name}"])
         assert server.put(b"k", b"v") == 2
+        wait_until_idle(server)
         server.process.send_signal(signal.SIGQUIT)
         assert server.process.wait(20) == -signal.SIGQUIT
         server.printed.end()
@@ -55,6 +71,7 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
 def test_a_page_that_the_disk_cannot_read_ends_it_with_its_stacks(tmp_path: Path) -> None:
     server = Etcd(tmp_path)
     try:
+        wait_until_idle(server)
         assert server.stop(signal.SIGBUS) == -signal.SIGBUS
         assert "Bus error" in server.printed.text()
         assert "most recent call first" in server.printed.text()
