@@ -11,7 +11,7 @@ from pyetcd.api.tls.certificates import BadCertificate, Certificates
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.storage.files import OsFiles
 
-CERTS = Path(__file__).parent.parent / "native" / "certs"
+CERTS = Path(__file__).parents[2] / "native" / "certs"
 SIDE = TlsConfig(cert_file=str(CERTS / "server.pem"), key_file=str(CERTS / "server.key"))
 WITH_CBC = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA"
 WITH_GCM = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
