@@ -68,13 +68,13 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
         server.close()
 
 
-def test_a_page_that_the_disk_cannot_read_ends_it_with_its_stacks(tmp_path: Path) -> None:
+def test_a_page_that_the_disk_cannot_read_ends_it_with_the_stack_of_one_thread(tmp_path: Path) -> None:
     server = Etcd(tmp_path)
     try:
         wait_until_idle(server)
         assert server.stop(signal.SIGBUS) == -signal.SIGBUS
         assert "Bus error" in server.printed.text()
-        assert "most recent call first" in server.printed.text()
+        assert server.printed.text().count("most recent call first") == 1
     finally:
         server.close()
 

@@ -136,7 +136,9 @@ def _run(config: ServerConfig, process: Host | None) -> int:
         # Until there is a member to stop, SIGINT just ends the process, as SIGTERM does. Python's own handler
         # would print a traceback.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    faulthandler.enable()  # reports the SIGBUS when the disk cannot read a page of the mapped database
+    # Reports the SIGBUS when the disk cannot read a page of the mapped database. Reading the stack of
+    # another, running thread can crash, and the process would then end by SIGSEGV.
+    faulthandler.enable(all_threads=False)
     faulthandler.register(signal.SIGQUIT, chain=True)
 
     from pyetcd.runtime.loop import run as run_loop
