@@ -8,6 +8,7 @@ from pkgutil import resolve_name
 import pytest
 
 from pyetcd.api.interceptors import permissions
+from pyetcd.cli.etcdctl.connection import balancer, client
 from pyetcd.cli.fast_start import write_cache
 from pyetcd.former_names import MODULES
 from tests.member import virtual_time
@@ -59,3 +60,8 @@ def test_a_method_that_has_moved_into_a_part_of_the_member_still_works(tmp_path:
             assert not hasattr(member, "nothing")
 
     virtual_time.run(scenario())
+
+
+def test_etcdctls_client_keeps_the_names_that_moved_to_its_balancer() -> None:
+    for name in ("CallError", "FIRST_ROUND_SECONDS", "LONGEST_DIAL_SECONDS", "UNAVAILABLE"):
+        assert getattr(client, name) is getattr(balancer, name)
