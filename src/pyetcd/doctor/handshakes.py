@@ -27,9 +27,8 @@ def certificates(
     owners = {url: seen for seen in members for url in _urls(seen) if _speaks_tls(Target(url), tls)}
     if not owners:
         return [], []
-    pool = ThreadPoolExecutor(len(owners))
-    asked = {url: pool.submit(_served, Target(url), tls, seconds) for url in owners}
-    pool.shutdown(wait=False)  # or Ctrl-C would wait for a silent member
+    with ThreadPoolExecutor(len(owners)) as pool:
+        asked = {url: pool.submit(_served, Target(url), tls, seconds) for url in owners}
     met, unchecked = [], []
     for url, answer in asked.items():
         try:
