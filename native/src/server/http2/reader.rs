@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use http::request::Parts;
 
 use crate::grpc::Messages;
@@ -18,6 +18,11 @@ pub enum Reader {
     Unary {
         opening: Opening,
         messages: Messages,
+    },
+    /// A unary call whose message is complete, and waits for its turn (see `admission`).
+    Arrived {
+        opening: Opening,
+        message: Bytes,
     },
     /// The client's half of an open stream.
     Stream {
@@ -49,6 +54,7 @@ impl Reader {
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
+            Self::Arrived { message, .. } => message.len(),
             Self::Plain(plain) => plain.head_bytes + plain.whole.len(),
             Self::Parts(body) => body.borrow().data.len(),
         }

@@ -403,6 +403,13 @@ impl Session {
         true
     }
 
+    /// Detach the reader of a stream. `read_on` attaches it again.
+    pub fn take_reader(&mut self, id: u32) -> Option<Reader> {
+        let stream = self.streams.get_mut(&id)?;
+        self.held_bytes -= std::mem::take(&mut stream.held_bytes);
+        stream.reader.take()
+    }
+
     /// The streams that hold a part of a message.
     pub fn unfinished(&self) -> Vec<u32> {
         self.streams.iter().filter(|(_, stream)| stream.held_bytes > 0).map(|(id, _)| *id).collect()
@@ -576,8 +583,7 @@ impl Session {
                 return self.refuse(id, WRONG_LENGTH);
             }
             stream.is_read = false;
-            self.held_bytes -= std::mem::take(&mut stream.held_bytes);
-            return Ok(Step::Body { stream: id, reader: stream.reader.take(), data: &[], ended });
+            return Ok(Step::Body { stream: id, reader: self.take_reader(id), data: &[], ended });
         }
         if id <= self.last_stream {
             // Trailers may have been in flight when we closed the stream.
@@ -646,6 +652,7 @@ impl Session {
         if frame.payload == PING_GOODBYE {
             self.leave();
         }
+        self.note_ping_answer(payload);
         Ok(Step::Nothing)
     }
 

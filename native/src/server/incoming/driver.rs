@@ -118,7 +118,9 @@ impl Driver {
             self.wire.refusals.note(fault.1, &self.connection.peer.address);
             self.session().give_up(fault);
         }
-        self.session().admit(cx, self.wire.limits.request_bytes);
+        if over == Ok(false) {
+            self.admit(cx);
+        }
         self.session().open_connection();
         over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
         let mut session = self.session();
@@ -135,6 +137,15 @@ impl Driver {
         // Register last: the responses above are already written and need no wake-up.
         self.connection.wakes(cx.waker());
         Poll::Pending
+    }
+
+    /// Let the requests go on whose turn has come.
+    fn admit(&self, cx: &mut Context<'_>) {
+        let arrived = self.session().admit(cx, self.wire.limits.request_bytes);
+        for stream in arrived {
+            let Some(reader) = self.session().take_reader(stream) else { continue };
+            self.serve(stream, |origin| reader.read(origin, &[], true));
+        }
     }
 
     /// Read and handle frames. Returns true when the connection has ended.
@@ -288,7 +299,7 @@ impl Driver {
                 continue;
             }
             if self.session().admission.deadline == Some(deadline) {
-                self.session().admit(cx, self.wire.limits.request_bytes);
+                self.admit(cx);
                 if self.write(cx) {
                     return true;
                 }

@@ -58,6 +58,10 @@ impl Origin<'_> {
         message.len() > FREE_BYTES && self.connection.session().is_full()
     }
 
+    fn must_wait(&self, request_bytes: usize) -> bool {
+        self.connection.session().must_wait(self.stream, request_bytes)
+    }
+
     fn charge(&self, call: u64, message_bytes: usize) {
         if message_bytes > FREE_BYTES {
             self.wire.charge(call, message_bytes);
@@ -186,6 +190,15 @@ fn parts(head: &Head) -> Option<(Parts, String)> {
 }
 
 impl Opening {
+    /// Begin a unary call, or keep its message until its turn comes.
+    fn begin_unary(self, origin: &Origin<'_>, message: Bytes) {
+        if origin.must_wait(message.len()) {
+            return origin.go_on(Reader::Arrived { opening: self, message });
+        }
+        origin.connection.session().admission.end(origin.stream);
+        self.announce(origin, UNARY, Payload::Bytes(message), None);
+    }
+
     /// Open the call and queue its first event.
     fn announce(self, origin: &Origin<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
         let (wire, began, caller) = (origin.wire, clock::now(), self.slot.caller.as_deref());
@@ -249,17 +262,24 @@ impl Reader {
                     }
                     Ok(Some(message)) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
-                        origin.connection.session().admission.end(origin.stream);
-                        opening.announce(origin, UNARY, Payload::Bytes(message), None);
-                        return;
+                        return opening.begin_unary(origin, message);
                     }
                     Err(Status { code, message }) => return origin.fail(StatusCode::OK, code, message),
                 }
+            }
+            Self::Arrived { .. } => {
+                let Self::Arrived { opening, message } = self else { unreachable!("matched above") };
+                return opening.begin_unary(origin, message);
             }
             Self::Stream { call, method, messages } => {
                 let goes_on = read_stream(origin, *call, *method, messages, data, ended);
                 origin.note_work(messages.take_inflated());
                 goes_on
+            }
+            Self::Plain(plain) if ended && origin.must_wait(plain.whole.len() + data.len()) => {
+                plain.length += data.len();
+                plain.whole.extend_from_slice(data);
+                return origin.go_on(self);
             }
             Self::Plain(plain) => read_plain(origin, plain, data, ended),
             Self::Parts(body) => {
