@@ -1,6 +1,7 @@
 //! A connected socket, TCP or Unix, as one type.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -12,6 +13,12 @@ use tokio::net::{TcpStream, UnixStream};
 /// TCP keepalive drops a silent peer after three unanswered probes.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(20)).with_interval(Duration::from_secs(10)).with_retries(3);
+
+/// Turn `[::ffff:10.0.0.1]:1`, as a socket of both families reports an IPv4 address, into `10.0.0.1:1`.
+pub fn unmapped(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
 
 pub enum Socket {
     Tcp(TcpStream),
@@ -82,7 +89,7 @@ impl Socket {
     /// Like `name`, for a connection accepted from `there`. It works after the peer has disconnected.
     pub fn name_from(&self, there: &str) -> String {
         match self {
-            Self::Tcp(socket) => match socket.local_addr() {
+            Self::Tcp(socket) => match socket.local_addr().map(unmapped) {
                 Ok(here) => format!("tcp {here}->{there}"),
                 Err(_) => format!("tcp {there}"),
             },

@@ -369,9 +369,9 @@ class Server:
         and may have taken effect; it is never sent twice. A reason that starts with `dial ` means that
         nothing was sent.
 
-        Timeouts are in seconds, and 0 means none. `connect_timeout` covers the TCP and TLS handshakes,
-        `idle_timeout` a period without traffic, and `timeout` the whole call. An upload that waits for
-        `send_many` is not idle. The Host header defaults to the target.
+        Timeouts are in seconds, and 0 means none. `connect_timeout` covers the TCP handshake, `idle_timeout`
+        a period without traffic, and `timeout` the whole call. TLS has the limits' `handshake_timeout`. An
+        upload that waits for `send_many` is not idle. The Host header defaults to the target.
         """
     def hang_up(self, call: int) -> None:
         """Abort a dialled or served call without further events. This closes its connection, or resets its

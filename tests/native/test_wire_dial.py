@@ -523,11 +523,11 @@ def test_a_peer_that_drips_is_left_at_the_deadline(harness, peer):
     assert time.monotonic() - begun > 0.15
 
 
-def test_a_handshake_has_its_own_timeout(harness):
-    with socket.create_server(("127.0.0.1", 0)) as silent:
+def test_a_handshake_has_its_own_timeout():
+    with serving(Limits(handshake_timeout=0.1)) as harness, socket.create_server(("127.0.0.1", 0)) as silent:
         target = f"127.0.0.1:{silent.getsockname()[1]}"
-        harness.server.dial(target, "GET", "/", [], tls=identity(), connect_timeout=0.1)
-        assert reason(harness) == f"dial tcp {target}: i/o timeout"
+        harness.server.dial(target, "GET", "/", [], tls=identity(), connect_timeout=HOUR)
+        assert reason(harness) == "net/http: TLS handshake timeout"
 
 
 # Giving up.

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Tls
+from pyetcd.net.endpoints import Target
 from pyetcd.net.listen import Entrance, Sockets
 from pyetcd.net.urls import Url, parse_urls
 
@@ -64,8 +65,9 @@ def test_a_port_that_there_cannot_be_is_told_in_etcds_words() -> None:
         Sockets().bind(urls("http://127.0.0.1:99999"))
 
 
+@pytest.mark.parametrize("host", ["", "0.0.0.0", "[::]"])
 def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
-    bound: list[Entrance], monkeypatch: pytest.MonkeyPatch
+    bound: list[Entrance], host: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Ipv4(socket.socket):
         def __init__(self, family: int, kind: int) -> None:
@@ -74,7 +76,7 @@ def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
             super().__init__(family, kind)
 
     monkeypatch.setattr("pyetcd.net.listen.socket.socket", Ipv4)
-    bound += Sockets().bind(urls("http://:0"))
+    bound += Sockets().bind(urls(f"http://{host}:0"))
     assert bound[0].socket.family == socket.AF_INET
 
 
@@ -83,6 +85,18 @@ def test_a_host_that_includes_it_is_reached_over_ipv4(bound: list[Entrance], hos
     bound += Sockets().bind(urls(f"http://{host}:0"))
     with socket.create_connection(("127.0.0.1", bound[0].socket.getsockname()[1]), timeout=10):
         pass
+
+
+def test_an_empty_port_is_any_free_one(bound: list[Entrance]) -> None:
+    bound += Sockets().bind(urls("http://127.0.0.1:"))
+    assert bound[0].socket.getsockname()[1] > 0
+
+
+def test_a_port_may_be_the_name_of_a_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(socket, "getservbyname", lambda name, _: {"etcd-client": 2379}[name])
+    assert Target("host:etcd-client").address == "host:2379"
+    with pytest.raises(OSError, match=r"^listen tcp 192\.0\.2\.1:2379: bind"):
+        Sockets().bind([Url("", "http", "192.0.2.1:etcd-client", "")])
 
 
 def test_a_port_is_shared_only_when_that_is_asked_for(bound: list[Entrance]) -> None:

@@ -1,15 +1,15 @@
 //! Opens connections over TCP or Unix sockets, with optional TLS and proxy. The error texts are Go's.
 
 mod proxies;
+mod tcp;
 mod tls;
 
 pub use proxies::{Proxies, Proxy};
 pub use tls::{ClientTls, DialTls, TlsOptions};
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
-use tokio::net::{lookup_host, TcpSocket, TcpStream, UnixStream};
+use tokio::net::UnixStream;
 
 use crate::error_text::words;
 use crate::socket::Socket;
@@ -54,7 +54,7 @@ impl Target {
         }
     }
 
-    /// Connect, through a proxy if one is given. `local` is the source address, which must be of the target's family.
+    /// Connect, through a proxy if one is given. `local` is the source address.
     pub async fn connect(&self, local: Option<IpAddr>, through: Option<&Proxy>) -> Result<Socket, String> {
         let Some(proxy) = through else { return self.connect_directly(local).await };
         let failure = |what: String| self.failure(&format!("proxy {}: {what}", proxy.address));
@@ -65,34 +65,14 @@ impl Target {
     }
 
     async fn connect_directly(&self, local: Option<IpAddr>) -> Result<Socket, String> {
-        let (host, port) = match self {
+        match self {
             Self::Unix(path) => {
                 let socket = UnixStream::connect(path).await;
-                return socket.map(Socket::Unix).map_err(|error| self.failure(&format!("connect: {}", words(&error))));
+                socket.map(Socket::Unix).map_err(|error| self.failure(&format!("connect: {}", words(&error))))
             }
-            Self::Tcp { host, port } => (host.as_str(), *port),
-        };
-        let unknown = || format!("dial tcp: lookup {host}: no such host");
-        let addresses: Vec<SocketAddr> = match host.parse() {
-            Ok(address) => vec![SocketAddr::new(address, port)],
-            Err(_) => lookup_host((host, port)).await.map_err(|_| unknown())?.collect(),
-        };
-        let mut failure = unknown();
-        for address in addresses {
-            match connect_tcp(address, local).await {
-                Ok(socket) => return Socket::tcp(socket).map_err(|error| words(&error)),
-                Err(error) => failure = format!("dial tcp {address}: connect: {}", words(&error)),
+            Self::Tcp { host, port } => {
+                Socket::tcp(tcp::connect(host, *port, local).await?).map_err(|error| words(&error))
             }
         }
-        Err(failure)
     }
-}
-
-async fn connect_tcp(address: SocketAddr, local: Option<IpAddr>) -> io::Result<TcpStream> {
-    let Some(local) = local else {
-        return TcpStream::connect(address).await;
-    };
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket.bind(SocketAddr::new(local, 0))?;
-    socket.connect(address).await
 }

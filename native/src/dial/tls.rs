@@ -77,7 +77,8 @@ impl DialTls {
 
     /// The name the server's certificate must bear.
     pub fn name(&self, target: &Target) -> Result<ServerName<'static>, String> {
-        let name = self.host(target);
+        let host = self.host(target);
+        let name = host.split_once('%').map_or(host, |(address, _zone)| address);
         ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is not a server name"))
     }
 

@@ -43,7 +43,7 @@ class SrvRecord:
 def name_servers() -> list[tuple[str, int]]:
     """Return the system's name servers, or localhost if it lists none."""
     found = [(words[1], PORT) for words in _settings() if words[0] == "nameserver"]
-    return found or [("127.0.0.1", PORT)]
+    return found or [("127.0.0.1", PORT), ("::1", PORT)]
 
 
 def full_names(name: str) -> list[str]:
@@ -119,7 +119,8 @@ def _ask(name: str, server: tuple[str, int]) -> list[SrvRecord]:
     end = time.monotonic() + TIMEOUT_SECONDS
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as asker:
-            asker.connect(server)  # unlike dnspython's own socket, it learns at once that nobody listens
+            # Unlike dnspython's own socket, a connected one learns at once that nobody listens.
+            asker.connect(socket.getaddrinfo(host, port)[0][4])  # with the zone of a link-local address
             asker.send(question.to_wire())
             while True:
                 asker.settimeout(max(end - time.monotonic(), 0.001))
@@ -147,6 +148,17 @@ def address(host: str, port: int) -> str:
         reason = getattr(error, "strerror", None) or ""
         unknown = not reason or error.args[0] in NO_SUCH_HOST
         raise OSError(f"lookup {host}: {'no such host' if unknown else reason}") from None
+
+
+def address_preferring_ipv4(host: str, port: int) -> str:
+    """Return a host's first IPv4 address, or else its first address, as Go's `net.ResolveTCPAddr` does."""
+    first = address(host, port)
+    if ":" not in first:
+        return first
+    try:
+        return str(socket.getaddrinfo(host, port, socket.AF_INET, socket.SOCK_STREAM)[0][4][0])
+    except socket.gaierror:
+        return first
 
 
 def client_endpoints(

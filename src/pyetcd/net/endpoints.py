@@ -39,6 +39,7 @@ class Target:
             host = self.name.partition("/")[0].partition("?")[0].rpartition("@")[2]
         else:
             host = endpoint
+        host = _with_port_number(host.replace("%25", "%", 1))  # a URL escapes the sign before an IPv6 zone
         self.problem = _problem(host)
         # Go treats an empty host as localhost.
         self.address = f"localhost{host}" if host.startswith(":") else host
@@ -54,6 +55,19 @@ class Target:
         host, _, port = self.authority.rpartition(":")
         name = host if host and port.isdigit() else self.authority
         return name.removeprefix("[").removesuffix("]")
+
+
+def _with_port_number(host: str) -> str:
+    """Replace a known service's name by its port, as in `example.com:https`."""
+    name, colon, port = host.rpartition(":")
+    if not colon or not port[:1].isalpha():
+        return host
+    from pyetcd.net.urls import UrlError, port_number  # importing it slows the start of etcdctl
+
+    try:
+        return f"{name}:{port_number(port)}"
+    except UrlError:
+        return host
 
 
 def _problem(host: str) -> str:

@@ -2,7 +2,9 @@
 
 * URLs with the same address (`http://` and `https://`) share one socket that accepts both.
 * A socket that the service manager has already bound is reused.
-* As in Go, a name with both kinds of address listens on IPv4, and an empty host on all IPv4 and IPv6 ones.
+* As in Go, a wildcard (`0.0.0.0`, `[::]` or an empty host) serves IPv4 and IPv6, and a name with both kinds
+  of address listens on IPv4. An address that is taken is an error, even if the name has another.
+* Unlike in Go, the URLs of one list may divide a port between the two families, as in `0.0.0.0` and `[::1]`.
 * A stale socket file is replaced, but no other kind of file. On shutdown we remove the socket files that we
   created, and leave those of the service manager.
 """
@@ -16,13 +18,14 @@ import stat
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from pyetcd._native import Server, Tls
-from pyetcd.net.urls import Url, join_host_port
+from pyetcd.net.urls import Url, UrlError, join_host_port, port_number
 
-BACKLOG: Final = 4096
+BACKLOG: Final = 65535  # the kernel lowers it to net.core.somaxconn
 PORT_MAX: Final = 65535
+_WILDCARDS: Final = ("", "0.0.0.0", "::")
 
 
 class CannotListen(OSError):
@@ -85,7 +88,7 @@ class Sockets:
             for same in places.values():
                 secured = tls if any(url.is_secure for url in same) else None
                 plain = not all(url.is_secure for url in same)
-                listener, is_ours = self._bind(same[0])
+                listener, is_ours = self._bind(same[0], _neighbours(same[0], urls))
                 has_file = is_ours and same[0].is_unix
                 bound.append(Entrance(same[0], listener, secured, plain, grpc, http, has_file))
         except OSError:
@@ -99,7 +102,7 @@ class Sockets:
         """The addresses of the inherited sockets that no URL has asked for."""
         return [_text(each) for each in self._inherited]
 
-    def _bind(self, url: Url) -> tuple[socket.socket, bool]:
+    def _bind(self, url: Url, neighbours: set[str]) -> tuple[socket.socket, bool]:
         """Return a listening socket, and whether it was created rather than inherited."""
         for each in self._inherited:
             if _is_at(each, url):
@@ -107,46 +110,65 @@ class Sockets:
                 return each, False
         if url.is_unix:
             return _bind_unix(url.socket_path), True
-        return _bind_tcp(url.hostname, int(url.port), self._reuse_port), True
+        return _bind_tcp(url, neighbours, self._reuse_port), True
 
 
-def _bind_tcp(host: str, port: int, reuse_port: bool) -> socket.socket:
-    if port > PORT_MAX:
-        raise CannotListen(f"listen tcp: address {port}: invalid port")
-    failure: OSError = OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
+def _neighbours(url: Url, urls: Sequence[Url]) -> set[str]:
+    """Return the other hosts that the list names for this URL's port."""
+    return {each.hostname for each in urls if not each.is_unix and each.port == url.port} - {url.hostname}
+
+
+def _addresses(url: Url, neighbours: set[str]) -> list[tuple[int, Any]]:
+    """Return the families and socket addresses at which a URL can be served, the preferred one first."""
+    host = url.hostname
     try:
-        addresses = _addresses(host, port)
+        port = port_number(url.port)
+    except UrlError as error:
+        raise CannotListen(f"listen tcp: {error}") from None
+    if host == "0.0.0.0" and neighbours:
+        return [(socket.AF_INET, (host, port))]
+    if host in _WILDCARDS:
+        return [(socket.AF_INET6, ("::", port)), (socket.AF_INET, ("0.0.0.0", port))]
+    try:
+        # Pass bytes: for a str, Python would load the IDNA codec, which these URLs do not need.
+        found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM)
     except socket.gaierror:
         raise CannotListen(f"listen tcp: lookup {host}: no such host") from None
-    for family, address in addresses:
+    addresses = [(int(family), address) for family, _, _, _, address in found]
+    is_ipv4_served = "0.0.0.0" in neighbours or "127.0.0.1" in neighbours
+    preferred = socket.AF_INET6 if is_ipv4_served else socket.AF_INET
+    return sorted(addresses, key=lambda pair: pair[0] != preferred)
+
+
+def _bind_tcp(url: Url, neighbours: set[str], reuse_port: bool) -> socket.socket:
+    """Listen at the first of the URL's addresses that this machine has."""
+    failures = []
+    for family, address in _addresses(url, neighbours):
         try:
-            listener = socket.socket(family, socket.SOCK_STREAM)
-        except OSError as error:  # a family that this system does not have
-            failure = error
-            continue
-        try:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if reuse_port:
-                listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-            if family == socket.AF_INET6:
-                listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            listener.bind(address)
-            listener.listen(BACKLOG)
+            return _listener(family, address, reuse_port)
         except OSError as error:
-            listener.close()
-            failure = error
-        else:
-            return listener
-    raise _failed(failure, f"listen tcp {join_host_port(host, port)}")
+            host = url.hostname if url.hostname in _WILDCARDS else address[0]
+            failure = _failed(error, f"listen tcp {join_host_port(host, address[1])}")
+        if failure.errno == errno.EADDRINUSE:
+            raise failure  # at another address, two servers would answer to one name
+        failures.append(failure)
+    raise min(failures, key=lambda each: each.errno == errno.EAFNOSUPPORT)  # any other reason says more
 
 
-def _addresses(host: str, port: int) -> list[tuple[int, tuple[str, int]]]:
-    if not host:
-        return [(socket.AF_INET6, ("::", port)), (socket.AF_INET, ("0.0.0.0", port))]
-    # Pass bytes: for a str, Python would load the IDNA codec, which these URLs do not need.
-    found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    pairs = [(int(family), (str(address[0]), port)) for family, _, _, _, address in found]
-    return sorted(pairs, key=lambda pair: pair[0] == socket.AF_INET6)
+def _listener(family: int, address: Any, reuse_port: bool) -> socket.socket:
+    listener = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if reuse_port:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        if family == socket.AF_INET6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        listener.bind(address)
+        listener.listen(BACKLOG)
+    except OSError:
+        listener.close()
+        raise
+    return listener
 
 
 def _bind_unix(path: str) -> socket.socket:
@@ -176,12 +198,11 @@ def _is_at(listener: socket.socket, url: Url) -> bool:
         return url.is_unix and address == url.socket_path
     if url.is_unix or str(address[1]) != url.port:
         return False
-    everywhere = ("", "0.0.0.0", "::")
-    if url.hostname in everywhere:
-        return address[0] in everywhere
-    return any(address[0] == named[0] for _, named in _addresses(url.hostname, address[1]))
+    if url.hostname in _WILDCARDS:
+        return address[0] in _WILDCARDS
+    return any(address[0] == named[0] for _, named in _addresses(url, set()))
 
 
 def _text(listener: socket.socket) -> str:
     address = listener.getsockname()
-    return str(address) if listener.family == socket.AF_UNIX else f"{address[0]}:{address[1]}"
+    return str(address) if listener.family == socket.AF_UNIX else join_host_port(*address[:2])

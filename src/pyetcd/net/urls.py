@@ -128,6 +128,22 @@ def split_host_port(host: str) -> tuple[str, str]:
     return name, host[colon + 1 :]
 
 
+def port_number(port: str) -> int:
+    """Return the number of a port or of a service's name, or raise UrlError. An empty port is 0, as in Go."""
+    if not port:
+        return 0
+    if port.isascii() and port.isdigit():
+        if int(port) > 65535:
+            raise UrlError(f"address {port}: invalid port")
+        return int(port)
+    import socket
+
+    try:
+        return socket.getservbyname(port.lower(), "tcp")
+    except (OSError, ValueError):
+        raise UrlError(f"lookup tcp/{port}: unknown port") from None
+
+
 def check_bindable(urls: Iterable[Url]) -> None:
     """Raise UrlError unless each host is an IP address or `localhost`. A name could resolve to anything."""
     for url in urls:
@@ -191,4 +207,6 @@ def _split(text: str) -> Url:
     after = host.partition("]")[2] if host.startswith("[") else host[host.find(":") :]
     if ":" in host and after and _PORT.fullmatch(after) is None:
         raise UrlError(f"{refuse}invalid port {quote(after)} after host")
+    if host.startswith("["):
+        host = host.replace("%25", "%", 1)  # a URL escapes the sign before an IPv6 zone
     return Url(f"{scheme}:{slashes or '//'}{path}{tail}", scheme, host, path)

@@ -6,11 +6,11 @@ https endpoints that accept a connection are kept. The others are logged.
 
 from __future__ import annotations
 
-import socket
 from dataclasses import dataclass, field
 
 from pyetcd import logs
 from pyetcd.logs.gotext import os_error
+from pyetcd.net.connecting import connect
 from pyetcd.net.dns import LookupFailed, SrvRecord, client_endpoints, name_servers
 from pyetcd.proxy.dial_errors import dial_error
 
@@ -83,7 +83,7 @@ def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
         host, _, port = endpoint.removeprefix("https://").rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         try:
-            socket.create_connection((host, int(port)), CHECK_SECONDS).close()
+            connect(host, int(port), CHECK_SECONDS).close()
         except OSError as error:
             problems.append(f"{logs.quote(endpoint)} failed to dial ({dial_error(host, int(port), error)})")
         else:

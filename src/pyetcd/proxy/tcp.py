@@ -15,6 +15,8 @@ from collections.abc import Coroutine
 from datetime import timedelta
 
 from pyetcd import logs
+from pyetcd.net.connecting import ATTEMPT_DELAY_SECONDS
+from pyetcd.net.listen import BACKLOG
 from pyetcd.proxy.dial_errors import dial_error
 from pyetcd.proxy.remotes import Remote, Remotes
 
@@ -122,7 +124,7 @@ class TcpProxy:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def serve(self, listener: socket.socket) -> None:
-        server = await self._loop.create_server(lambda: ClientSide(self), sock=listener)
+        server = await self._loop.create_server(lambda: ClientSide(self), sock=listener, backlog=BACKLOG)
         try:
             async with server:
                 while True:
@@ -172,20 +174,11 @@ class TcpProxy:
         return {"address": remote.address, "interval": interval, "error": str(error)}
 
     async def _dial(self, remote: Remote) -> EndpointSide:
-        """Connect to the first of the endpoint's addresses that accepts.
-
-        If none does, raise OSError with the first failure in Go's wording.
-        """
+        """Connect to the first of the endpoint's addresses that accepts, or raise OSError in Go's wording."""
         try:
-            found = await self._loop.getaddrinfo(remote.host, remote.port, type=socket.SOCK_STREAM)
+            _, side = await self._loop.create_connection(
+                EndpointSide, remote.host, remote.port, happy_eyeballs_delay=ATTEMPT_DELAY_SECONDS
+            )
         except OSError as error:
             raise OSError(dial_error(remote.host, remote.port, error)) from None
-        failure = ""
-        for *_, address in found:
-            try:
-                _, side = await self._loop.create_connection(EndpointSide, str(address[0]), remote.port)
-            except OSError as error:
-                failure = failure or dial_error(str(address[0]), remote.port, error)
-            else:
-                return side
-        raise OSError(failure)
+        return side

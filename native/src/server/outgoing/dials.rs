@@ -201,9 +201,8 @@ impl Exchange {
                 Err(Lost { reason, .. }) => return Err(reason),
             }
         }
-        let header_bytes = self.wire.limits.header_bytes as usize;
         let mut link =
-            Link::connect(&self.dials.kept, &self.dial.route, header_bytes, self.dial.connect_timeout).await?;
+            Link::connect(&self.dials.kept, &self.dial.route, &self.wire.limits, self.dial.connect_timeout).await?;
         let response = self.ask_on(&mut link).await.map_err(|lost| lost.reason)?;
         Ok((link, response))
     }

@@ -22,6 +22,7 @@ use tokio::time::{sleep, timeout, Instant};
 
 use crate::dial::Target;
 use crate::error_text::{tls_words, words};
+use crate::server::accounting::limits::Limits;
 use crate::server::calls::outflow::OutBody;
 use crate::server::handover::commands::Route;
 use crate::server::transport::io::{Core, Io, Sniffed, Transport};
@@ -58,28 +59,26 @@ impl Link {
     pub async fn connect(
         kept: &Rc<Kept>,
         route: &Route,
-        header_bytes: usize,
-        limit: Option<Duration>,
+        limits: &Limits,
+        connect_timeout: Option<Duration>,
     ) -> Result<Self, String> {
         let target = Target::parse(&route.target).map_err(|what| format!("dial tcp: {what}"))?;
-        let connecting = Self::connect_to(kept, route, header_bytes, &target);
-        match limit {
-            None => connecting.await,
-            Some(limit) => {
-                let connected = timeout(limit, connecting).await;
-                connected.unwrap_or_else(|_| Err(target.failure("i/o timeout")))
-            }
-        }
-    }
-
-    async fn connect_to(kept: &Rc<Kept>, route: &Route, header_bytes: usize, target: &Target) -> Result<Self, String> {
-        let socket = target.connect(route.local, route.proxy.as_ref()).await?;
+        let connecting = target.connect(route.local, route.proxy.as_ref());
+        let connected = timeout(connect_timeout.unwrap_or(Duration::MAX), connecting).await;
+        let socket = connected.map_err(|_| target.failure("i/o timeout"))??;
         let name = socket.name();
         let plain = Sniffed { head: BytesMut::new(), socket };
         let transport = match &route.tls {
             None => Transport::Plain(plain),
-            Some(tls) => Transport::Tls(Box::new(tls.shake_hands(target, plain).await?.into())),
+            Some(tls) => {
+                // As in Go, the handshake has its own, longer limit, because it needs the other side's CPU.
+                let limit = limits.handshake_timeout.unwrap_or(Duration::MAX);
+                let shaken = timeout(limit, tls.shake_hands(&target, plain)).await;
+                let stream = shaken.map_err(|_| "net/http: TLS handshake timeout")??;
+                Transport::Tls(Box::new(stream.into()))
+            }
         };
+        let header_bytes = limits.header_bytes as usize;
         let core = Core::new(transport, BytesMut::new()).shared();
         core.borrow_mut().hears_out = true;
         let mut http = Builder::new();

@@ -37,9 +37,6 @@ def start(call: Invocation) -> None:
     _check_addresses(listen, remotes)
     if not remotes:
         _refuse("no endpoints found\n")
-    _host, port = split_host_port(listen)
-    if not port.isdigit():
-        raise Exit(ERROR, f"listen tcp: lookup tcp/{port}: unknown port")
     try:
         (entrance,) = Sockets().bind([Url(f"http://{listen}", "http", listen, "")])
     except OSError as error:
@@ -83,7 +80,7 @@ def _remotes(call: Invocation) -> list[Remote]:
 
 def _without_scheme(endpoint: str) -> str:
     try:
-        return urlsplit(endpoint).netloc.rpartition("@")[2] or endpoint
+        return urlsplit(endpoint).netloc.rpartition("@")[2].replace("%25", "%", 1) or endpoint
     except ValueError:
         return endpoint
 

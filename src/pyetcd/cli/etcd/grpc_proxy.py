@@ -169,12 +169,9 @@ def _config(call: Invocation, endpoints: Sequence[str]) -> ProxyConfig:
 
 def _listenable(address: str) -> None:
     try:
-        _, port = split_host_port(address)
+        split_host_port(address)
     except UrlError as error:
         raise OSError(f"listen tcp: {error}") from None
-    if not port.isdigit() or int(port) > 65535:
-        why = f"address {port}: invalid port" if port.isdigit() else f"lookup tcp/{port}: unknown port"
-        raise OSError(f"listen tcp: {why}")
 
 
 def _serving_tls(files: Files, call: Invocation) -> TlsConfig | None:

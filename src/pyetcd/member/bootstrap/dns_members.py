@@ -92,7 +92,7 @@ def _pairs(
 
 
 def _address(host: str, port: str) -> str:
-    return address_text(dns.address(host, int(port or 0)), port)
+    return address_text(dns.address_preferring_ipv4(host, int(port or 0)), port)
 
 
 __getattr__ = renamed(globals(), Found="DnsMembers")
