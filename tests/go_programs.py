@@ -30,6 +30,7 @@ PROGRAMS = {
     "crowd": ("tests/interop/go", "./crowd"),
     "h2spec": ("tests/interop/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"),
     "gox509": ("tests/interop/go", "./gox509"),
+    "gotls": ("tests/surroundings/gotls", "."),
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),
     "client350": ("tests/interop/old_clients/v350", "."),

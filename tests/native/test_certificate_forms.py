@@ -214,7 +214,7 @@ def test_short_keys_are_neither_served_nor_taken_and_the_remedy_is_named(
     server: Harness, tmp_path: Path
 ) -> None:
     short, usual = (issue(Form(key=key, hosts=HOSTS), ROOT) for key in (SHORT, RSA))
-    with pytest.raises(ValueError, match="RSA key has 1024 bits; make a key of 2048 to 4096 bits"):
+    with pytest.raises(ValueError, match="RSA key has 1024 bits; make a key of 2048, 3072 or 4096 bits"):
         Tls(short.pem, short.key_pem)
     port = listen_tcp(server.server, 0, Tls(usual.pem, usual.key_pem, ROOT.pem))
     (tmp_path / "short.pem").write_bytes(short.pem + short.key_pem)

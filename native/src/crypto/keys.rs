@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ::ring::signature::RsaKeyPair;
 use p256::pkcs8::EncodePrivateKey;
 use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::{DerSignature, Signature, SigningKey as Secret, VerifyingKey};
@@ -17,6 +18,10 @@ use crate::x509::{Certificate, EcPrivateKey, KeyKind, RSA_BITS_MIN};
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 /// ring cannot sign with longer keys.
 const RSA_BITS_MAX: usize = 4096;
+const RSA_EXPONENT_MIN: i64 = 65537;
+const MISMATCH: &str = "tls: private key does not match public key";
+const REMEDY: &str =
+    "make a key of 2048, 3072 or 4096 bits, as `openssl genrsa 3072` does, or of a curve, and a certificate for it";
 
 const CERTIFICATE: &str = "CERTIFICATE";
 const KEY: &str = "PRIVATE KEY";
@@ -29,30 +34,54 @@ pub fn identity(certificate: &[u8], key: &[u8], provider: &CryptoProvider) -> Re
     let Some(key) = keys.iter().find(|block| is_key(block)) else { return Err(no_key(&keys)) };
     let own = Certificate::parse(own)?.key;
     let kind = match own.kind {
-        KeyKind::Rsa { bits: RSA_BITS_MIN..=RSA_BITS_MAX, .. } => SignatureAlgorithm::RSA,
-        KeyKind::Rsa { bits, .. } => {
+        // ring needs primes of a multiple of 512 bits. Their product may be one bit short.
+        KeyKind::Rsa { bits, .. } if !(RSA_BITS_MIN..=RSA_BITS_MAX).contains(&bits) || bits.div_ceil(2) % 512 != 0 => {
+            return Err(format!("tls: the certificate's RSA key has {bits} bits; {REMEDY}"))
+        }
+        KeyKind::Rsa { exponent, .. } if exponent < RSA_EXPONENT_MIN => {
             return Err(format!(
-                "tls: the certificate's RSA key has {bits} bits; make a key of {RSA_BITS_MIN} to {RSA_BITS_MAX} bits, \
-                 or of a curve, and a certificate for it"
+                "tls: the certificate's RSA key has the exponent {exponent}, below {RSA_EXPONENT_MIN}; {REMEDY}"
             ))
         }
+        KeyKind::Rsa { .. } => SignatureAlgorithm::RSA,
         KeyKind::Ecdsa => SignatureAlgorithm::ECDSA,
         KeyKind::Ed25519 => SignatureAlgorithm::ED25519,
-        KeyKind::Obsolete | KeyKind::Unknown => return Err("tls: unknown public key algorithm".to_owned()),
+        KeyKind::Obsolete => return Err(format!("tls: DSA and P-224 keys are not supported; {REMEDY}")),
+        KeyKind::Unknown => return Err("tls: unknown public key algorithm".to_owned()),
     };
     let unread = || match key.is_encrypted {
         true => "tls: failed to parse private key: it is encrypted; write it to a file without a password".to_owned(),
         false => "tls: failed to parse private key".to_owned(),
     };
     let der = PrivateKeyDer::try_from(key.der.clone()).map_err(|_| unread())?;
-    let key = provider.key_provider.load_private_key(der).map_err(|_| unread())?;
+    let key = provider.key_provider.load_private_key(der.clone_key());
+    let key = key.map_err(|_| rsa_refusal(&der).unwrap_or_else(unread))?;
     if key.algorithm() != kind {
         return Err("tls: private key type does not match public key type".to_owned());
     }
     if key.public_key().is_none_or(|public| public.as_ref() != own.info) {
-        return Err("tls: private key does not match public key".to_owned());
+        return Err(MISMATCH.to_owned());
     }
     Ok(Arc::new(CertifiedKey::new(chain, key)))
+}
+
+/// Explain why ring refuses a well-formed RSA key. Returns None for any other key.
+fn rsa_refusal(der: &PrivateKeyDer<'_>) -> Option<String> {
+    let rejected = match der {
+        PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()).err()?,
+        PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).err()?,
+        _ => return None,
+    };
+    // ring tells its reasons only as text.
+    match rejected.to_string().as_str() {
+        "VersionNotSupported" => Some(format!("tls: the RSA key has more than two primes; {REMEDY}")),
+        "InconsistentComponents" => {
+            Some(format!("tls: the RSA key is damaged, or its primes differ in length; {REMEDY}"))
+        }
+        // The certificate's key has a size and an exponent that ring accepts.
+        "TooSmall" | "TooLarge" | "PrivateModulusLenNotMultipleOf512Bits" => Some(MISMATCH.to_owned()),
+        _ => None,
+    }
 }
 
 fn is_key(block: &Block) -> bool {

@@ -1,7 +1,8 @@
-//! Provides the TLS algorithms: ring's, plus P-521 and the mixed pairs of curve and hash that Go supports.
+//! Provides the TLS algorithms: ring's, plus ML-KEM, P-521 and the mixed pairs of curve and hash that Go supports.
 
 mod ecdsa;
 mod exchange;
+mod hybrid;
 mod keys;
 
 pub use keys::identity;
@@ -10,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::{ring, CryptoProvider};
 use rustls::version::{TLS12, TLS13};
-use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{NamedGroup, SupportedCipherSuite, SupportedProtocolVersion};
 
 /// The allowed TLS versions and cipher suites. As in Go, `suites` affects only TLS 1.2; an empty list allows all.
 #[derive(Default)]
@@ -36,6 +37,13 @@ impl Choice<'_> {
         });
         Arc::new(chosen)
     }
+
+    /// A provider whose only key exchange is X25519MLKEM768, if that is allowed.
+    pub fn hybrid_provider(&self) -> Option<Arc<CryptoProvider>> {
+        let mut chosen = CryptoProvider::clone(&self.provider());
+        chosen.kx_groups.retain(|group| group.name() == NamedGroup::X25519MLKEM768);
+        (!self.no_tls13 && !chosen.kx_groups.is_empty()).then(|| Arc::new(chosen))
+    }
 }
 
 pub fn provider() -> Arc<CryptoProvider> {
@@ -43,6 +51,9 @@ pub fn provider() -> Arc<CryptoProvider> {
     MADE.get_or_init(|| {
         let mut provider = ring::default_provider();
         provider.signature_verification_algorithms = ecdsa::added_to(provider.signature_verification_algorithms);
+        if hybrid::is_enabled() {
+            provider.kx_groups.insert(0, &hybrid::X25519MlKem768);
+        }
         provider.kx_groups.push(&exchange::P521);
         provider.key_provider = &keys::Keys;
         Arc::new(provider)

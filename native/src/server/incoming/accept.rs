@@ -30,7 +30,7 @@ use crate::server::http2::frames::PREFACE;
 use crate::server::transport::door::{Admission, Arrival, Door, Serves};
 use crate::server::transport::io::{Core, Sniffed, Transport};
 use crate::server::transport::tls::{hello, ip_of, serials, Current, Secured};
-use crate::socket::Socket;
+use crate::socket::{unmapped, Socket};
 use crate::x509::Certificate;
 
 /// The first byte of every TLS connection: a handshake record.
@@ -48,7 +48,7 @@ impl Listener {
         match self {
             Self::Tcp(listener) => {
                 let (socket, address) = listener.accept().await?;
-                Ok((Socket::tcp(socket)?, address.to_string()))
+                Ok((Socket::tcp(socket)?, unmapped(address).to_string()))
             }
             Self::Unix(listener) => Ok((Socket::Unix(listener.accept().await?.0), "@".to_owned())),
         }
@@ -318,7 +318,8 @@ async fn shake_hands(
     guest.heard(&hello.client_hello());
     let changes = tls.changes();
     let secured = tls.get();
-    let stream = hello.into_stream(secured.config.clone()).await?;
+    let config = secured.config_for(&hello.client_hello());
+    let stream = hello.into_stream(config).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     if let [leaf, ..] = chain {
         let certificate = Certificate::parse(leaf).unwrap_or_default();

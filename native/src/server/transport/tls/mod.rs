@@ -17,27 +17,40 @@ use std::sync::Arc;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::NoServerSessionStorage;
-use rustls::sign::SingleCertAndKey;
-use rustls::{DistinguishedName, Error, ServerConfig};
+use rustls::server::{ClientHello, NoServerSessionStorage};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CipherSuite, DistinguishedName, Error, NamedGroup, ServerConfig};
 use tokio::sync::watch;
 
 use self::address::check_address;
 use self::revocation_file::{Listed, RevocationFile};
-use crate::crypto::{identity, Choice};
+use crate::crypto::{identity, provider, Choice};
 use crate::x509::{authorities, handshake_checks, hex, Allowed, Certificate, Trusted, Usage};
 
 /// One version of a listener's TLS settings.
 pub struct Secured {
-    pub config: Arc<ServerConfig>,
+    config: Arc<ServerConfig>,
+    /// The same with X25519MLKEM768 as its only key exchange.
+    hybrid_config: Option<Arc<ServerConfig>>,
     revoked: Option<Arc<RevocationFile>>,
     check_address: bool,
 }
 
 impl Secured {
+    /// The settings for this client. Go takes X25519MLKEM768 wherever a client lists it, but rustls takes the first.
+    pub fn config_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let lists_it_later =
+            hello.named_groups().unwrap_or_default().iter().skip(1).any(|group| *group == NamedGroup::X25519MLKEM768);
+        let speaks_tls13 = hello.cipher_suites().contains(&CipherSuite::TLS13_AES_128_GCM_SHA256);
+        match &self.hybrid_config {
+            Some(hybrid) if lists_it_later && speaks_tls13 => hybrid.clone(),
+            _ => self.config.clone(),
+        }
+    }
+
     /// Check the client's address and the revocation list after a successful handshake.
     pub async fn check(&self, chain: &[CertificateDer<'_>], address: Option<IpAddr>) -> Result<(), String> {
         if let (true, [leaf, ..], Some(address)) = (self.check_address, chain, address) {
@@ -121,10 +134,17 @@ impl Tls {
         let choice = Choice { suites: &cipher_suites, no_tls12: min_version > 12, no_tls13: max_version < 13 };
         let allowed = Allowed { common_names: allowed_cns, hosts: allowed_hostnames };
         let asks = client_auth.unwrap_or(client_ca.is_some());
-        let config =
-            server_config(cert_chain, key, client_ca, asks, allowed, &choice).map_err(PyValueError::new_err)?;
+        let identity = identity(cert_chain, key, &choice.provider()).map_err(PyValueError::new_err)?;
+        let verifier = asks.then(|| ClientVerifier::new(client_ca, allowed).map(Arc::new));
+        let verifier = verifier.transpose().map_err(PyValueError::new_err)?;
+        let configure = |provider| {
+            let config = server_config(provider, &choice, identity.clone(), verifier.clone());
+            config.map(Arc::new).map_err(|error| PyValueError::new_err(error.to_string()))
+        };
+        let config = configure(choice.provider())?;
+        let hybrid_config = choice.hybrid_provider().map(configure).transpose()?;
         let revoked = crl_file.map(|path| Arc::new(RevocationFile::open(path)));
-        let secured = Secured { config: Arc::new(config), revoked, check_address };
+        let secured = Secured { config, hybrid_config, revoked, check_address };
         Ok(Self { current: Arc::new(Current(watch::Sender::new(Arc::new(secured)))) })
     }
 
@@ -135,25 +155,16 @@ impl Tls {
 }
 
 fn server_config(
-    cert_chain: &[u8],
-    key: &[u8],
-    client_ca: Option<&[u8]>,
-    asks: bool,
-    allowed: Allowed,
+    provider: Arc<CryptoProvider>,
     choice: &Choice<'_>,
-) -> Result<ServerConfig, String> {
-    let provider = choice.provider();
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&choice.versions())
-        .map_err(|error| error.to_string())?;
-    let identity = identity(cert_chain, key, &provider)?;
-    let builder = if asks {
-        let algorithms = provider.signature_verification_algorithms;
-        let trusted = Trusted::new(authorities(client_ca)?, algorithms);
-        let hints = trusted.subjects().map(|subject| subject.to_vec().into()).collect();
-        builder.with_client_cert_verifier(Arc::new(ClientVerifier { trusted, algorithms, hints, allowed }))
-    } else {
-        builder.with_no_client_auth()
+    identity: Arc<CertifiedKey>,
+    verifier: Option<Arc<ClientVerifier>>,
+) -> Result<ServerConfig, Error> {
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&choice.versions())?;
+    let asks = verifier.is_some();
+    let builder = match verifier {
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
+        None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -172,6 +183,15 @@ struct ClientVerifier {
     /// The authorities' names, which are sent in the certificate request.
     hints: Vec<DistinguishedName>,
     allowed: Allowed,
+}
+
+impl ClientVerifier {
+    fn new(client_ca: Option<&[u8]>, allowed: Allowed) -> Result<Self, String> {
+        let algorithms = provider().signature_verification_algorithms;
+        let trusted = Trusted::new(authorities(client_ca)?, algorithms);
+        let hints = trusted.subjects().map(|subject| subject.to_vec().into()).collect();
+        Ok(Self { trusted, algorithms, hints, allowed })
+    }
 }
 
 impl ClientCertVerifier for ClientVerifier {

@@ -1,0 +1,3 @@
+module pyetcd.dev/gotls
+
+go 1.26.0
