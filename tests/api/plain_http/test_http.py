@@ -115,6 +115,16 @@ def test_version_names_server_cluster_and_storage() -> None:
     assert headers == [*CORS, ("Content-Type", "application/json")]
 
 
+def test_one_log_line_explains_why_clients_of_the_v2_api_get_404(capfd: pytest.CaptureFixture[str]) -> None:
+    port = Port()
+    assert [port.ask(path, user_agent=path)[0] for path in ("/other", "/v2/machines", "/v2/keys/a")] == [
+        404
+    ] * 3
+    line = json.loads(capfd.readouterr().err)
+    assert "v2 API" in line["msg"]
+    assert (line["remote-addr"], line["user-agent"]) == ("127.0.0.1:40000", "/v2/machines")
+
+
 def test_version_before_the_cluster_has_agreed() -> None:
     body = Port(Member(version="")).ask("/version")[2]
     assert body == b'{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}'

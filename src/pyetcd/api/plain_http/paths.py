@@ -126,6 +126,7 @@ class HttpRoutes:
         self._autopilot = autopilot
         self._failures = failures or Failures()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._has_warned_of_v2 = False
 
     def handle(self, call: int, request: HttpRequest, meta: Meta) -> None:
         """Answer a request, now or in a task."""
@@ -189,6 +190,8 @@ class HttpRoutes:
     ) -> None:
         handler = self._handler(request, meta, path, query)
         if handler is None:
+            if path.startswith("/v2/"):
+                self._warn_of_v2(request, meta)
             self._send(call, NOT_FOUND, headers)
             return
         answer = client_refusal(self._paths, self._member.identity, path, meta) or handler()
@@ -196,6 +199,15 @@ class HttpRoutes:
             self._send(call, answer, headers)
         else:
             self._start(call, answer, headers)
+
+    def _warn_of_v2(self, request: HttpRequest, meta: Meta) -> None:
+        """Log why a client of the v2 API gets 404. Such clients retry, so only the first is logged."""
+        if not self._has_warned_of_v2:
+            self._has_warned_of_v2 = True
+            _log.warn(
+                "answered 404 to a client of the v2 API, which etcd removed in 3.6; use a v3 client",
+                {"remote-addr": meta.peer, "user-agent": header(request, "user-agent")[:200]},
+            )
 
     def _handler(self, request: HttpRequest, meta: Meta, path: str, query: str) -> _Handler | None:
         """Return what would answer the request, or None if the path is unknown or its flag is not set."""
