@@ -414,7 +414,7 @@ def make_directory(files: Files, path: str) -> None:
     parent = path.rpartition("/")[0] or ("/" if path.startswith("/") else ".")
     if not files.exists(parent):
         make_directory(files, parent)
-    files.mkdir(path)
+    files.mkdir(path, parents=True)  # it exists by now if it is `a/.`, or if another member shares it
     files.fsync_dir(parent)
 
 

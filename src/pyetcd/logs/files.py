@@ -14,6 +14,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -56,6 +57,8 @@ class File:
         self._rotation = rotation
         self._limit_bytes = rotation.max_megabytes << 20 if rotation is not None else 0
         self._gzip: subprocess.Popen[bytes] | None = None
+        if rotation is not None:
+            _make_folder(path)
         self._fd = _open(path, _FOR_ALL if rotation is None and not private else _FOR_ITS_OWNER)
         self._size_bytes = os.fstat(self._fd).st_size
         if rotation is not None:
@@ -89,8 +92,9 @@ class File:
 
     def _rotate(self, rotation: Rotation) -> None:
         try:
-            backup = self._backup_name(rotation)
-            os.rename(self._path, backup)
+            _make_folder(self._path)
+            with suppress(FileNotFoundError):  # somebody has removed the file
+                os.rename(self._path, self._backup_name(rotation))
             fd = _open(self._path, _FOR_ITS_OWNER)
         except OSError:
             return  # keep writing to the old file rather than losing lines
@@ -143,6 +147,11 @@ class File:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
+
+
+def _make_folder(path: str) -> None:
+    """Create the missing folders above a file."""
+    os.makedirs(os.path.dirname(path) or ".", 0o755, exist_ok=True)
 
 
 def _open(path: str, mode: int) -> int:

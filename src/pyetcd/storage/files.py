@@ -18,9 +18,11 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import stat
 import struct
 import sys
 from collections.abc import Sequence
+from functools import cached_property
 from typing import Protocol
 
 from pyetcd._native import Map, fallocate, write_back
@@ -28,6 +30,8 @@ from pyetcd._native import Map, fallocate, write_back
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
 
+_READ_BYTES = 64 << 10
+_PIPE_BYTES_MAX = 64 << 20
 # preadv/pwritev take at most IOV_MAX buffers a call; 1024 on Linux.
 _MAX_PARTS = 1024
 # struct flock on 64-bit Linux: type, whence, start, length (0: to the end), pid (0 for OFD locks).
@@ -99,7 +103,7 @@ class Files(Protocol):
         """Release the flock now. A mapping of the file would keep it even after `fd` is closed."""
 
     def read(self, path: str) -> bytes:
-        """Read a small file completely."""
+        """Read a small file completely. A pipe is read once, and later calls return the same bytes."""
 
     def exists(self, path: str) -> bool: ...
 
@@ -249,11 +253,24 @@ class OsFiles:
         fcntl.flock(fd, fcntl.LOCK_UN)
 
     def read(self, path: str) -> bytes:
+        if path in self._pipes:
+            return self._pipes[path]
         fd = self.open(path)
         try:
-            return self.pread(fd, self.size(fd), 0)
+            status = os.fstat(fd)
+            if stat.S_ISREG(status.st_mode) and status.st_size > 0:
+                return self.pread(fd, status.st_size, 0)
+            data = _read_to_end(fd)
         finally:
             self.close(fd)
+        if stat.S_ISFIFO(status.st_mode):
+            self._pipes[path] = data
+        return data
+
+    @cached_property
+    def _pipes(self) -> dict[str, bytes]:
+        """What each pipe has held. A second read would find nothing, or wait for another writer."""
+        return {}
 
     def exists(self, path: str) -> bool:
         return os.path.lexists(path)
@@ -293,11 +310,26 @@ class OsFiles:
         os.rmdir(path)
 
     def fsync_dir(self, path: str) -> None:
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        except PermissionError:
+            os.sync()  # the only way to sync a directory that we may write but not list
+            return
         try:
             _fsync(fd)
         finally:
             os.close(fd)
+
+
+def _read_to_end(fd: int) -> bytes:
+    """Read a file that does not tell its size, such as a pipe. Raise OSError if it seems endless."""
+    data = bytearray()
+    while len(data) <= _PIPE_BYTES_MAX:
+        piece = os.read(fd, _READ_BYTES)
+        if not piece:
+            return bytes(data)
+        data += piece
+    raise OSError(errno.EFBIG, os.strerror(errno.EFBIG))
 
 
 def _fsync(fd: int) -> None:

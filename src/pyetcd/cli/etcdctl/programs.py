@@ -22,17 +22,27 @@ def run(program: Sequence[str], environment: Mapping[str, str]) -> None:
     """Run the program with empty input and wait for it. Raises Failed."""
     import subprocess
 
+    path = _find(program[0])
     try:
-        status = subprocess.run(program, stdin=subprocess.DEVNULL, env=environment).returncode
+        # The program inherits what our caller has left open, as for `3>log` or `<(command)`.
+        status = subprocess.call(
+            program, executable=path, stdin=subprocess.DEVNULL, env=environment, close_fds=False
+        )
     except OSError as error:
-        if isinstance(error, FileNotFoundError) and "/" not in program[0]:
-            reason = f"exec: {gotext.quote(program[0])}: executable file not found in $PATH"
-        else:
-            reason = f"fork/exec {program[0]}: {(error.strerror or '').lower()}"
-        raise Failed(ERROR, reason) from None
+        raise Failed(ERROR, f"fork/exec {path}: {(error.strerror or '').lower()}") from None
     if status > 0:
         raise Failed(status, f"exit status {status}")
     if status < 0:
         from signal import strsignal
 
         raise Failed(SIGNALED, f"signal: {(strsignal(-status) or str(-status)).lower()}")
+
+
+def _find(name: str) -> str:
+    """Return the path of a program. Raises Failed if it has no slash, and is not in $PATH."""
+    import shutil
+
+    path = name if "/" in name else shutil.which(name)
+    if path is None:
+        raise Failed(ERROR, f"exec: {gotext.quote(name)}: executable file not found in $PATH")
+    return path

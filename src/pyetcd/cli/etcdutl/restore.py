@@ -187,6 +187,8 @@ class Restoration:
         self._make_directory(above)
         try:
             self._files.mkdir(path)
+        except FileExistsError:
+            return  # it is `a/.`, or another restore shares it
         except OSError as error:
             error.add_note(said("mkdir", above if isinstance(error, NotADirectoryError) else path, error))
             raise
