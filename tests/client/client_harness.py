@@ -96,15 +96,16 @@ class Driven:
 
 
 class Relay:
-    """Forwards TCP connections to a local port.
+    """Forwards TCP connections to a local port, or to several in turn.
 
     While `down`, it closes new connections. While `silent`, it discards all traffic. After a request that
     contains `mute_after`, it discards the responses on that connection. `stall_at` is a marker and an
     event: a connection pauses at the marker until the event is set.
     """
 
-    def __init__(self, port):
+    def __init__(self, port, *more_ports):
         self.port = port
+        self._more_ports = more_ports
         self.down = self.silent = False
         self.mute_after = self.stall_at = None
         self.muted = []
@@ -119,11 +120,13 @@ class Relay:
         with suppress(OSError):
             while True:
                 near, _ = self._listener.accept()
+                ports = self.port, *self._more_ports
+                port = ports[self.accepted % len(ports)]
                 self.accepted += 1
-                threading.Thread(target=self._serve, args=(near,), daemon=True).start()
+                threading.Thread(target=self._serve, args=(near, port), daemon=True).start()
 
-    def _serve(self, near):
-        with suppress(OSError), near, socket.create_connection(("127.0.0.1", self.port)) as far:
+    def _serve(self, near, port):
+        with suppress(OSError), near, socket.create_connection(("127.0.0.1", port)) as far:
             with self._lock:
                 if self.down:
                     return

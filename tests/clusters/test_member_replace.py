@@ -44,6 +44,9 @@ def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -
     repeated = f"m2 --peer-urls {three.peer_url} --peer-urls {victim.peer_url}"
     assert "belongs to the member m3" in refusal(cluster, repeated)
     assert "a running member uses" in refusal(cluster, f"m2 --data-dir {three.data}")
+    assert "there is no directory" in refusal(cluster, f"m2 --data-dir {victim.data}x")
+    assert "Correct --wal-dir" in refusal(cluster, f"m2 --data-dir {victim.data} --wal-dir {victim.data}")
+    assert "holds other files" in refusal(cluster, f"m2 --data-dir {victim.data}/member")
     copy = shutil.copytree(three.data, cluster.directory / "copy", ignore=shutil.ignore_patterns("*.tmp"))
     assert "belongs to the member m3" in refusal(cluster, f"m2 --data-dir {copy}")
     steps = shell(cluster, f"etcdctl member replace m2 --dry-run --data-dir {victim.data}").stdout

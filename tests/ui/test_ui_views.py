@@ -108,7 +108,7 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             tab.sees("0 alarms")
             dead = cluster.follower()
             dead.kill()
-            expect(tab.row(dead.client_url)).to_contain_text("unreachable")
+            expect(tab.row(dead.client_url)).to_contain_text("down")
             cluster.others(chosen, dead)[0].kill()
             tab.sees("The cluster has no quorum")
             expect(tab.button("Disarm")).to_have_count(0)

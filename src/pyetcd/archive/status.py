@@ -102,6 +102,7 @@ class ArchiveStatus:
 
     def report(self) -> dict[str, object]:
         return {
+            "member": f"{self._member.id:x}",
             "state": self._state(),
             "healthy": self._is_healthy(),
             "place": self._place,

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from pyetcd.doctor.checks import data, members, moving, serving, surroundings
+from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.doctor.findings import Finding, Report
 from pyetcd.explore.facts import Observed
 
@@ -58,8 +59,14 @@ def _gaps(observed: Observed) -> Iterator[str]:
         yield "Only the endpoints were examined: none gave the list of members."
     if observed.responding and not any(status.cluster_id for _, status in observed.responding):
         yield "The alarms are unknown: no member gave its status to this client."  # metrics stood in for it
+    hidden = [seen for seen in observed.members if not seen.status and observed.takes_part(seen)]
+    if hidden:
+        how = "was seen only through its peers" if len(hidden) == 1 else "were seen only through their peers"
+        causes = dict.fromkeys(seen.last.error for seen in hidden)
+        yield f"{names(hidden)} {how}: {'; '.join(causes)}."
+    unknown = [seen for seen in observed.members if observed.presence(seen) == "unknown"]
+    if unknown and observed.is_listed:
+        yield f"The state of {names(unknown)} is unknown: {UNSEEN}."
     for seen in observed.members:
-        if not seen.status and observed.takes_part(seen):
-            yield f"{seen.name} was seen only through its peers: {seen.last.error}."
-        elif seen.status and (not seen.metrics.families or seen.metrics.member_id not in (0, seen.member.id)):
+        if seen.status and (not seen.metrics.families or seen.metrics.member_id not in (0, seen.member.id)):
             yield f"The metrics of {seen.name} were not read: {seen.endpoint} serves none, or another's."

@@ -76,6 +76,9 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
     A single voter is hashed too, because that makes pyetcd verify its pages.
     """
     current = _current(observed)
+    if len(current) == 1 and len(observed.voters) > 1:
+        gap = f"{NOT_HASHED}: only {current[0].name} could be asked."
+        observed = replace(observed, unchecked=(*observed.unchecked, gap))
     if not current or (len(current) == 1 and current[0].is_go):
         return observed
     size = max(seen.status.db_size_in_use for seen in current if seen.status)

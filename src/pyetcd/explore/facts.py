@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 from pyetcd.client.admin_results import KvHash, Member, Status
 from pyetcd.client.errors import EtcdError
@@ -17,10 +18,15 @@ from pyetcd.proto.errors import DOES_NOT_VOTE
 CROWDED_SHARE = 0.8  # of the quota
 PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
 
+Presence = Literal["up", "down", "unknown"]
+
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One look at an endpoint. `error` says why the status or the read is missing."""
+    """One look at an endpoint. `status` and `metrics` are of one member.
+
+    `error` says why the status or the read is missing.
+    """
 
     status: Status | None = None
     metrics: Scrape = field(default_factory=Scrape)
@@ -31,6 +37,7 @@ class Sample:
     read_seconds: float | None = None  # of a linearizable read
     own_reads: int = 0  # which the next sample's metrics include
     progress: Mapping[int, int] = field(default_factory=dict)  # a leader's view of each member's last index
+    other_metrics: Scrape = field(default_factory=Scrape)  # if a balancer gave only another member's
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +48,7 @@ class Seen:
     endpoint: str = ""
     first: Sample = Sample()
     last: Sample = Sample()
+    is_balanced: bool = False  # several members have answered at this endpoint
 
     @property
     def hex_id(self) -> str:
@@ -125,6 +133,20 @@ class Seen:
         return seconds / count if seconds is not None and count else None
 
 
+def _peer_metrics(witness: Seen) -> Scrape:
+    """Return the metrics in which to look for connected peers. Those of any member will do."""
+    return witness.metrics if witness.metrics.families else witness.last.other_metrics
+
+
+def _vouches_for(witness: Seen, seen: Seen) -> bool:
+    """Whether a witness is connected to a member, or has had a read confirmed by it as the leader."""
+    if witness.status and witness.status.leader == seen.member.id and witness.last.read_seconds is not None:
+        return True
+    metrics = _peer_metrics(witness)
+    is_connected = metrics.whole("etcd_network_active_peers", Remote=seen.hex_id) > 0
+    return is_connected or 0 < metrics.member_id == seen.member.id
+
+
 def role_of(member_id: int, leader: int, is_learner: bool) -> str:
     if is_learner:
         return "learner"
@@ -175,11 +197,20 @@ class Observed:
 
     def is_running(self, seen: Seen, witnesses: Sequence[Seen] = ()) -> bool:
         """Whether a member responds here, or is connected to a witness. By default, every member is one."""
-        return seen.status is not None or any(
-            other.metrics.whole("etcd_network_active_peers", Remote=seen.hex_id) > 0
-            or 0 < other.metrics.member_id == seen.member.id
-            for other in witnesses or self.members
-        )
+        return seen.status is not None or any(_vouches_for(each, seen) for each in witnesses or self.members)
+
+    def presence(self, seen: Seen) -> Presence:
+        """Tell whether a member runs. It is down only if it never started, or if its peers miss it.
+
+        A failed connection from here proves nothing, because this client may come through a tunnel.
+        """
+        if self.is_running(seen):
+            return "up"
+        if not seen.member.name:
+            return "down"
+        witnesses = [each for each in self.members if each.serves] or self.members
+        families = (name for each in witnesses for name in _peer_metrics(each).families)
+        return "down" if self.is_listed and any(name.startswith("etcd_") for name in families) else "unknown"
 
     def takes_part(self, seen: Seen) -> bool:
         """A voter that responds must serve. One that is out of reach must be connected to the leader."""

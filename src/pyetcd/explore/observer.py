@@ -5,6 +5,8 @@ Rules that hold here:
 * Only a login enters the log. Alarms come from each member's status, because listing them is a proposal.
 * The client's own endpoints come first, because advertised URLs are often out of reach. Credentials that
   were given for TLS never go to a plain URL.
+* A sample belongs to the member that gave it. Behind a balancer, each connection may reach another member, so
+  the metrics are fetched until they are those of the member that gave the status.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ REQUEST_SECONDS = 2.0
 SILENCE_SECONDS = 5.0
 REFUSED = "connection refused"
 SOME_LEADER = -1  # a follower's metrics say whether it knows a leader, but not which
+_REFETCHES_MAX = 10  # of metrics, for one sample
 
 
 class Observer:
@@ -70,7 +73,7 @@ class Observer:
     def latest(self) -> Observed:
         """Return what is known, without a request."""
         with self._sampled:
-            given = tuple(each.seen_as(self._member_at(each)) for each in self._given)
+            given = tuple(self._seen_at(each, self._member_at(each)) for each in self._given)
             members = tuple(map(self._seen, self._members))
         return Observed(time.time(), members or given, bool(members), endpoints=given)
 
@@ -110,7 +113,7 @@ class Observer:
             votes = Counter(status.cluster_id for status, _ in told)
             status, members = max(told, key=lambda t: (votes[t[0].cluster_id], t[0].raft_applied_index))
             self._cluster_id, self._members = status.cluster_id, sorted(members, key=lambda each: each.name)
-        missing = [each for each in self._members if self._finds_members and not self._serving(each)]
+        missing = [each for each in self._members if self._finds_members and not self._has_own_endpoint(each)]
         urls = {url for each in missing for url in each.client_urls if self._may_use(Target(url))}
         added = {url: _Endpoint(self._client.at(url)) for url in sorted(urls - self._endpoints.keys())}
         self._endpoints |= added
@@ -127,8 +130,13 @@ class Observer:
             return status.member_id == member.id and len(cluster_ids) < 2
         return any(Target(url).name == Target(endpoint.url).name for url in member.client_urls)
 
-    def _serving(self, member: Member) -> _Endpoint | None:
-        return next((e for e in self._endpoints.values() if e.last.status and self._is_at(member, e)), None)
+    def _serving(self, member: Member) -> list[_Endpoint]:
+        """Return the endpoints at which a member has answered, balancers last."""
+        found = [each for each in self._endpoints.values() if each.last.status and self._is_at(member, each)]
+        return sorted(found, key=lambda each: each.is_balanced)
+
+    def _has_own_endpoint(self, member: Member) -> bool:
+        return any(not each.is_balanced for each in self._serving(member))
 
     def _member_at(self, endpoint: _Endpoint) -> Member:
         """An endpoint that is no listed member's gets a stand-in, which is named after it."""
@@ -137,9 +145,19 @@ class Observer:
         stand_in = Member(id, url, [], [url], is_learner)
         return next((each for each in self._members if self._is_at(each, endpoint)), stand_in)
 
+    def _seen_at(self, endpoint: _Endpoint, member: Member) -> Seen:
+        """Pair an endpoint's last two samples, if one member gave both."""
+        first = last = endpoint.last
+        old, new = endpoint.before.status, last.status
+        if old and new and old.member_id == new.member_id:
+            own_reads = sum(each.before.own_reads for each in {endpoint, *self._serving(member)})
+            first = replace(endpoint.before, own_reads=own_reads)
+        return Seen(member, endpoint.url, first, last, is_balanced=endpoint.is_balanced)
+
     def _seen(self, member: Member) -> Seen:
-        if endpoint := self._serving(member):
-            return endpoint.seen_as(member)
+        serving = self._serving(member)
+        if serving:
+            return self._seen_at(serving[0], member)
         why = "it advertises no URL that this client may use" if self._finds_members else "it was not asked"
         for url, each in self._endpoints.items():
             if url in member.client_urls or self._is_at(member, each):
@@ -156,17 +174,14 @@ class _Endpoint:
         self.url = client.endpoints[0]
         self.before = self.last = Sample()
         self.is_busy = False
+        self.is_balanced = False
         self.asked_at = 0.0
         self._token = ""  # of the previous sample; root's adds users and prefixes to the metrics
-
-    def seen_as(self, member: Member) -> Seen:
-        old, new = self.before.status, self.last.status
-        is_same = old and new and old.member_id == new.member_id
-        return Seen(member, self.url, self.before if is_same else self.last, self.last)
 
     def sample(self, seconds: float, with_progress: bool) -> Sample:
         """Metrics replace the status where a login is impossible: at a learner, or without a leader."""
         config = self.client.config
+        deadline = time.monotonic() + seconds
         try:
             metrics = scrape(config.targets[0], config.tls, seconds, self._token)
         except Unknown as error:
@@ -178,12 +193,13 @@ class _Endpoint:
         if config.user and not self._token and sample.status and is_closed:
             return sample
         try:
-            sample = replace(sample, status=self._status(sample.status))
+            told = self._status(sample.status)
+            sample = self._with_metrics_of(told.member_id, replace(sample, status=told), deadline)
             self._token = self.client.auth.token()
-            if sample.status and not sample.status.is_learner:  # a learner serves none of the rest
+            if not told.is_learner:  # a learner serves none of the rest
                 listed = self.client.cluster.members(serializable=True)  # a proxy lists itself, without an ID
                 sample = replace(sample, members=[each for each in listed if each.id])
-                if with_progress and metrics.whole("etcd_server_is_leader"):
+                if with_progress and sample.metrics.whole("etcd_server_is_leader"):
                     sample = replace(sample, progress=self._progress(seconds))
                 sample = self._with_read(sample, seconds)
         except EtcdError as error:
@@ -191,6 +207,26 @@ class _Endpoint:
             text = str(error).removeprefix("etcd is unavailable: ")
             return replace(sample, status=status, error=text, failure=error)
         return sample
+
+    def _with_metrics_of(self, member_id: int, sample: Sample, deadline: float) -> Sample:
+        """Fetch the metrics again until they are this member's. If they never are, set them apart.
+
+        A failed fetch is repeated once, because a balancer may have chosen a member that is down.
+        """
+        config = self.client.config
+        for _ in range(_REFETCHES_MAX):
+            self.is_balanced |= sample.metrics.member_id not in (0, member_id)
+            seconds = deadline - time.monotonic()
+            if sample.metrics.member_id == member_id or seconds <= 0:
+                break
+            with suppress(Unknown):
+                metrics = scrape(config.targets[0], config.tls, seconds, self._token)
+                sample = replace(sample, metrics=metrics, at=time.monotonic())
+            if not sample.metrics.member_id and not self.is_balanced:
+                break
+        if sample.metrics.member_id in (0, member_id):
+            return sample
+        return replace(sample, metrics=Scrape(), other_metrics=sample.metrics)
 
     def _status(self, in_metrics: Status | None) -> Status:
         try:

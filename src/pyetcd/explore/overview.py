@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Unavailable
-from pyetcd.explore.facts import Observed, Seen, role_of
+from pyetcd.explore.facts import Observed, Presence, Seen, role_of
 from pyetcd.explore.metrics import PUTS
 from pyetcd.explore.observer import Observer
 from pyetcd.explore.work import Refused
@@ -17,7 +17,7 @@ class MemberState:
     """Sizes are in bytes, and unknown values are None.
 
     `role` is `leader`, `follower`, `learner`, `no leader` or `unreachable`. `raft_lag` counts the committed
-    entries that the member has not applied.
+    entries that the member has not applied. An unreachable member's `presence` is what its peers tell.
     """
 
     id: int
@@ -35,6 +35,7 @@ class MemberState:
     reads_per_second: float | None = None
     error: str = ""
     is_learner: bool = False
+    presence: Presence = "unknown"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,9 @@ class Monitor(Observer):
         for look in self.latest, self.glance:
             for seen in look().members:
                 if seen.status and seen.member.id == member_id:
-                    return self.client_at(seen.endpoint)
+                    client = self.client_at(seen.endpoint)
+                    if not seen.is_balanced or client.maintenance.status().member_id == member_id:
+                        return client
         raise Refused(f"member {member_id:x} does not respond")
 
     def overview(self) -> Overview:
@@ -74,7 +77,7 @@ def overview_of(observed: Observed) -> Overview:
         sample = observed.endpoints[0].last
         raise sample.failure or Unavailable(sample.error or "no member responds")
     newest = max(statuses, key=lambda status: (status.raft_term, status.raft_index, status.leader))
-    members = [_state(seen, newest.raft_index) for seen in observed.members]
+    members = [_state(seen, observed.presence(seen), newest.raft_index) for seen in observed.members]
     puts = [each.puts_per_second for each in members if each.puts_per_second is not None]
     reads = [each.reads_per_second for each in members if each.reads_per_second is not None]
     return Overview(
@@ -89,11 +92,13 @@ def overview_of(observed: Observed) -> Overview:
     )
 
 
-def _state(seen: Seen, commit_index: int) -> MemberState:
+def _state(seen: Seen, presence: Presence, commit_index: int) -> MemberState:
     member, status = seen.member, seen.status
     who = member.id, member.name, seen.endpoint or next(iter(member.client_urls), "")
     if status is None:
-        return MemberState(*who, "unreachable", error=seen.last.error, is_learner=member.is_learner)
+        return MemberState(
+            *who, "unreachable", error=seen.last.error, is_learner=member.is_learner, presence=presence
+        )
     return MemberState(
         *who,
         role_of(member.id, status.leader, status.is_learner),
@@ -107,4 +112,5 @@ def _state(seen: Seen, commit_index: int) -> MemberState:
         puts_per_second=seen.rate(PUTS),
         reads_per_second=seen.reads_per_second,
         is_learner=status.is_learner,
+        presence=presence,
     )

@@ -52,8 +52,11 @@ def reports(context: Context) -> object:
         return {"name": seen.name, **{topic: _entry(context, seen, topic) for topic in NEEDS}}
 
     def ask_all() -> object:
+        observed = latest(context)
+        # The findings already name the members that are merely out of reach.
+        members = [seen for seen in observed.members if seen.status or observed.presence(seen) == "down"]
         with ThreadPoolExecutor() as pool:
-            return list(pool.map(ask, latest(context).members))
+            return list(pool.map(ask, members or observed.members))
 
     return context.reports.get(ask_all, REPORTS_SECONDS)
 
@@ -68,9 +71,12 @@ def _entry(context: Context, seen: Seen, topic: str) -> dict[str, object]:
         found = heavy_connections(seen)
         return {"report": [each._asdict() | {"weight": each.weight, "waits": each.waits} for each in found]}
     try:
-        return _as_root(context, context.monitor.client_at(seen.endpoint), *PATHS[topic])
+        entry = _as_root(context, context.monitor.client_at(seen.endpoint), *PATHS[topic])
     except (Unknown, EtcdError) as error:
         return {"problem": cause_of(str(error))}
+    if seen.is_balanced:  # the answer may be any member's
+        entry["source"] = f"a member behind {seen.endpoint}"
+    return entry
 
 
 def _as_root(context: Context, client: Client, path: str, field: str) -> dict[str, object]:

@@ -41,6 +41,7 @@ voter. After an interruption, run it again.
             Flag("peer-urls", "strings", [], "the new member's peer URLs (default: the old ones)"),
             text("old-id", "", "do nothing if the member no longer has this hexadecimal ID"),
             Flag("max-learners", "int", 0, "the members' limit, if it is not on their command line"),
+            switch("ignore-unknown", "go on even if it cannot be seen from here which members run"),
             switch("dry-run", "check everything and print the steps, but change nothing"),
         ],
     )

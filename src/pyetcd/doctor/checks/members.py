@@ -22,19 +22,25 @@ def quorum(observed: Observed) -> Iterator[Finding]:
     evidence = tuple(map(absence, absent))
     needed = len(voters) // 2 + 1
     margin = len(voters) - len(absent) - needed
+    has_unknown = any(observed.presence(seen) == "unknown" for seen in absent)
+    # If a majority responds here, then the silence of another member is hardly due to a tunnel.
+    sees_too_few = has_unknown and sum(seen.serves for seen in voters) < needed
     if not any(seen.status for seen in observed.members):
         cure = ("# Check --endpoints and the TLS flags, and whether the members run.",)
         yield Finding("quorum", "critical", "No member responds.", evidence, cure)
     elif not any(seen.serves or (seen.member.is_learner and seen.knows_leader) for seen in observed.members):
         summary = "The cluster has no quorum, so it serves no writes."
         yield Finding("quorum", "critical", summary, evidence, _LOST)
-    elif not observed.is_listed or margin < 0:  # a read has proved the quorum, or only learners respond
+    elif not observed.is_listed or margin < 0 or sees_too_few:
+        # A read has proved the quorum, or only learners respond.
         cure = ("# Name all voters in --endpoints, by addresses that work from here.",)
         yield Finding("quorum", "warning", "The quorum's margin is unknown.", evidence, cure)
     elif absent:
         left = f"It survives {counted(margin, 'more failure')}." if margin else "One more failure stops it."
         summary = f"The cluster works with {len(voters) - len(absent)} of {len(voters)} voters. {left}"
-        lost = [seen for seen in absent if seen.abstains or not observed.is_running(seen)]
+        if has_unknown:
+            summary = f"Only {len(voters) - len(absent)} of {len(voters)} voters are known to work."
+        lost = [seen for seen in absent if seen.abstains or observed.presence(seen) == "down"]
         cures = replacing(observed, lost)
         advice = "# Start the member, or mend its network." + " If its data is lost or damaged:" * bool(lost)
         yield Finding("quorum", "warning" if margin else "critical", summary, evidence, (advice, *cures))
@@ -48,7 +54,7 @@ def learners(observed: Observed) -> Iterator[Finding]:
     for seen in observed.members:
         if not seen.member.is_learner or seen.is_shadow or not observed.is_listed:
             continue
-        if not observed.takes_part(seen):
+        if not observed.takes_part(seen) and observed.presence(seen) != "unknown":
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
             choice = ("# Start it, or:", removal(seen))
             yield Finding("learners", "warning", summary, (absence(seen),), choice)

@@ -70,6 +70,9 @@ def _verdict(observed: Observed, shadow: Seen) -> Finding:
     if shadow.metrics.value("pyetcd_shadow_comparisons_total") is None:
         summary = f"The trial has no verdict, because {shadow.name} does not report."
         why = shadow.last.error or f"{shadow.endpoint} serves no metrics"
+        if not shadow.status and observed.presence(shadow) != "down":
+            cure = ("# Add an address of the shadow that works from here to --endpoints.",)
+            return Finding("trial", "warning", summary, (why,), cure)
         return Finding("trial", "warning", summary, (why,), ("# Its log says why if it has stopped.", *end))
     comparisons, differences, revisions = (
         shadow.metrics.whole(f"pyetcd_shadow_{name}_total")

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pyetcd.explore.facts import Observed, Seen
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
+UNSEEN = "no member in reach serves /metrics, which would list its connected peers"
 
 
 def counted(count: int, noun: str, plural: str = "") -> str:
@@ -70,6 +71,6 @@ def replacing(observed: Observed, members: Sequence[Seen]) -> Iterator[str]:
     for other in observed.members:
         if members and other.member.is_learner and other not in members:
             yield f"# The learner {other.name} must be promoted or removed first, unless two are allowed."
-            if not observed.is_running(other):
+            if observed.presence(other) == "down":
                 yield removal(other)
     yield from (replacement(seen) if seen.member.name else removal(seen) for seen in members)

@@ -24,13 +24,16 @@ export const statusLine = h("small.status");
 const beats = new EventTarget();
 let servedAt; // when the cluster last worked
 
-export const isUp = (member) => member.role !== "unreachable";
+export const isUp = (member) => member.presence === "up";
+export const problemCount = (findings) => `${findings.length ? plural(findings.length, "problem") : "No problem"} found.`;
 
 export function health() {
   const latest = pulse.samples.at(-1);
   if (pulse.trouble) return [pulse.trouble.state, "bad"];
   if (!latest) return ["Connecting", "plain"];
   const [state, tone] = STATES[latest.report.state];
+  const hasUnknown = latest.members.some((each) => each.presence === "unknown");
+  if (hasUnknown && tone === "warn" && latest.report.findings.every((each) => each.check === "quorum")) return ["Partly unknown", tone];
   return [URGENT[latest.report.findings[0]?.check] ?? state, tone];
 }
 

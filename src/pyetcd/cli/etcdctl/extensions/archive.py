@@ -17,6 +17,7 @@ from pyetcd.explore.metrics import Unknown, fetch
 from pyetcd.net.endpoints import Target
 
 POLL_SECONDS = 0.2
+_ATTEMPTS_MAX = 100  # to meet one member again behind a balancer
 OFF: dict[str, object] = {"state": "off"}
 DETAILS = {
     "timeline": "{timeline}",
@@ -72,7 +73,7 @@ def _await_base(endpoint: str, settings: Settings, token: str, before: dict[str,
     while True:
         time.sleep(POLL_SECONDS)
         try:
-            report, token = _report_and_token(endpoint, settings, token)
+            report, token = _report_from(before.get("member"), endpoint, settings, token)
         except Unknown as error:
             raise Exit(ERROR, f"lost {endpoint} before the base was complete ({error})") from None
         if not report.get("base_pending"):
@@ -87,6 +88,17 @@ def _await_base(endpoint: str, settings: Settings, token: str, before: dict[str,
         emit(_text({endpoint: report}, "json"))
     else:
         emit(f"Archived a base at {report['last_base']} in timeline {report['timeline']}.\n")
+
+
+def _report_from(
+    member: object, endpoint: str, settings: Settings, token: str
+) -> tuple[dict[str, object], str]:
+    """Ask until this member answers, because the endpoint may be a balancer. Raises Unknown."""
+    for _ in range(_ATTEMPTS_MAX):
+        report, token = _report_and_token(endpoint, settings, token)
+        if report.get("member") == member:
+            return report, token
+    raise Unknown("only other members answer there")
 
 
 def report_of(endpoint: str, settings: Settings) -> dict[str, object]:

@@ -30,7 +30,7 @@ from pyetcd.cluster.datadir import DataDir, move_aside
 from pyetcd.cluster.identity import salvage_identity
 from pyetcd.doctor import Effort, Observed, observe
 from pyetcd.doctor.checks.members import release
-from pyetcd.doctor.checks.wording import names
+from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.explore import Refused, key_text, rights
 from pyetcd.explore.metrics import Unknown, debug_variables, text_at
 from pyetcd.net.endpoints import Target
@@ -98,7 +98,7 @@ class _Replacement:
             _say(f"{self._name} does not have the ID {old_id}, so it has been replaced already.")
             return
         observed = observe(self._client, Effort.LIGHT, seconds=0)
-        old = self._old_member(members, observed)
+        old = self._old_member(members, observed, was_voter=bool(noted) and LEARNER not in noted)
         if old is not None:
             self._urls = given_urls or old.peer_urls
         # After an earlier run, a learner of that name is the new member, whatever the old one was.
@@ -128,8 +128,11 @@ class _Replacement:
         with suppress(OSError):
             note.unlink()
 
-    def _old_member(self, members: list[Member], observed: Observed) -> Member | None:
-        """Return the member to remove, or None if an earlier run has done that. Raises Refused."""
+    def _old_member(self, members: list[Member], observed: Observed, *, was_voter: bool) -> Member | None:
+        """Return the member to remove, or None if an earlier run has done that. Raises Refused.
+
+        `was_voter` says that an earlier run has begun to replace a voter of this name.
+        """
         named = [member for member in members if member.name == self._name]
         if len(named) > 1:
             raise Refused(f"several members are named {self._name}; use `member remove` with an ID")
@@ -143,13 +146,23 @@ class _Replacement:
         [old] = named
         if shadows.is_shadow(old.name, old.is_learner):
             raise Refused(f"{self._name} is a shadow, whose trial would begin anew; use `member remove`")
-        if not observed.is_listed:
-            raise _unchanged(f"it is unknown whether {self._name} is running")
-        if not any(observed.is_running(seen) for seen in observed.members if seen.member.id == old.id):
+        listed = [seen for seen in observed.members if seen.member.id == old.id]
+        presence = observed.presence(listed[0]) if listed else "unknown"
+        if presence == "down":
+            return old
+        if presence == "unknown" and not (was_voter and old.is_learner):
+            self._refuse_unknown(self._name, "it is stopped and the other voters run")
             return old
         if old.is_learner and old == self._new_member(members):
             return None
         raise Refused(f"{self._name} is running. Stop it first, unless it has been replaced already")
+
+    def _refuse_unknown(self, whose: str, assumption: str) -> None:
+        if not self._call.on("ignore-unknown"):
+            raise _unchanged(
+                f"the state of {whose} is unknown: there is no response, and {UNSEEN}. "
+                f"If you know that {assumption}, pass --ignore-unknown"
+            )
 
     def _new_member(self, members: list[Member]) -> Member | None:
         return next((member for member in members if set(member.peer_urls) & set(self._urls)), None)
@@ -168,10 +181,13 @@ class _Replacement:
         absent = [seen for seen in voters if not observed.is_running(seen)]
         needs_all = any(release(status.version) < (3, 7) for _, status in observed.responding)
         has_margin = len(voters) - len(absent) > (len(voters) + 1) // 2 and not needs_all
-        if absent and not has_margin and any(seen.metrics.families for seen in others):
-            raise _unchanged(
-                f"the cluster adds no member without {names(absent)}. Start or remove that first"
-            )
+        if absent and not has_margin:
+            down = [seen for seen in absent if observed.presence(seen) == "down"]
+            if down:
+                raise _unchanged(
+                    f"the cluster adds no member without {names(down)}. Start or remove that first"
+                )
+            self._refuse_unknown(names(absent), "the other voters run")
         learners = [seen for seen in others if seen.member.is_learner]
         if learners and not (old and old.is_learner) and len(learners) >= self._max_learners(observed):
             raise _unchanged(
@@ -292,6 +308,9 @@ def _check_directory(place: DataDir, cluster_id: int, others: list[Member]) -> N
     """Raise Refused if the data or the log is in use or another member's. Damage may hide whose it is."""
     files, strangers = OsFiles(), {each.id: key_text(each.name.encode()) for each in others}
     try:
+        _check_path("--data-dir", place.path, "member*")
+        if place.wal_dir:
+            _check_path("--wal-dir", place.wal_dir, "*.wal*", "[01].tmp*")
         _check_unused(files, place)
         for part in DataDir(place.path), DataDir(place.wal, place.wal):
             owner = salvage_identity(files, part)
@@ -301,6 +320,17 @@ def _check_directory(place: DataDir, cluster_id: int, others: list[Member]) -> N
                 raise _unchanged(f"{part.path} belongs to the member {strangers[owner.member_id]}")
     except OSError as error:
         raise _unchanged(f"{place.path} cannot be opened: {error}") from None
+
+
+def _check_path(flag: str, path: str, *patterns: str) -> None:
+    """Raise Refused if a path looks mistyped: it must be empty, or have a name that fits a pattern."""
+    directory = Path(path)
+    remedy = f"Correct {flag}, or leave it out if nothing is left there"
+    if not directory.is_dir():
+        raise _unchanged(f"there is no directory {path}. {remedy}")
+    entries = [each for each in directory.iterdir() if each.name != "lost+found"]
+    if entries and not any(each.match(pattern) for each in entries for pattern in patterns):
+        raise _unchanged(f"{path} holds other files than a member's. {remedy}")
 
 
 def _check_unused(files: OsFiles, place: DataDir) -> None:

@@ -128,7 +128,10 @@ class ClusterView:
             if each.status is None:
                 known = {title: width for title, width in widths.items() if title in cells}
                 why = f"no status: {each.last.error}" if each.last.error else "waiting for an answer"
-                lines.append((BAD, GAP.join([_aligned(cells, known), _escaped(why)])))
+                style = BAD
+                if not each.endpoint and self._observed.presence(each) == "up":
+                    style, why = PLAIN, "up, but out of reach from here"
+                lines.append((style, GAP.join([_aligned(cells, known), _escaped(why)])))
             else:
                 lines.append((STRONG if each.role == "leader" else PLAIN, _aligned(cells, widths)))
         return lines

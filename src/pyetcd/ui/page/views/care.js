@@ -3,7 +3,7 @@
 import { call } from "../api.js";
 import { h, update } from "../dom.js";
 import { duration, size } from "../format.js";
-import { onPulse, pulse } from "../pulse.js";
+import { onPulse, problemCount, pulse } from "../pulse.js";
 import { badge, button, card, empty, facts, table } from "../widgets.js";
 import { every } from "../work.js";
 
@@ -26,7 +26,7 @@ export function findingsCard(signal) {
   return card("Findings", [when, button("Check thoroughly", () => call("findings", { thorough: true }, signal))], body);
 }
 
-function findings({ verdict, findings, notes, unchecked }, opened) {
+function findings({ findings, notes, unchecked }, opened) {
   const finding = ({ check, severity, summary, evidence, cure }) =>
     h(
       "details.finding",
@@ -39,7 +39,7 @@ function findings({ verdict, findings, notes, unchecked }, opened) {
       cure.length > 0 && h("pre", cure.join("\n")),
     );
   return [
-    h("p.padded.muted", verdict),
+    h("p.padded.muted", problemCount(findings)),
     h("div", [...findings, ...notes].map(finding)),
     unchecked.map((sentence) => h("small.finding", sentence)),
   ];
@@ -54,7 +54,7 @@ export function reportCards(signal) {
   every(REPORTS_MS, signal, async () => {
     const members = await call("reports", {}, signal).catch(() => null); // the banner says why
     for (const { name, draw, body } of parts) {
-      const told = members?.filter((each) => each[name].report).map((each) => [each.name, each[name].report]);
+      const told = members?.filter((each) => each[name].report).map((each) => [each[name].source ?? each.name, each[name].report]);
       update(body, members ? [told.length > 0 && draw(told), missing(members, name)] : empty("Unknown."));
     }
   });

@@ -4,7 +4,7 @@ import { call } from "../api.js";
 import { dialog } from "../dialogs.js";
 import { h, svg, update } from "../dom.js";
 import { number, percent, plural, size } from "../format.js";
-import { health, isUp, onPulse, pulse } from "../pulse.js";
+import { health, isUp, onPulse, problemCount, pulse } from "../pulse.js";
 import { href } from "../routes.js";
 import {
   badge,
@@ -26,22 +26,31 @@ import {
 import { download } from "../work.js";
 import { findingsCard, reportCards } from "./care.js";
 
-const ROLE_TONES = { leader: "accent", "no leader": "warn", unreachable: "bad" };
+const ROLE_TONES = { leader: "accent", "no leader": "warn", down: "bad" };
 const NEARLY_FULL = 0.8;
 
 const nameOf = (member) => member.name || member.id;
+const isInReach = (member) => member.role !== "unreachable";
 const milliseconds = (seconds) => (seconds == null ? "–" : `${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`);
 
 const COLUMNS = [
   ["Member", (member) => h("div", h("b", nameOf(member)), h("small", member.endpoint), h("small", member.id))],
-  ["Role", (member) => badge(member.role, ROLE_TONES[member.role])],
+  ["Role", (member) => badge(roleOf(member), ROLE_TONES[roleOf(member)])],
   ["Version", (member) => member.version || "–"],
   ["Database", database],
   ["Raft lag", (member) => number(member.raft_lag), ".number"],
   ["Read", (member) => milliseconds(member.read_seconds), ".number"],
   ["Fsync", (member) => milliseconds(member.fsync_seconds), ".number"],
-  ["", (member) => isUp(member) && memberActions(member)],
+  ["", (member) => isInReach(member) && memberActions(member)],
 ];
+
+/** Of a member out of reach, this tells what the others know. */
+function roleOf(member) {
+  if (isInReach(member)) return member.role;
+  if (!isUp(member)) return member.presence;
+  if (member.is_learner) return "learner";
+  return member.id === pulse.samples.at(-1).leader ? "leader" : "follower";
+}
 
 function database({ db_size, db_size_in_use: used, quota }) {
   if (!db_size) return "–";
@@ -67,13 +76,19 @@ export function clusterView(_, signal) {
 /** A blind page keeps the members' names, and nothing that may have changed. */
 function overview(samples, isBlind) {
   const { cluster_id, leader, term, revision, alarms, members, report } = samples.at(-1);
-  const up = members.filter(isUp);
+  const unseen = members.filter((each) => each.presence === "unknown").length;
+  const counts = [
+    `${members.filter(isUp).length} of ${plural(members.length, "member")} up`,
+    unseen > 0 && `${unseen} unknown`,
+    plural(alarms.length, "alarm"),
+  ].filter(Boolean);
   const leading = members.find((member) => leader && member.id === leader);
-  const largest = up.toSorted((a, b) => b.db_size - a.db_size)[0];
+  const largest = members.filter(isInReach).toSorted((a, b) => b.db_size - a.db_size)[0];
   const [state, tone] = health();
   const status = (detail) => ["Status", h(`span.health.${tone}`, state), detail];
   const raised = report.findings.filter((each) => each.check === "alarms");
-  const absences = members.filter((each) => each.error).map((each) => `${nameOf(each)} does not respond: ${each.error}`);
+  const down = members.filter((each) => each.presence === "down");
+  const absences = down.map((each) => `${nameOf(each)} does not respond: ${each.error}`);
   const unknown = ({ id, name, endpoint }) => ({ id, name, endpoint, role: "unknown" });
 
   if (isBlind) {
@@ -96,7 +111,7 @@ function overview(samples, isBlind) {
       absences.map((sentence) => notice("warn", sentence)),
     ),
     figures(
-      status(`${up.length} of ${plural(members.length, "member")} up, ${plural(alarms.length, "alarm")}. ${report.verdict}`),
+      status(`${counts.join(", ")}. ${problemCount(report.findings)}`),
       ["Leader", leading ? nameOf(leading) : "None", `term ${number(term)}`],
       ["Revision", revision, "of the latest change"],
       [
@@ -111,7 +126,9 @@ function overview(samples, isBlind) {
 
 function rates(samples) {
   const of = (name) => samples.map((each) => each[name]);
-  return h("div.columns", chart("Puts per second", of("puts_per_second")), chart("Reads per second", of("reads_per_second")));
+  const { members } = samples.at(-1);
+  const where = members.every(isInReach) ? "" : ` at ${members.filter(isInReach).map(nameOf).join(", ")}`;
+  return h("div.columns", chart("Puts per second", of("puts_per_second")), chart(`Reads per second${where}`, of("reads_per_second")));
 }
 
 function chart(title, samples) {
@@ -134,12 +151,15 @@ function chart(title, samples) {
   );
 }
 
+// Only the leader can hand over its role.
+const reachesLeader = () => pulse.samples.at(-1).members.some((each) => each.role === "leader");
+
 // `update` keeps an equal button with its old handler, so the element names the member.
 const memberActions = (member) =>
   h(
     "div.row.end",
     { "data-member": `${member.id} ${member.role}` },
-    member.role === "follower" && writeButton("Make leader", () => moveLeader(member)),
+    member.role === "follower" && reachesLeader() && writeButton("Make leader", () => moveLeader(member)),
     writeButton("Defragment", () => defragment(member)),
   );
 
@@ -183,7 +203,7 @@ const disarm = () =>
   });
 
 function snapshot({ members, leader }) {
-  const names = Object.fromEntries(members.filter(isUp).map((member) => [member.id, nameOf(member)]));
+  const names = Object.fromEntries(members.filter(isInReach).map((member) => [member.id, nameOf(member)]));
   const fileName = `snapshot-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.db`;
   dialog({
     title: "Save a snapshot",
