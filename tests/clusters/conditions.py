@@ -112,7 +112,7 @@ class EndingCertificate(Condition):
 
     def prepare(self) -> None:
         authority = Authority(self.cluster.directory / "authority", days=100)
-        cert, key = authority.issue("member", ["127.0.0.1"], days=(-1, 20))
+        cert, key = authority.issue("member", ["127.0.0.1"], days=(-300, 20))
         urls = f"{self.victim.client_url},https://127.0.0.1:{free_port()}"
         self.victim.kind = OURS
         self.victim.flags |= {"cert-file": str(cert), "key-file": str(key), "listen-client-urls": urls}

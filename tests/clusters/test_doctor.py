@@ -223,7 +223,7 @@ def test_a_certificate_that_ends_soon_is_found_at_a_go_member(tmp_path: Path) ->
     authority = Authority(tmp_path / "authority")
     cluster = Secured(tmp_path, [GO, GO, GO], peer_trusted_ca_file=authority.ca, unsafe_no_fsync=True)
     for member, days in zip(cluster.members, (100, 20, 100), strict=True):
-        cert, key = authority.issue(member.name, ["127.0.0.1"], days=(-1, days))
+        cert, key = authority.issue(member.name, ["127.0.0.1"], days=(-300, days))
         member.flags |= {"peer-cert-file": str(cert), "peer-key-file": str(key)}
     with cluster:
         finding = found(cluster, "certificates")["certificates"]
@@ -242,14 +242,14 @@ def test_a_member_that_demands_client_certificates_is_examined_in_full(tmp_path:
     program = go_program("etcd") if kind == GO else None
     with closing(TlsServer(program, tmp_path / "member", unsafe_no_fsync="true", **tls)) as server:
 
-        def report(days: int) -> tuple[list[str], list[str]]:
-            own, own_key = authority.issue("admin", days=(-1, days))
+        def report(days: int, age_days: int = 300) -> tuple[list[str], list[str]]:
+            own, own_key = authority.issue("admin", days=(-age_days, days))
             flags = [f"--cacert={authority.ca}", f"--cert={own}", f"--key={own_key}", "--command-timeout=30s"]
             command = [BIN / "etcdctl", "doctor", "-w", "json", f"--endpoints={server.client_url}", *flags]
             told = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout)
             return [each["summary"] for each in told["findings"]], told["unchecked"]
 
-        assert report(100) == ([], [])
+        assert report(100) == report(1, age_days=1) == ([], [])
         assert report(5) == (["The certificate CN=admin expires in 4 days."], [])
 
 
@@ -257,7 +257,7 @@ def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -
     authority = Authority(tmp_path / "an authority", days=100)
     cert, key = authority.issue("server", ["127.0.0.1"], days=(-1, 100))
     flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "bcrypt_cost": 4}
-    flags |= {"unsafe_no_fsync": "true", "quota_backend_bytes": 1_000_000}
+    flags |= {"client_cert_auth": "true", "unsafe_no_fsync": "true", "quota_backend_bytes": 1_000_000}
     with closing(TlsServer(go_program("etcd"), tmp_path / "member", **flags)) as server:
         tls = {
             "endpoints": server.client_url,
@@ -287,6 +287,10 @@ def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -
             variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "PASSWORD": "secret"}
             subprocess.run(["bash", "-ec", cure], env=variables, check=True)
             assert examine(client, seconds=0).state == "healthy"
+        with pyetcd.connect(**tls) as client:  # the certificate names no user
+            report = examine(client, seconds=0)
+        assert report.state == "healthy"
+        assert "log in with --user" in report.unchecked[-1]
 
 
 def test_a_prefix_quota_is_not_taken_for_an_autopilot_that_compacts(start: Start) -> None:
@@ -351,6 +355,8 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
     assert report_on(cluster, "guest:secret").unchecked == (
         "The hashes were not compared: etcdserver: permission denied "
         "(user 'guest' lacks a permission for HashKV).",
+        "The roles were not read: etcdserver: permission denied "
+        "(user 'guest' lacks a permission for RoleList).",
     )
     assert "root role" in shell(cluster, "etcdctl member replace m3 --user guest:secret").stderr
     assert shell(cluster, "etcdctl doctor --user root:wrong").returncode == 3

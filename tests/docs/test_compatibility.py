@@ -34,7 +34,8 @@ OF_REFUSALS = {
     "pyetcd_wire_refusals_total",
     "pyetcd_flow_control_total",
 }  # appear with their first row
-OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds"}  # appears with TLS
+# These appear with TLS.
+OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds", "pyetcd_certificate_lifetime_seconds"}
 NOT_THIS_METHOD = 501  # the gateway's status for a GET of a known path
 WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warning
 

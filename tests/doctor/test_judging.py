@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.client.admin_results import KvHash, Member, Status
+from pyetcd.client.admin_results import KvHash, Member, Permission, Status
 from pyetcd.doctor import Finding, Observed, judge
 from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
 from pyetcd.explore.facts import Certificate, Sample, Seen
@@ -315,7 +315,10 @@ def test_one_sample_does_not_show_that_a_member_is_at_rest() -> None:
 
 def test_a_load_balancer_may_give_the_metrics_of_a_member_out_of_reach() -> None:
     report = judge(Observed(NOW, (member(1, 'etcd_server_id{server_id="3"} 1'), member(2), HIDDEN)))
-    assert report.verdict.startswith("No problem found. The metrics of m1 were not read. m3 was seen only")
+    assert (
+        report.verdict
+        == "No problem found. m3 was seen only through its peers. The metrics of m1 were not read."
+    )
 
 
 def test_an_entry_that_others_have_committed_is_no_stall() -> None:
@@ -329,3 +332,54 @@ def test_a_check_that_failed_once_does_not_keep_the_ui_degraded() -> None:
     assert report_on(context, Observed(NOW, three()))["state"] == "warning"
     later = report_on(context, Observed(NOW + FAILURE_SECONDS + 1, three()))
     assert later["verdict"] == "No problem found. No hashes."
+
+
+def test_no_cure_removes_a_member_whose_state_is_unknown() -> None:
+    blind = [changed(seen, metrics=Scrape()) for seen in (*three()[:2], HIDDEN)]
+    learners = Seen(Member(4, "m4", [], [], True)), Seen(Member(5, "shadow:a", [], [], True))
+    found = problems(*blind, *learners, unreadable=(2,))
+    assert found["quorum"].summary == "Only 2 of 3 voters are known to work."
+    commands = [line for each in found.values() for line in each.cure if not line.startswith("#")]
+    assert commands == [f"{AT_TWO} etcdctl member replace m2 --old-id 2"]
+
+
+@pytest.mark.parametrize(
+    ("hours", "state"), [(23, "healthy"), (7, "healthy"), (5, "warning"), (2, "critical")]
+)
+def test_a_certificate_for_one_day_is_judged_by_its_lifetime(hours: int, state: str) -> None:
+    end = NOW + hours * 3600
+    served = Observed(NOW, three(), certificates=(Certificate("CN=a", "served", end, DAY),))
+    metrics = (
+        f'pyetcd_certificate_expiry_timestamp_seconds{{of="cert-file"}} {end}\n'
+        f'pyetcd_certificate_lifetime_seconds{{of="cert-file"}} {DAY}'
+    )
+    assert judge(served).state == judge(Observed(NOW, three(metrics))).state == state
+
+
+@pytest.mark.parametrize(
+    ("uptime", "errors", "checks"), [(5, 0, []), (5, 1, ["archive"]), (61, 0, ["archive"])]
+)
+def test_an_archive_gets_a_minute_to_start(uptime: int, errors: int, checks: list[str]) -> None:
+    metrics = f"pyetcd_archive_healthy 0\npyetcd_archive_errors_total {errors}\n"
+    assert list(problems(*three(f"{metrics}process_start_time_seconds {NOW - uptime}"))) == checks
+
+
+@pytest.mark.parametrize(("errors", "check"), [(["alarm:NOSPACE"], "alarms"), ([], "size")])
+def test_only_one_finding_has_the_commands_that_make_room(errors: list[str], check: str) -> None:
+    found = problems(*three(errors=errors, **CROWDED))
+    assert set(found) == {check, "size", "compaction"}
+    assert [name for name, each in found.items() if "etcdctl" in "".join(each.cure)] == [check]
+
+
+def test_the_alarm_comes_before_the_finding_that_refers_to_its_cure() -> None:
+    assert list(problems(*three(errors=["alarm:NOSPACE"], db_size=2000 * MB))) == ["alarms", "size"]
+
+
+def test_two_permissions_for_one_range_are_a_problem_if_they_differ() -> None:
+    reading = Permission("read", b"/a", b"/b")
+    writing = reading._replace(access="write")
+    assert only(*three(), roles={"app": [writing, reading]}).evidence == (
+        "app has write and read for /a --prefix",
+    )
+    report = judge(Observed(NOW, three(), roles={"app": [reading, reading], "other": [writing]}))
+    assert (report.state, [each.check for each in report.notes]) == ("healthy", ["permissions"])

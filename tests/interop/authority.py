@@ -19,7 +19,7 @@ USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 class Authority:
     """Keeps its files in `directory`: ca.pem, revoked.crl, and NAME.pem and NAME.key for each certificate."""
 
-    def __init__(self, directory: Path, name: str = "authority", *, days: int = 1) -> None:
+    def __init__(self, directory: Path, name: str = "authority", *, days: int = 1, age_days: int = 1) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -27,7 +27,7 @@ class Authority:
         self._serials: dict[str, int] = {}
         self._next = 0x1000
         certificate = (
-            self._builder(self._name, self._key.public_key(), 1, (-1, days))
+            self._builder(self._name, self._key.public_key(), 1, (-age_days, days))
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .sign(self._key, hashes.SHA256())
         )

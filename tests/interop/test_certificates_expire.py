@@ -33,8 +33,9 @@ def end_of(path: Path) -> float:
 
 
 def test_a_member_announces_its_own_certificates_and_those_of_its_connections(tmp_path: Path) -> None:
-    clients, peers = Authority(tmp_path / "clients", days=100), Authority(tmp_path / "peers", "ca", days=25)
-    cert, key = clients.issue("server", HOSTS, days=(-1, 10))
+    clients = Authority(tmp_path / "clients", days=100)
+    peers = Authority(tmp_path / "peers", "ca", days=25, age_days=300)
+    cert, key = clients.issue("server", HOSTS, days=(-300, 10))
     peer_cert, peer_key = peers.issue("member", HOSTS, days=(-1, 200))
     dialling_cert, dialling_key = peers.issue("dialling", HOSTS, days=(-1, 300))
     worker, _ = clients.issue("worker", days=(-1, 5))

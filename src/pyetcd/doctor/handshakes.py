@@ -42,9 +42,13 @@ def certificates(
         # A bundle may hold unrelated authorities, and an expired one beside its renewal.
         newest = {each.subject: each for each in sorted(_in_pem(tls.ca), key=_expires)}
         met += [(each, "trusted by this client") for each in newest.values() if each.subject in issuers]
-    return [
-        Certificate(each.subject.rfc4514_string(), place, _expires(each)) for each, place in met
-    ], unchecked
+    return [_described(each, place) for each, place in met], unchecked
+
+
+def _described(certificate: x509.Certificate, place: str) -> Certificate:
+    expires = _expires(certificate)
+    lifetime_seconds = expires - certificate.not_valid_before_utc.timestamp()
+    return Certificate(certificate.subject.rfc4514_string(), place, expires, lifetime_seconds)
 
 
 def _urls(seen: Seen) -> list[str]:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from pyetcd.doctor.checks import data, members, moving, serving, surroundings
+from pyetcd.doctor.checks import data, members, moving, roles, serving, surroundings
 from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.doctor.findings import Finding, Report
 from pyetcd.explore.facts import Observed
@@ -29,6 +29,7 @@ CHECKS = (
     surroundings.disk,
     surroundings.network,
     surroundings.certificates,
+    roles.permissions,
     moving.trial,
     moving.migration,
 )
@@ -37,7 +38,8 @@ CHECKS = (
 def judge(observed: Observed, variables: Mapping[str, str] | None = None) -> Report:
     """Each command of a cure names the endpoints that serve, and sets `variables`, which must be quoted."""
     found = [finding for check in CHECKS for finding in check(observed)]
-    found.sort(key=lambda each: data.DEFRAGMENT in each.cure)  # it waits for members that other cures stop
+    # Making room comes last, because a defragmentation waits for members that other cures stop.
+    found.sort(key=lambda each: data.DEFRAGMENT in each.cure or each.check == "size")
     if observed.failed:
         cure = ("etcdctl doctor --full",)
         found.append(Finding("unchecked", "warning", "The examination is incomplete.", observed.failed, cure))

@@ -1,4 +1,4 @@
-"""Adds the costly facts to the observer's: hashes, certificates and the keys that fill the database.
+"""Adds the costly facts to the observer's: hashes, certificates, roles and the keys that fill the database.
 
 Work that grows with the data is bounded by `Effort`, and keeps one member busy at a time.
 """
@@ -19,7 +19,7 @@ from pyetcd.explore import Progress
 from pyetcd.explore.facts import Observed, Seen
 from pyetcd.explore.observer import Observer
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.proto.errors import CORRUPT
+from pyetcd.proto.errors import CORRUPT, USER_NOT_FOUND
 
 WATCH_SECONDS = 2.0
 HASH_BYTES_MAX = 1_000_000_000
@@ -28,6 +28,9 @@ HASH_ROUNDS = 4
 SCAN_SECONDS = 5.0
 SCAN_BYTES_MAX = 256_000_000
 NOT_HASHED = "The hashes were not compared"
+_ROLES_MAX = 200
+_NO_ROLES = "The roles were not read"
+_NO_USER = "the certificate or token names no user of this cluster; log in with --user"
 
 
 class Effort(Enum):
@@ -48,14 +51,25 @@ def observe(client: Client, effort: Effort = Effort.BOUNDED, *, seconds: float =
         config = client.config
         certificates, unchecked = handshakes.certificates(observed.members, config.tls, config.dial_timeout)
         observed = replace(observed, certificates=tuple(certificates), unchecked=tuple(unchecked))
-        for step, gap in (_with_hashes, NOT_HASHED), (_with_space, "The keys were not read"):
+        for step, gap in (
+            (_with_hashes, NOT_HASHED),
+            (_with_space, "The keys were not read"),
+            (_with_roles, _NO_ROLES),
+        ):
             try:
                 observed = step(observed, observer, effort)
             except (PermissionDenied, AuthenticationFailed) as error:
-                observed = replace(observed, unchecked=(*observed.unchecked, f"{gap}: {error}."))
+                observed = _with_gap(observed, f"{gap}: {error}.")
             except (EtcdError, explore.Refused) as error:
-                observed = replace(observed, failed=(*observed.failed, f"{gap}: {error}."))
+                if USER_NOT_FOUND.message in str(error):
+                    observed = _with_gap(observed, f"{gap}: {_NO_USER}.")
+                else:
+                    observed = replace(observed, failed=(*observed.failed, f"{gap}: {error}."))
     return observed
+
+
+def _with_gap(observed: Observed, sentence: str) -> Observed:
+    return replace(observed, unchecked=(*observed.unchecked, sentence))
 
 
 def unhashed(observed: Observed) -> Observed:
@@ -77,8 +91,7 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
     """
     current = _current(observed)
     if len(current) == 1 and len(observed.voters) > 1:
-        gap = f"{NOT_HASHED}: only {current[0].name} could be asked."
-        observed = replace(observed, unchecked=(*observed.unchecked, gap))
+        observed = _with_gap(observed, f"{NOT_HASHED}: only {current[0].name} could be asked.")
     if not current or (len(current) == 1 and current[0].is_go):
         return observed
     size = max(seen.status.db_size_in_use for seen in current if seen.status)
@@ -140,3 +153,17 @@ def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Obser
         if is_much and effort is not Effort.FULL:
             break
     return replace(observed, space=scan)
+
+
+def _with_roles(observed: Observed, observer: Observer, effort: Effort) -> Observed:
+    """Read each role's permissions. That goes through the log, so a cluster without accounts is spared."""
+    current = _current(observed)
+    if not current:
+        return observed
+    client = observer.client_at(current[0].endpoint)
+    if current[0].metrics.whole("etcd_debugging_auth_revision") <= 1 and not client.auth.token():
+        return observed
+    roles = client.auth.roles()
+    if len(roles) > _ROLES_MAX and effort is not Effort.FULL:
+        return _with_gap(observed, f"{_NO_ROLES}: {len(roles):,} of them need `doctor --full`.")
+    return replace(observed, roles={role: client.auth.permissions(role) for role in roles})

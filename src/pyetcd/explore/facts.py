@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from pyetcd.client.admin_results import KvHash, Member, Status
+from pyetcd.client.admin_results import KvHash, Member, Permission, Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, HAS_ARCHIVE, HEALTH_CHECKS, READS, Scrape
 from pyetcd.explore.usage import Space
@@ -162,6 +163,7 @@ class Certificate:
     subject: str
     place: str
     expires: float
+    lifetime_seconds: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +183,7 @@ class Observed:
     failed: tuple[str, ...] = ()  # unchecked too, but neither the user's rights nor the network explain it
     unreadable: tuple[int, ...] = ()  # the members that met damage while they computed their hashes
     endpoints: tuple[Seen, ...] = ()  # those that the client was given
+    roles: Mapping[str, Sequence[Permission]] = field(default_factory=dict)
 
     @property
     def voters(self) -> list[Seen]:

@@ -84,6 +84,10 @@ class Scrape:
         series = self.series("pyetcd_certificate_expiry_timestamp_seconds")
         return {labels.get("of", ""): end for labels, end in series}
 
+    def certificate_lifetime(self, of: str) -> float:
+        """Return for how many seconds one of `certificate_ends` was issued, or infinity if unknown."""
+        return self.value("pyetcd_certificate_lifetime_seconds", of=of) or math.inf
+
     def since(self, before: Scrape, histogram: str) -> Scrape:
         """Return the observations that a histogram has gained since an earlier scrape."""
         gained = {

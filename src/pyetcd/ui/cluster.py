@@ -18,7 +18,7 @@ DEFRAGMENT_SECONDS: Final = 600.0
 LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 FAILURE_SECONDS: Final = 60.0  # a failed check warns this long, and is then only named in the verdict
-THOROUGH_FACTS: Final = ("hashes", "space", "certificates", "unchecked", "failed", "unreadable")
+THOROUGH_FACTS: Final = ("hashes", "space", "certificates", "unchecked", "failed", "unreadable", "roles")
 
 
 def latest(context: Context) -> doctor.Observed:

@@ -61,9 +61,23 @@ def test_a_chain_ends_with_its_first_link_but_a_renewed_authority_does_not(
     }
     registry = Registry()
     Expiry(ServerConfig(peer_tls=side), in_use, {"peers": list}, time.time).export(registry)
-    series = [line.split() for line in registry.expose().decode().splitlines() if line[0] != "#"]
+    lines = registry.expose().decode().splitlines()
+    series = [line.split() for line in lines if line.startswith("pyetcd_certificate_expiry")]
     assert {name.split('"')[1]: round((float(end) - time.time()) / DAY_SECONDS) for name, end in series} == {
         "peer-cert-file": 2,
         "peer-trusted-ca-file": 50,
     }
     assert [message for message, _ in warned] == ["failed to read when a certificate expires"]
+
+
+def test_a_short_lived_certificate_is_logged_in_its_last_quarter(tmp_path: Path, warned: Warnings) -> None:
+    leaf, _ = Authority(tmp_path).issue("leaf", days=(0, 1))
+    side, registry, now = TlsConfig(cert_file="leaf"), Registry(), time.time() + 17 * 3600
+    watched = Expiry(ServerConfig(client_tls=side), {(side, "leaf"): leaf.read_bytes()}, {}, lambda: now)
+    watched.export(registry)
+    assert b'pyetcd_certificate_lifetime_seconds{of="cert-file"} 86400' in registry.expose()
+    watched.warn()
+    assert not warned
+    now += 2 * 3600
+    watched.warn()
+    assert len(warned) == 1

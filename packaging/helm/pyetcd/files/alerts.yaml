@@ -81,7 +81,7 @@ EtcdArchiveUnhealthy:
   severity: critical
   summary: The archive fails, has stalled or lacks a base.
 EtcdCertificateExpires:
-  expr: pyetcd_certificate_expiry_timestamp_seconds{of=~".+-file"} - time() < 14 * 86400
+  expr: pyetcd_certificate_expiry_timestamp_seconds{of=~".+-file"} - time() < 14 * 86400 unless pyetcd_certificate_expiry_timestamp_seconds{of=~".+-file"} - time() > pyetcd_certificate_lifetime_seconds{of=~".+-file"} / 4
   for: 10m
   severity: critical
   summary: A certificate or an authority of the member expires within 14 days. The label "of" names its flag.

@@ -1,4 +1,5 @@
 """Announces when certificates expire: in a metric, and in the log once a day from `WARNING_SECONDS` before.
+A short-lived certificate in a file is logged only in the last quarter of its lifetime.
 
 The label `of` is the flag that names a file, or `clients` or `peers` for the other end of open connections.
 A file counts as it was last loaded, so a renewal that failed to load silences nothing. A connection counts
@@ -10,6 +11,7 @@ Only a member with TLS imports this module, because `cryptography` takes a tenth
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import warnings
 from collections.abc import Callable, Iterator, Mapping
@@ -38,10 +40,19 @@ _log = logs.get("embed")
 Ends = list[tuple[str, int]]  # the names of certificates, each with its end in Unix seconds
 
 
+class _Validity(NamedTuple):
+    end: int
+    name: str
+    lifetime_seconds: float = math.inf  # the wire does not tell it for a connection
+
+    def is_ending(self, now: float) -> bool:
+        return self.end - now <= min(WARNING_SECONDS, self.lifetime_seconds / 4)
+
+
 class _Source(NamedTuple):
     of: str
     path: str  # empty for connections
-    ends: Ends
+    ends: list[_Validity]
 
 
 class Expiry:
@@ -64,7 +75,10 @@ class Expiry:
     def export(self, registry: Registry) -> None:
         registry.rows(
             "pyetcd_certificate_expiry_timestamp_seconds", "gauge", "Unix time of the earliest end.", ("of",)
-        ).rows = lambda: [((of,), min(end for _, end in ends)) for of, _, ends in self._sources() if ends]
+        ).rows = lambda: [((of,), min(ends).end) for of, _, ends in self._sources() if ends]
+        registry.rows(
+            "pyetcd_certificate_lifetime_seconds", "gauge", "Lifetime of the one that ends first.", ("of",)
+        ).rows = lambda: [((of,), min(ends).lifetime_seconds) for of, _, ends in self._files() if ends]
 
     def start(self, loop: asyncio.AbstractEventLoop) -> None:
         """Call `warn` now, and again and again until `stop`."""
@@ -79,21 +93,26 @@ class Expiry:
         """Log one line for each label that has a certificate near its end, unless it had one within a day."""
         now = self._unix()
         for of, path, ends in self._sources():
-            near = sorted((end, name) for name, end in ends if end - now <= WARNING_SECONDS)
+            near = sorted(each for each in ends if each.is_ending(now))
             if not near or abs(now - self._warned.get(of, 0)) < DAY_SECONDS:
                 continue
             self._warned[of] = now
-            first = near[0][0]
+            first = near[0].end
             fields = {
                 "of": of,
                 **({"path": path} if path else {"count": len(near)}),
-                "names": [name for _, name in near[:NAMES_MAX]],
+                "names": [each.name for each in near[:NAMES_MAX]],
                 "not-after": f"{datetime.fromtimestamp(first, UTC):%Y-%m-%dT%H:%M:%SZ}",
                 "remedy": _RENEW_FILE if path else _RENEW_OTHERS,
             }
             _log.warn("a certificate expires soon" if first >= now else "a certificate has expired", fields)
 
     def _sources(self) -> Iterator[_Source]:
+        yield from self._files()
+        for of, certificates in self._connected.items():
+            yield _Source(of, "", [_Validity(end, name) for name, end in certificates()])
+
+    def _files(self) -> Iterator[_Source]:
         for prefix, side in self._sides.items():
             for flag, path, read in (
                 ("cert-file", side.cert_file, _ends_in),
@@ -102,24 +121,23 @@ class Expiry:
             ):
                 if pem := self._in_use.get((side, path)):
                     yield _Source(prefix + flag, path, read(pem))
-        for of, certificates in self._connected.items():
-            yield _Source(of, "", certificates())
 
 
-def _ends_of_authorities(pem: bytes) -> Ends:
+def _ends_of_authorities(pem: bytes) -> list[_Validity]:
     """A bundle may hold an old authority beside its renewal, and then only the later one counts."""
-    return list(dict(sorted(_ends_in(pem))).items())
+    return list({each.name: each for each in sorted(_ends_in(pem))}.values())
 
 
 @lru_cache(maxsize=16)
-def _ends_in(pem: bytes) -> Ends:
+def _ends_in(pem: bytes) -> list[_Validity]:
     ends = []
     # The wire accepts what Go does. This library is stricter, and would print its doubts into the log.
     with warnings.catch_warnings(action="ignore"):
         for block in _BLOCK.findall(plain_pem(pem)):
             try:
                 each = x509.load_pem_x509_certificate(block)
-                ends.append((each.subject.rfc4514_string(), int(each.not_valid_after_utc.timestamp())))
+                start, end = each.not_valid_before_utc.timestamp(), each.not_valid_after_utc.timestamp()
+                ends.append(_Validity(int(end), each.subject.rfc4514_string(), end - start))
             except (ValueError, TypeError, x509.InvalidVersion) as error:
                 _log.warn("failed to read when a certificate expires", {"error": str(error)})
     return ends

@@ -25,12 +25,18 @@ REVISIONS_KEPT = 1000  # by the suggested compaction, for watchers that are a li
 _ALARM = re.compile(r"(?:memberID:(\d+)\s+)?alarm:(\w+)")
 _PATIENTLY = "ETCDCTL_COMMAND_TIMEOUT=10m"  # etcdctl refuses the flag if the user has set the variable
 DEFRAGMENT = f"{_PATIENTLY} etcdctl defrag"  # `judge` names the members that serve
+_ARCHIVE_START_SECONDS = 60
 _DISARM = "etcdctl alarm disarm"
 
 
-def alarms(observed: Observed) -> Iterator[Finding]:
+def _raised(observed: Observed) -> list[tuple[int, str]]:
+    """Return each alarm's member ID and kind."""
     texts = " ".join(text for _, status in observed.responding for text in status.errors)
-    raised = sorted({(int(id or 0), kind) for id, kind in _ALARM.findall(texts)})
+    return sorted({(int(id or 0), kind) for id, kind in _ALARM.findall(texts)})
+
+
+def alarms(observed: Observed) -> Iterator[Finding]:
+    raised = _raised(observed)
 
     def evidence(kind: str) -> tuple[str, ...]:
         ids = [id for id, each in raised if each == kind]
@@ -115,15 +121,17 @@ def size(observed: Observed) -> Iterator[Finding]:
         for seen, status in observed.responding
         if status.db_size - status.db_size_in_use > max(FREE_BYTES_MIN, status.db_size_in_use)
     ]
+    is_stopped = any(kind == "NOSPACE" for _, kind in _raised(observed))
+    by_alarm = ("# The cure of the alarm NOSPACE mends this too.",) if is_stopped else ()
     if crowded:
         share = max(status.db_size / seen.quota for seen, status in crowded)
         severity: Severity = "critical" if share >= FULL_SHARE else "warning"
         evidence = (*_sizes(crowded), *_contents(observed))
         summary = f"The database takes {share:.0%} of its quota."
-        yield Finding("size", severity, summary, evidence, tuple(_making_room(observed)))
+        yield Finding("size", severity, summary, evidence, by_alarm or tuple(_making_room(observed)))
     elif hollow:
         summary = "More than half of the database file is free pages."
-        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), (DEFRAGMENT,))
+        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), by_alarm or (DEFRAGMENT,))
 
 
 def _sizes(members: Iterable[tuple[Seen, Status]]) -> Iterator[str]:
@@ -153,10 +161,16 @@ def _contents(observed: Observed) -> Iterator[str]:
         yield f"most history: {key_text(entry.key)}, {about}{decimal_size(entry.history)}"
 
 
+def _share_in_use(observed: Observed) -> float:
+    """Return the largest share of its quota that a member uses, or 1 if none tells."""
+    shares = [status.db_size_in_use / seen.quota for seen, status in observed.responding if seen.quota]
+    return max(shares, default=1.0)
+
+
 def _making_room(observed: Observed) -> Iterator[str]:
     """Yield only the steps that would gain something."""
-    shares = [status.db_size_in_use / seen.quota for seen, status in observed.responding if seen.quota]
-    if (in_use := max(shares, default=1.0)) >= CROWDED_SHARE:
+    in_use = _share_in_use(observed)
+    if in_use >= CROWDED_SHARE:
         if in_use * _current_share(observed) > ROOMY_SHARE:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
@@ -201,10 +215,10 @@ def compaction(observed: Observed) -> Iterator[Finding]:
         kept = f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}"
         evidence = (kept, *_sizes([(seen, status)]))
         flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
-        cure = (
-            *_compacting(observed, status.revision - min(REVISIONS_KEPT, history // 10)),
-            f"# To keep it small, start the members with {flag}.",
-        )
+        steps = list(_compacting(observed, status.revision - min(REVISIONS_KEPT, history // 10)))
+        if seen.is_crowded and _share_in_use(observed) >= CROWDED_SHARE:
+            steps = ["# The cure that makes room in the database compacts it."]
+        cure = (*steps, f"# To keep it small, start the members with {flag}.")
         yield Finding("compaction", "warning", f"The history has {when}.", evidence, cure)
 
 
@@ -221,7 +235,15 @@ def archive(observed: Observed) -> Iterator[Finding]:
         f"{counted(seen.metrics.whole('pyetcd_archive_errors_total'), 'error')}"
         for seen in failing
     )
-    if failing:
+    if failing and all(map(_starts_archiving, failing)):
+        cure = ("# Ask again in a minute.",)
+        yield Finding("archive", "note", "The archive is starting, and may lack a base.", evidence, cure)
+    elif failing:
         cure = ("# Remove the cause that etcdctl archive status names. The members then continue.",)
         summary = "The archive could not restore the cluster's present state."
         yield Finding("archive", "warning", summary, evidence, cure)
+
+
+def _starts_archiving(seen: Seen) -> bool:
+    is_new = 0 < seen.uptime_seconds < _ARCHIVE_START_SECONDS
+    return is_new and not seen.metrics.whole("pyetcd_archive_errors_total")

@@ -14,6 +14,9 @@ from pyetcd.explore.metrics import Scrape
 
 EXPIRY_WARNING_SECONDS = 30 * DAY
 EXPIRY_CRITICAL_SECONDS = 7 * DAY
+# Of the lifetime. Tools commonly renew a certificate when a third of it is left.
+_EXPIRY_WARNING_SHARE = 0.25
+_EXPIRY_CRITICAL_SHARE = 0.1
 OUTLIERS_MIN = 5
 
 
@@ -90,20 +93,30 @@ def network(observed: Observed) -> Iterator[Finding]:
         yield Finding("network", "warning", summary, evidence, cure)
 
 
+def expiry_severity(left_seconds: float, lifetime_seconds: float) -> Severity | None:
+    """Tell how urgent a certificate's renewal is, or return None if it is not due."""
+    if left_seconds < min(EXPIRY_CRITICAL_SECONDS, _EXPIRY_CRITICAL_SHARE * lifetime_seconds):
+        return "critical"
+    if left_seconds <= min(EXPIRY_WARNING_SECONDS, _EXPIRY_WARNING_SHARE * lifetime_seconds):
+        return "warning"
+    return None
+
+
 def certificates(observed: Observed) -> Iterator[Finding]:
-    places: dict[tuple[float, str], list[str]] = defaultdict(list)
+    places: dict[tuple[float, str, float], list[str]] = defaultdict(list)
     for each in observed.certificates:
-        places[each.expires, each.subject].append(each.place)
+        places[each.expires, each.subject, each.lifetime_seconds].append(each.place)
     met = {each.expires for each in observed.certificates}
     for seen, _ in observed.responding:  # a handshake shows neither authorities nor what a member dials with
         for of, expires in seen.metrics.certificate_ends().items():
             if of.endswith("-file") and expires not in met:
-                places[expires, f"in --{of}"].append(f"loaded by {seen.name}")
-    for (expires, subject), where in sorted(places.items()):
+                lifetime = seen.metrics.certificate_lifetime(of)
+                places[expires, f"in --{of}", lifetime].append(f"loaded by {seen.name}")
+    for (expires, subject, lifetime), where in sorted(places.items()):
         left = expires - observed.now
-        if left > EXPIRY_WARNING_SECONDS:
+        severity = expiry_severity(left, lifetime)
+        if severity is None:
             continue
-        severity: Severity = "critical" if left < EXPIRY_CRITICAL_SECONDS else "warning"
         evidence = (f"valid until {moment(expires)}", *where)
         cure = (
             "# Put a renewed one at the old path, and do not restart members. If no tool has issued it:",

@@ -11,7 +11,7 @@ from pyetcd.cli import gotext
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
-from pyetcd.doctor.checks.surroundings import EXPIRY_WARNING_SECONDS
+from pyetcd.doctor.checks.surroundings import expiry_severity
 from pyetcd.doctor.checks.wording import DAY, expiring
 from pyetcd.doctor.judging import judge
 from pyetcd.doctor.observing import unhashed
@@ -106,7 +106,7 @@ class ClusterView:
         near: dict[tuple[str, str], list[str]] = {}
         for each in self._seen:
             for of, left in _certificates_left(each).items():
-                if left <= EXPIRY_WARNING_SECONDS:
+                if expiry_severity(left, each.metrics.certificate_lifetime(of)):
                     whose = f"in --{of} of" if of.endswith("-file") else f"of {of} connected to"
                     near.setdefault((_escaped(whose), expiring(left)), []).append(each.name)
         return [(BAD, f"a certificate {whose} {', '.join(at)} {when}") for (whose, when), at in near.items()]
