@@ -269,6 +269,7 @@ def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -
             client.auth.add_user("root", "secret")
             client.auth.grant_role("root", "root")
             client.auth.enable()
+        with pyetcd.connect(**tls, user="root:secret") as client:
             with suppress(pyetcd.NoSpace):
                 while True:
                     client.put("busy", VALUE[:20_000])
@@ -364,6 +365,21 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
         member.kill()
     until(lambda: "etcd_server_has_leader 0" in _metrics(cluster.members[0]), "the leader is lost")
     assert "no quorum" in found(cluster, "quorum", user="root:secret")["quorum"].summary
+
+
+def test_a_permission_that_go_failed_to_lower_is_found_and_our_member_lowers_it(start: Start) -> None:
+    cluster = start([GO, OURS, GO], 3, unsafe_no_fsync=True)
+    with pyetcd.connect(cluster.members[0].client_url) as go, go.at(cluster.members[1].client_url) as ours:
+        go.auth.add_role("app")
+        go.auth.grant_permission("app", "write", "/a")
+        go.auth.grant_permission("app", "readwrite", "/a", prefix=True)
+        go.auth.grant_permission("app", "read", "/a", prefix=True)
+        finding = found(cluster, "permissions")["permissions"]
+        assert finding.evidence == ("app has readwrite and read for /a --prefix",)
+        ours.auth.grant_permission("app", "read", "/a", prefix=True)
+        for client in go, ours:
+            assert client.auth.permissions("app") == [("write", b"/a", b""), ("read", b"/a", b"/b")]
+    assert "permissions" not in found(cluster)
 
 
 def _metrics(member: Member) -> str:

@@ -2,7 +2,8 @@
 and keys, so that the requests interact.
 
 Everything is drawn from one `random.Random`, so a seed names a sequence. Ranges that end before they begin
-are left out: whether real etcd permits one depends on the shape of its tree of permissions.
+are left out: whether real etcd permits one depends on the shape of its tree of permissions. So is the
+lowering of a permission that shares its first key with another, which only pyetcd carries out.
 """
 
 from __future__ import annotations
@@ -65,6 +66,7 @@ class AuthRequests:
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
+        self._granted: dict[tuple[str, bytes], dict[bytes, set[int]]] = {}  # by role and key, and by end
         self._about_auth: Sequence[Callable[[], Message]] = (
             self._user_add,
             self._user_add,
@@ -167,6 +169,10 @@ class AuthRequests:
             if self._chance.random() < 0.08:
                 key, end = self._chance.choice(((b"", b""), (b"b", b"a"), (b"b", b"b"), (b"", b"\0")))
             kind = self._chance.choice(Permission.Type.values())
+            ends = self._granted.setdefault((request.name, key), {})
+            ends.setdefault(end, set()).add(kind)
+            if len(ends) > 1 and len(ends[end]) > 1:
+                kind = Permission.READWRITE
             request.perm.CopyFrom(Permission(permType=kind, key=key, range_end=end))
         return request
 

@@ -84,6 +84,15 @@ class AuthStore:
     def user(self, name: str) -> User | None:
         return self._accounts.user(name)
 
+    def grants_more(self, name: str, given: Permission) -> bool:
+        """Whether a role has a permission for the range of `given` that allows something else."""
+        role = self._accounts.role(name)
+        if role is None or given.permType not in (Permission.READ, Permission.WRITE):
+            return False
+        return any(
+            _span(each) == _span(given) and each.permType != given.permType for each in role.keyPermission
+        )
+
     # Permission checks
 
     def check_read(self, caller: Caller, key: bytes, range_end: bytes) -> None:

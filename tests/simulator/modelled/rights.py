@@ -72,6 +72,20 @@ class Rights:
                 self._choice.choice((0, 0, 150)), "-"
             )
             await (self._without_password if self._draw.chance(0.1) else self._with_changes)(name)
+            if self._draw.chance(0.2):
+                await self._lower(f"{name}-lowered")
+
+    async def _lower(self, role: str) -> None:
+        """Lower the second of two permissions that begin with one key. That takes several log entries."""
+        single = Permission(permType=Permission.READ, key=FEW)
+        high = Permission(permType=Permission.READWRITE, key=FEW, range_end=end_of(FEW))
+        low = Permission(permType=Permission.READ, key=FEW, range_end=end_of(FEW))
+        await self._ask("RoleAdd", name=role)
+        for perm in single, high, low:
+            await self._ask("RoleGrantPermission", name=role, perm=perm)
+        _expect(
+            f"the permissions of {role}", list((await self._ask("RoleGet", role=role)).perm), [single, low]
+        )
 
     async def _without_password(self, name: str) -> None:
         await self._ask("UserAdd", name=name, options=UserAddOptions(no_password=True))

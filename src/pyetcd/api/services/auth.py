@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import Message
@@ -73,6 +74,8 @@ LOGGED: Final[Mapping[str, tuple[type[Message], int]]] = {
     ),
 }
 
+_HALF_REPLACED: Final = "pyetcd: the role may have its old permission for this range, or none; grant it again"
+
 _log = logs.get("api")
 
 
@@ -90,6 +93,7 @@ class Auth:
         }
         handlers["UserAdd"] = self.user_add
         handlers["UserChangePassword"] = self.user_change_password
+        handlers["RoleGrantPermission"] = self._role_grant_permission
         handlers["Authenticate"] = self.authenticate
         self.coroutines: Mapping[str, AsyncUnary] = {
             f"/etcdserverpb.Auth/{name}": handler for name, handler in handlers.items()
@@ -115,6 +119,27 @@ class Auth:
             request.hashedPassword = await self._hashed(request.password, meta)
             request.password = ""
         return await self._propose(_RAFT.AUTH_USER_CHANGE_PASSWORD_FIELD_NUMBER, request, meta)
+
+    async def _role_grant_permission(self, call: int, payload: bytes, meta: Meta) -> Body:
+        """Grant a permission, in place of the role's earlier one for that range.
+
+        A log entry replaces only the first of the permissions that begin at one key, and otherwise adds one.
+        All members must apply it as Go etcd does. So if the earlier permission has stayed, two more entries
+        revoke the range and grant it again.
+        """
+        request, _ = strict.parse_logged(AuthRoleGrantPermissionRequest, payload)
+        answer = await self._propose(_RAFT.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER, request, meta)
+        given = request.perm
+        if not self._store.grants_more(request.name, given):
+            return answer
+        revoke = AuthRoleRevokePermissionRequest(role=request.name, key=given.key, range_end=given.range_end)
+        try:
+            with suppress(errors.PERMISSION_NOT_GRANTED):  # another call has just revoked it
+                await self._propose(_RAFT.AUTH_ROLE_REVOKE_PERMISSION_FIELD_NUMBER, revoke, meta)
+            return await self._propose(_RAFT.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER, request, meta)
+        except EtcdError as error:
+            # The error itself might tell a client that the call has had no effect.
+            raise EtcdError(UNKNOWN, f"{_HALF_REPLACED} ({error.message})") from None
 
     async def authenticate(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(AuthenticateRequest, payload)
