@@ -5,6 +5,9 @@ raw, 3 contentEncoding, 4 contentType). It stores custom resources as JSON. An e
 `k8s:enc:` and the names of the provider, version and key. `kubernetes_tables` has the field names of the
 stable API groups. For other kinds only the metadata, which is always field 1, gets names.
 
+With storage compression (KEP-6264), a value is a frame: `\\0k8s`, and then either the byte 0 and the plain
+value, or the byte 1, the plain length as a varint, and a raw DEFLATE stream.
+
 Decoding loses nothing. An unknown or ill-typed field appears under its number, as with `protoc --decode_raw`.
 Its bytes are shown as text if they are printable, else as a message if they parse as one, else as `{"base64":
 …}`. Zero values are omitted only where Kubernetes' own JSON omits them.
@@ -16,8 +19,10 @@ parsed.
 from __future__ import annotations
 
 import json
+import re
 import struct
 import time
+import zlib
 from collections.abc import Callable
 
 from pyetcd.decoding.json_text import Json, Number
@@ -28,6 +33,9 @@ Object = dict[str, Json]
 
 ENVELOPE = b"k8s\0"
 ENCRYPTED = b"k8s:enc:"
+FRAME = b"\0k8s"
+# The length has at most three bytes, so a frame inflates to less than 2 MiB.
+_FRAME_LENGTH = re.compile(rb"[\x80-\xff]{0,2}[\x00-\x7f]")
 ENCRYPTED_PARTS = 4  # provider, version, key, data
 DEPTH_MAX = 100
 OTHERCONVERTED = "1 metadata meta.ObjectMeta"
@@ -89,6 +97,8 @@ class _Item:
 
 def decode(value: bytes) -> Object:
     """Return the object in a value. Raises NoObject."""
+    if value.startswith(FRAME):
+        value = _unframed(value[len(FRAME) :])
     if value.startswith(ENVELOPE):
         try:
             return _enveloped(value[len(ENVELOPE) :])
@@ -101,6 +111,27 @@ def decode(value: bytes) -> Object:
         if isinstance(found, dict) and isinstance(found.get("kind"), str) and "apiVersion" in found:
             return found
     raise NoObject("not an object of Kubernetes")
+
+
+def _unframed(rest: bytes) -> bytes:
+    """Return the plain value of a frame. Raises NoObject."""
+    algorithm, body = rest[:1], rest[1:]
+    if algorithm == b"\0":
+        return body
+    if algorithm != b"\1":
+        raise NoObject("compressed with an unknown algorithm")
+    varint = _FRAME_LENGTH.match(body)
+    if varint is None:
+        raise NoObject("damaged: the compressed object declares no length below 2 MiB")
+    length = sum((byte & 0x7F) << (7 * at) for at, byte in enumerate(varint[0]))
+    inflater = zlib.decompressobj(-zlib.MAX_WBITS)
+    try:
+        plain = inflater.decompress(body[varint.end() :], length + 1)
+    except zlib.error as error:
+        raise NoObject(f"damaged: {error}") from None
+    if len(plain) != length or not inflater.eof or inflater.unused_data:
+        raise NoObject("damaged: the compressed object does not end at its declared length")
+    return plain
 
 
 def _encrypted(rest: bytes) -> Object:

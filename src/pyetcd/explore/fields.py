@@ -65,7 +65,7 @@ def merge(original: str, theirs: str, yours: str) -> tuple[Tree, list[str]] | No
 
 
 def _tree(value: bytes) -> Tree:
-    is_object = value.startswith(kubernetes.ENVELOPE)
+    is_object = value.startswith((kubernetes.ENVELOPE, kubernetes.FRAME))
     text = json_text.dumps(kubernetes.decode(value)) if is_object else value.decode()
     trees = [parse_json(text)] if text.lstrip().startswith(("{", "[")) else parse_yaml(text, any_tag=True)
     if len(trees) != 1 or not isinstance(trees[0], dict | list):

@@ -52,7 +52,7 @@ def utf8(text: str) -> bytes:
 def is_kubernetes(key: bytes, value: bytes) -> bool:
     """Return whether a Kubernetes API server has written the value. A stored manifest does not count."""
     in_registry = key.startswith(KUBERNETES_PREFIXES)
-    if value.startswith((kubernetes.ENVELOPE, kubernetes.ENCRYPTED)):
+    if value.startswith((kubernetes.ENVELOPE, kubernetes.ENCRYPTED, kubernetes.FRAME)):
         return True
     if b'"apiVersion"' not in value:
         return in_registry and value.startswith(_CBOR)

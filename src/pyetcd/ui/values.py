@@ -74,6 +74,8 @@ def preview(value: bytes | None) -> str | None:
         return None
     if value.startswith(kubernetes.ENCRYPTED):
         return "encrypted Kubernetes object"
+    if value.startswith(kubernetes.FRAME):
+        return "compressed Kubernetes object"
     if value.startswith(head := kubernetes.ENVELOPE + b"\n") and len(value) > len(head):
         with suppress(kubernetes.NoObject):  # the first field has the kind, after a length of one byte
             kind = kubernetes.decode(value[: len(head) + 1 + value[len(head)]]).get("kind", "object")
@@ -102,7 +104,7 @@ def difference(old: bytes | None, new: bytes | None, *, by_fields: bool = True) 
 
 def _equal_start(old: bytes, new: bytes) -> int:
     """Return how many bytes to skip, so that the first difference is in sight."""
-    if old == new or old.startswith((kubernetes.ENCRYPTED, kubernetes.ENVELOPE)):
+    if old == new or old.startswith((kubernetes.ENCRYPTED, kubernetes.ENVELOPE, kubernetes.FRAME)):
         return 0
     at = bisect_left(range(min(len(old), len(new))), True, key=lambda at: old[: at + 1] != new[: at + 1])
     start = at - CONTEXT_BYTES if at > 2 * CONTEXT_BYTES else 0
