@@ -155,7 +155,7 @@ def test_an_older_base_replaces_a_damaged_one_and_does_not_expire(history: Histo
 
 
 def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path: Path) -> None:
-    for flags, first in (([], 1), (["--retention=1ms", "--dry-run"], 1), (["--retention=1ms"], 4)):
+    for flags, first in (([], 1), (["--retention=7d"], 1), (["--retention=1ms", "--dry-run"], 1), (["--retention=1ms"], 4)):
         tool("etcdutl", "archive", "expire", history.place, *flags)
         assert [window.start.revision for window in history.catalog().windows()] == [first]
     tool("etcdutl", "archive", "verify", history.place)

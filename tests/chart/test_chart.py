@@ -285,7 +285,7 @@ def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() 
         ({"archive": {"enabled": True}}, "archive.claim"),
         ({"archive": {"enabled": True, "s3": "s3://a", "claim": "b"}}, "archive.claim"),
         ({"archive": {"enabled": True, "s3": "bucket"}}, "archive.s3"),
-        ({"archive": {"retention": "7d"}}, "archive.retention"),
+        ({"archive": {"retention": "1w"}}, "archive.retention"),
         ({"backup": {"enabled": True}}, "backup.claim"),
         ({"backup": {"keep": 0}}, "backup.keep"),
         ({"backup": {"schedule": "hourly"}}, "backup.schedule"),

@@ -188,6 +188,11 @@ def test_a_misleading_file_is_refused_with_the_form(text: str, form: str) -> Non
         parse_file(text.encode())
 
 
+@each_way
+def test_a_duration_takes_days(read: Reader) -> None:
+    assert read("archive-retention", "7d12h").archive.retention_seconds == 180 * 3600
+
+
 def test_the_file_takes_durations_as_the_flag_does() -> None:
     assert parse_file(b"archive-retention: 48h").archive.retention_seconds == 48 * 3600
 
@@ -196,7 +201,7 @@ def test_the_file_takes_durations_as_the_flag_does() -> None:
 @pytest.mark.parametrize(
     ("name", "text", "form"),
     [
-        ("archive-retention", "7d", "168h"),
+        ("archive-retention", "1w", "7d"),
         ("archive-interval", "10", "30s"),
         ("password-cache-ttl", "-1s", "0s for no cache"),
         ("autopilot", "yes", "true or false"),

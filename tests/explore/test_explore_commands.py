@@ -39,6 +39,11 @@ def test_put_grants_a_lease_of_whole_seconds(client: Client, ctl: Etcdctl) -> No
     assert b"cannot grant a lease" in ctl("txn", stdin=b"\nput --ttl 60 k v\n\n\n").err
 
 
+def test_a_ttl_takes_days(client: Client, ctl: Etcdctl) -> None:
+    ctl("put", "k", "v", "--ttl=7d")
+    assert client.leases.info(client.get("k").lease).granted_ttl == 7 * 86400
+
+
 def test_revert_restores_a_prefix_and_can_be_undone(client: Client, ctl: Etcdctl) -> None:
     past = {b"a/%03d" % number: b"old" for number in range(300)} | {b"a/k8s": CONFIG_MAP}
     revert = ("revert", "a/", f"--to-revision={fill(client, past)}")

@@ -28,6 +28,7 @@ class Flag:
         "shorthand",
         "usage",
         "value",
+        "with_days",
     )
 
     def __init__(
@@ -49,6 +50,7 @@ class Flag:
         self.hidden = hidden
         self.choices = choices
         self.required = False
+        self.with_days = False
         self.changed = False
 
     def set(self, text: str) -> None:
@@ -62,7 +64,7 @@ class Flag:
         elif self.kind == "uint32":
             self.value = gotext.parse_uint32(text)
         elif self.kind == "duration":
-            self.value = gotext.parse_duration_ns(text)
+            self.value = gotext.parse_duration_ns(text, with_days=self.with_days)
         elif self.kind == "strings":
             items = split_list(text)
             self.value = [*self.value, *items] if self.changed and isinstance(self.value, list) else items
@@ -146,5 +148,8 @@ def unsigned(name: str, default: int, usage: str) -> Flag:
     return Flag(name, "uint", default, usage)
 
 
-def span(name: str, seconds: int, usage: str) -> Flag:
-    return Flag(name, "duration", seconds * SECOND_NS, usage)
+def span(name: str, seconds: int, usage: str, *, with_days: bool = False) -> Flag:
+    """Return a duration flag. Pass `with_days` if Go's program lacks the flag, so that it takes `7d`."""
+    flag = Flag(name, "duration", seconds * SECOND_NS, usage)
+    flag.with_days = with_days
+    return flag

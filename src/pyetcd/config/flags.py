@@ -37,7 +37,7 @@ _FORMS: Final = {
     ValueKind.BOOL: "true or false",
     ValueKind.UINT: "a whole number without a unit, such as 50",
     ValueKind.UINT32: "a whole number below 4294967296 without a unit, such as 50",
-    ValueKind.DURATION: "a duration in ms, s, m or h, such as 30s, 1h30m or 168h",
+    ValueKind.DURATION: "a duration in ms, s, m, h or d, such as 30s, 1h30m or 7d",
 }
 
 _log = logs.get("flags")
@@ -142,6 +142,8 @@ def _read_ours(flag: Flag, text: str, before: Value | None) -> Value | None:
             return parse_uint(text)  # like etcd's flags for bytes, which take 0x1000 and 1_000
         return parse_size(text)
     try:
+        if flag.kind is ValueKind.DURATION:
+            return parse_duration_ns(text, with_days=True) / 1e9
         return _read_as_go(flag, text, before)
     except GoValueError:
         raise GoValueError(f"not {_FORMS[flag.kind]}") from None

@@ -26,6 +26,7 @@ _UNIT_NS = {
     "m": 60_000_000_000,
     "h": 3_600_000_000_000,
 }
+_UNIT_NS_WITH_DAYS = _UNIT_NS | {"d": 24 * _UNIT_NS["h"]}
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _SIZE_UNITS = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 _BASES = {"0x": 16, "0b": 2, "0o": 8}
@@ -94,8 +95,12 @@ def _decimal(value: int, unit: int) -> str:
     return f"{whole}.{fraction:0{len(str(unit)) - 1}d}".rstrip("0")
 
 
-def parse_duration_ns(text: str) -> int:
-    """Parse `1h15m30.918s`, `-1.5h` or `0` as `time.ParseDuration` does. Raises GoValueError."""
+def parse_duration_ns(text: str, *, with_days: bool = False) -> int:
+    """Parse `1h15m30.918s`, `-1.5h` or `0` as `time.ParseDuration` does. Raises GoValueError.
+
+    `with_days` adds the unit `d`, which Go lacks.
+    """
+    units = _UNIT_NS_WITH_DAYS if with_days else _UNIT_NS
     wrong = GoValueError(f"time: invalid duration {quote(text)}")
     sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
     if rest == "0":
@@ -112,7 +117,7 @@ def parse_duration_ns(text: str) -> int:
         unit, rest = rest[:end], rest[end:]
         if not unit:
             raise GoValueError(f"time: missing unit in duration {quote(text)}")
-        scale = _UNIT_NS.get(unit)
+        scale = units.get(unit)
         if scale is None:
             raise GoValueError(f"time: unknown unit {quote(unit)} in duration {quote(text)}")
         total += _magnitude(whole, 10) * scale

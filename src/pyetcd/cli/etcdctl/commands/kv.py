@@ -180,7 +180,7 @@ def _ttl_seconds(call: Invocation) -> int:
         raise Exit(BAD_ARGS, "`--ttl` grants a new lease, so it excludes `--lease` and `--ignore-lease`")
     text = call.text("ttl")
     try:
-        ns = gotext.parse_duration_ns(f"{text}s" if text.isdigit() else text)
+        ns = gotext.parse_duration_ns(f"{text}s" if text.isdigit() else text, with_days=True)
     except gotext.GoValueError:
         ns = 0
     if ns <= 0:
