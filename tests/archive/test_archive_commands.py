@@ -155,7 +155,12 @@ def test_an_older_base_replaces_a_damaged_one_and_does_not_expire(history: Histo
 
 
 def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path: Path) -> None:
-    for flags, first in (([], 1), (["--retention=7d"], 1), (["--retention=1ms", "--dry-run"], 1), (["--retention=1ms"], 4)):
+    for flags, first in (
+        ([], 1),
+        (["--retention=7d"], 1),
+        (["--retention=1ms", "--dry-run"], 1),
+        (["--retention=1ms"], 4),
+    ):
         tool("etcdutl", "archive", "expire", history.place, *flags)
         assert [window.start.revision for window in history.catalog().windows()] == [first]
     tool("etcdutl", "archive", "verify", history.place)
@@ -260,7 +265,7 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
-        change, warning = tool(*etcdctl, "archive", "log").splitlines()
+        change, warning, _ = tool(*etcdctl, "archive", "log").splitlines()
         assert change.endswith("Z  revision 107  put key1")
         assert re.fullmatch(f"Warning: .* leaves out .* revision 1 .* revision 6 .*timeline {old}", warning)
         assert "Warning" not in tool(*etcdctl, "archive", "log", f"--since=@{int(time.time()) + 1}")
@@ -287,6 +292,19 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
     assert restored_hash(history.place, tmp_path / "again", "--to-revision=5") == history.hashes[5]
 
 
+def test_a_revert_to_a_time_distrusts_the_revisions_of_a_restored_cluster(
+    history: History, tmp_path: Path
+) -> None:
+    url = f"http://127.0.0.1:{history.ports[1]}"
+    member = [f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
+    restored_hash(history.place, tmp_path, "--to-revision=2", *member)
+    with closing(Etcd(tmp_path, history.ports, unsafe_no_fsync="true")) as etcd:
+        etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
+        assert etcd.put(b"key1", b"another") == 3
+        tool(*etcdctl, "revert", "key", f"--to-time=@{history.times[3]}", "--from", history.place)
+        assert tool(*etcdctl, "get", "key1") == "key1\nvalue3\n"
+
+
 def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path: Path) -> None:
     for name in "ab":
         shutil.copytree(history.data, tmp_path / name / "data")
@@ -304,7 +322,7 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
             said = tool(
                 "etcdctl", "archive", "log", "own", "--endpoints", etcd.client_url, "--command-timeout=60s"
             )
-            change, warning = said.splitlines()
+            change, warning, _ = said.splitlines()
             assert change.endswith(f"revision 8  put own{etcd.port}")
             assert "this list leaves out" in warning
 

@@ -24,7 +24,8 @@ def test_a_doubt_that_spans_segments_is_refused_from_its_first_to_its_last_milli
         made.segment([put(b"k")], 1, doubt_ms)
     assert [revision_at(made, each) for each in (10_500, 13_000, 13_900)] == [1, 4, 4]
     for unix_ms, before in ((10_501, 1), (11_000, 2), (12_999, 3)):
-        with pytest.raises(ArchiveError, match=f"are revision {before} at .* --to-revision 4 has every"):
+        advice = f"mistake, take --to-revision {before}, .* --to-revision 4 has every"
+        with pytest.raises(ArchiveError, match=f"are revision {before} at .*{advice}"):
             revision_at(made, unix_ms)
 
 

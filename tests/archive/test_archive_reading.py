@@ -91,10 +91,12 @@ def made(tmp_path: Path) -> Made:
     return made
 
 
-def log(place: Path, made: Made, *arguments: str) -> list[str]:
-    return tool(
-        "etcdctl", "archive", "log", "--from", place, "--timeline", made.name, *arguments
-    ).splitlines()
+def log(place: Path, made: Made, *arguments: str, end: int = 39) -> list[str]:
+    """Return the lines before the last, which must say where the answer ends."""
+    said = tool("etcdctl", "archive", "log", "--from", place, "--timeline", made.name, *arguments)
+    *lines, last = said.splitlines()
+    assert last.startswith(f"This holds up to revision {end} at 1970-")
+    return lines
 
 
 def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_path: Path) -> None:
@@ -111,15 +113,15 @@ def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_p
     ]
     [found] = map(json.loads, log(tmp_path, made, "/app/", "--deletions", "-w", "json"))
     assert (found["revision"], len(found["deleted"]), found["large_deletion_after_revision"]) == (28, 12, 27)
-    assert log(tmp_path, made, "--since=@1025") == lines[26:]
+    assert log(tmp_path, made, "--since=@1025") == [*lines[26:], "--since is 1970-01-01T00:17:05.000Z."]
     assert log(tmp_path, made, "/none")[0].startswith("The archive has no such changes")
 
 
 def test_the_log_shows_where_damage_ends_it(made: Made, tmp_path: Path) -> None:
     path = tmp_path / made.timeline.segment_name(4)
     path.write_bytes(path.read_bytes().replace(b"/app", b"/bad"))
-    *changes, gap, warning = log(tmp_path, made)
+    *changes, gap, warning = log(tmp_path, made, end=27)
     assert [line.split()[2] for line in changes] == [str(revision) for revision in range(2, 28)]
     assert gap.startswith("gap: the archive lacks the changes after revision 27 ")
     assert f"{path.name} is damaged" in warning
-    assert log(tmp_path, made, "/app/", "--deletions") == [gap, warning]
+    assert log(tmp_path, made, "/app/", "--deletions", end=27) == [gap, warning]

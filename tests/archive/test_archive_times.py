@@ -19,6 +19,7 @@ NOW = 1772460000.0  # 2026-03-02T14:00:00Z
         "Yesterday 3:05pm Europe/Berlin",
         "yesterday 9:05 America/New_York",
         "23h55m ago",
+        "23h55m",
         "23 hours 55 minutes ago",
         "@1772373900",
         "1772373900",
@@ -37,7 +38,8 @@ def test_one_moment_in_many_forms(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("2026-03-01", "write it like"),
+        ("2026-03-01", "the start or the end of that day"),
+        ("14h05", "write it like"),
         ("03/01/2026 14:05", "write it like"),
         ("2026-02-30 14:05", "day"),
         ("Monday 14:05", "write it like"),
@@ -52,3 +54,9 @@ def test_one_moment_in_many_forms(text: str) -> None:
 def test_an_unclear_time_is_refused(text: str, cause: str) -> None:
     with pytest.raises(ArchiveError, match=cause):
         parse_time(text, NOW)
+
+
+@pytest.mark.parametrize("day", ["2026-03-01", "yesterday", "1 March 2026", "March 1, 2026"])
+@pytest.mark.parametrize("zone", ["", " UTC", " +01:00"])
+def test_a_period_since_a_date_begins_at_its_midnight(day: str, zone: str) -> None:
+    assert parse_time(day + zone, NOW, begins_period=True) == parse_time(f"{day} 00:00{zone}", NOW)

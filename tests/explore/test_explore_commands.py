@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
+import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from pyetcd.client.blocking.client import Client, connect
+from tests.archive.archive_tools import archived
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.cluster import until
 from tests.explore.explore_data import CONFIG_MAP, contents, fill
@@ -58,7 +61,7 @@ def test_revert_restores_a_prefix_and_can_be_undone(client: Client, ctl: Etcdctl
     ctl("revert", "", f"--to-revision={done['from_revision']}")
     assert contents(client) == present
     client.compact(done["from_revision"])
-    assert b"compacted; name an archive" in ctl(*revert).err
+    assert re.search(rb"compacted;.*\nError: no member has told .* --from", ctl(*revert).err)
     assert b"in the future" in ctl("revert", "a/", "--to-revision=999999").err
 
 
@@ -92,6 +95,8 @@ def test_revert_skips_a_key_that_is_written_after_the_plan(client: Client, ctl: 
         ("put k v --ttl=5 --lease=1", "excludes"),
         ("revert --to-revision=1", "needs a prefix"),
         ("revert a", "needs --to-revision"),
+        ("revert a --to-revision=1 --to-time=1h", "not both"),
+        ("revert a --to-time=2026-03-01", "the start or the end"),
         ("keys a b", "one prefix"),
         ("keys --depth=1", "need --tree"),
         ("space --depth=0", "less than 1"),
@@ -113,8 +118,15 @@ def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> N
         ctl = Etcdctl(server.client_url, PATIENT)
         until(lambda: "revision 1 " in ctl("archive", "status").text, "the archive has a base", 60)
         fill(client, {b"a/1": b"old", b"b": b"old"})
+        archived(server.client_url, 2)
+        when = f"--to-time=@{time.time()}"
+        until(lambda: ctl("revert", "a/", when).text == "Nothing to revert.\n", "the time is archived", 60)
         client.compact(client.delete("", prefix=True).revision)
         until(lambda: "revision 3 " in ctl("archive", "status").text, "the deletion is archived", 60)
         assert ctl("revert", "a/", "--to-revision=2", f"--from={tmp_path / 'none'}").err.startswith(b"Error:")
         assert ctl("revert", "a/", "--to-revision=2", f"--from={place}").err == b""
         assert contents(client) == {b"a/1": b"old"}
+        assert ctl("revert", "b", "--to-revision=2", "--dry-run").text.endswith("1 key would change.\n")
+        assert b"outside the archive's window" in ctl("revert", "b", "--to-time=1h").err
+        assert b"Z.\nThat is revision 2 in timeline " in ctl("revert", "b", when).err
+        assert contents(client) == {b"a/1": b"old", b"b": b"old"}

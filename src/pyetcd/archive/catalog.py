@@ -315,15 +315,21 @@ def _refuse_doubt(target: RestorePoint, unix_ms: int) -> None:
     if is_open:
         later = (each.start for each in window.catalog.windows() if each.start.entry > window.end.entry)
         after = next(later, window.end)
-        advice = f"the archive may lack writes that were acknowledged after revision {window.end.revision}"
+        later_choice = (
+            f"the archive may lack writes that were acknowledged after revision {window.end.revision}"
+        )
     elif after:
-        advice = f"--to-revision {after.revision} has every write that was acknowledged before it"
+        later_choice = (
+            f"--to-revision {after.revision} has every write that was acknowledged before it, "
+            "but may have later ones too"
+        )
     else:
         return
     raise ArchiveError(
         f"the state at {shown(unix_ms)} is unknown, because the member that archived it cannot tell when the "
         f"next changes were acknowledged; the nearest moments are {described(before)} and "
-        f"{described(after)}; {advice}"
+        f"{described(after)}; to undo a mistake, take --to-revision {before.revision}, which has no write "
+        f"that was requested after that time; {later_choice}"
     )
 
 

@@ -35,8 +35,12 @@ def shown(unix_ms: int) -> str:
     return (_EPOCH + unix_ms * _MILLISECOND).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def parse_time(text: str, now: float) -> tuple[int, str]:
-    """Return the milliseconds since 1970, and the zone that was assumed if the text names none."""
+def parse_time(text: str, now: float, *, begins_period: bool = False) -> tuple[int, str]:
+    """Return the milliseconds since 1970, and the zone that was assumed if the text names none.
+
+    A bare duration lies in the past. A bare date means the day's start if the time `begins_period`, and is
+    ambiguous otherwise.
+    """
     text = " ".join(text.split())
     reason = ""
     try:
@@ -44,15 +48,30 @@ def parse_time(text: str, now: float) -> tuple[int, str]:
             raise ValueError("it is too long")
         if re.fullmatch(r"(@\d+|\d{10})(\.\d+)?", text):
             return _unix_ms(datetime.fromtimestamp(float(text.lstrip("@")), UTC)), ""
-        if re.fullmatch(f"(?:{_AMOUNT})+ago", text.lower()):
+        if re.fullmatch(f"(?:{_AMOUNT})+(?:ago)?", text.lower()):
             amounts = re.findall(_AMOUNT, text.lower())
             seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in amounts)
             return _unix_ms(datetime.fromtimestamp(now - seconds, UTC)), ""
         if match := _ABSOLUTE.fullmatch(_with_numeric_date(text)):
             return _absolute(match, now)
+        midnight = _at_midnight(text)
+        if midnight and begins_period:
+            return _absolute(midnight, now)
+        if midnight:
+            raise ValueError("it may mean the start or the end of that day, so add 00:00 or 23:59:59")
     except (ValueError, OverflowError, OSError) as error:
         reason = f": {error}"
     raise ArchiveError(f'cannot read the time "{text[:TEXT_MAX]}"{reason}; write it like {_EXAMPLES}')
+
+
+def _at_midnight(text: str) -> re.Match[str] | None:
+    """Match a date, which may have a zone, as if it had the time 00:00."""
+    day, _, zone = text.rpartition(" ")
+    for completed in f"{text} 00:00", f"{day} 00:00 {zone}":
+        match = _ABSOLUTE.fullmatch(_with_numeric_date(completed))
+        if match:
+            return match
+    return None
 
 
 def _with_numeric_date(text: str) -> str:

@@ -50,9 +50,9 @@ reading all of it slows a Go member's writes.
 def revert_command() -> Command:
     return Command(
         "revert [options] <prefix>",
-        "Put the keys under a prefix back to an earlier revision",
+        "Put the keys under a prefix back to an earlier revision or time",
         later("extensions.revert", "revert"),
-        long="""Put the keys under a prefix back to an earlier revision.
+        long="""Put the keys under a prefix back to an earlier revision or time.
 
 Deleted keys come back, changed keys get their old values, and newer keys are deleted. A key that someone
 writes meanwhile is skipped and reported. Look first:
@@ -62,11 +62,12 @@ $ revert /app/ --to-revision 1200 --dry-run --diff
         group="kv",
         whole_name=True,
         flags=[
-            number("to-revision", "the revision to go back to (required)"),
+            number("to-revision", "the revision to go back to"),
+            text("to-time", "", "the time to go back to, as '1h' or '14:05 UTC'; this needs an archive"),
             switch("dry-run", "only show what would change"),
             switch("diff", "show how each value changes"),
             switch("restore-expired", "also restore keys whose leases have ended, without a lease"),
-            text("from", "", "archive to read if the cluster does not have the revision"),
+            text("from", "", "archive for a time or a compacted revision (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline, not the cluster's own history or timeline"),
         ],

@@ -235,6 +235,8 @@ def _time(call: Invocation, flag: str) -> int:
     unix_ms, zone = parse_time(call.text(flag), time.time())
     if zone:
         _log.warn(f"--{flag} names no time zone; using the local one", {"zone": zone, "time": shown(unix_ms)})
+    else:
+        _log.info(f"read --{flag}", {"time": shown(unix_ms)})
     return unix_ms
 
 

@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import sys
-import time
 from itertools import takewhile
 from typing import Final
 
 from pyetcd.archive.catalog import Catalog, described, read_catalogs
-from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.history import Changes, Gap, History
 from pyetcd.archive.layout import timelines
 from pyetcd.archive.lineage import left_out
 from pyetcd.archive.objects import open_objects
-from pyetcd.archive.times import parse_time, shown
+from pyetcd.archive.times import shown
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.archive_source import reading
+from pyetcd.cli.etcdctl.extensions.archive_source import reading, time_flag
 from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argument
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
-from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
+from pyetcd.cli.exits import BAD_FEATURE, Exit
 from pyetcd.explore import key_text
 
 DAY_MS: Final = 86_400_000
@@ -46,6 +44,9 @@ def log(call: Invocation) -> None:
     if not listing.count and form == "simple":
         searched = f"Timeline {catalog.timeline.name}" if others else "The archive"
         emit(f"{searched} has no such changes since {shown(since_ms)}.\n")
+        flush()
+    end = described(catalog.windows()[-1].end)
+    print(f"This holds up to {end}. Later changes may not be archived yet.", file=sys.stderr)
 
 
 def _omission(other: Catalog) -> str:
@@ -59,13 +60,7 @@ def _omission(other: Catalog) -> str:
 def _since_ms(call: Invocation) -> int | None:
     if not call.flags["since"].changed:
         return None
-    try:
-        unix_ms, zone = parse_time(call.text("since"), time.time())
-    except ArchiveError as error:
-        raise Exit(BAD_ARGS, str(error)) from None
-    if zone:
-        print(f"Warning: --since names no time zone; using {zone}.", file=sys.stderr)
-    return unix_ms
+    return time_flag(call, "since", begins_period=True)
 
 
 def _last_day_ms(catalog: Catalog) -> int:

@@ -1,4 +1,6 @@
-"""Chooses the timeline for `revert` and `archive log`: the cluster's own, unless `--timeline` names one.
+"""Chooses what `revert` and `archive log` read: the archive, its timeline and the moment.
+
+The timeline is the cluster's own, unless `--timeline` names one.
 
 A cluster's ID is not proof, because a test copy may have the same. So a member is asked which timeline it
 continues. If none tells, the ID must leave only one timeline that is not retired.
@@ -7,21 +9,23 @@ continues. If none tells, the ID must leave only one timeline that is not retire
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
 from pyetcd import logs
-from pyetcd.archive.catalog import Catalog
+from pyetcd.archive.catalog import Catalog, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.layout import Timeline, timelines
 from pyetcd.archive.lineage import clusters, holder_of
 from pyetcd.archive.objects import open_objects
+from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive import OFF, report_of
 from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
-from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.metrics import Unknown
@@ -59,6 +63,31 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
     except ArchiveError as error:
         hint = f"\n--timeline can name another timeline: {', '.join(others)}" if others else ""
         raise Exit(ERROR, f"{error}{hint}") from None
+
+
+def time_flag(call: Invocation, flag: str, *, begins_period: bool = False) -> int:
+    """Return a flag's time in milliseconds since 1970, and print how it was understood. Raises Exit."""
+    try:
+        unix_ms, zone = parse_time(call.text(flag), time.time(), begins_period=begins_period)
+    except ArchiveError as error:
+        raise Exit(BAD_ARGS, str(error)) from None
+    if zone:
+        print(f"Warning: --{flag} names no time zone; using {zone}.", file=sys.stderr)
+    print(f"--{flag} is {shown(unix_ms)}.", file=sys.stderr)
+    return unix_ms
+
+
+def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int, bool]:
+    """Return the revision that was current at a time, and whether a member continues its timeline.
+
+    If none does, the cluster may have been restored, and mean another state by that number. Raises Exit.
+    """
+    with reading(call, settings) as source:
+        catalogs = read_catalogs(open_objects(source.place, source.key_file), source.timeline)
+        revision = find(catalogs, unix_ms=unix_ms).revision
+    print(f"That is revision {revision} in timeline {source.timeline}.", file=sys.stderr)
+    report, _ = _archiving_member(settings)
+    return revision, report.get("timeline") == source.timeline
 
 
 def _archiving_member(settings: Settings) -> tuple[dict[str, object], str]:

@@ -1,10 +1,11 @@
-"""`revert`: shows how a prefix differs from an earlier revision, and puts the old values back.
+"""`revert`: shows how a prefix differs from an earlier revision or time, and puts the old values back.
 
 `explore/reverting.py` has the rules.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from functools import partial
 
@@ -25,8 +26,14 @@ from pyetcd.explore import Change, Refused, RevertPlan, RevisionGone, Span, Writ
 def revert(call: Invocation) -> None:
     prefix, revision = _arguments(call)
     settings = Settings(call)
+    only_archived = bool(call.text("timeline"))
+    if call.flags["to-time"].changed:
+        from pyetcd.cli.etcdctl.extensions.archive_source import revision_at, time_flag
+
+        revision, is_continued = revision_at(call, settings, time_flag(call, "to-time"))
+        only_archived |= not is_continued
     with connected(call, settings=settings) as (client, printer):
-        plan = _plan(call, settings, client, prefix, revision)
+        plan = _plan(call, settings, client, prefix=prefix, revision=revision, only_archived=only_archived)
         if call.on("restore-expired"):
             plan = explore.with_expired(plan)
         changes, expired = plan.changes, plan.expired
@@ -59,26 +66,33 @@ def revert(call: Invocation) -> None:
 def _arguments(call: Invocation) -> tuple[bytes, int]:
     if not call.args:
         raise Exit(BAD_ARGS, 'revert command needs a prefix ("" for all keys)')
-    if call.number("to-revision") < 1:
-        raise Exit(BAD_ARGS, "revert command needs --to-revision, with a revision of at least 1")
-    if not call.text("from") and (call.text("timeline") or call.text("archive-key-file")):
-        raise Exit(BAD_ARGS, "--timeline and --archive-key-file need --from")
+    has_time = call.flags["to-time"].changed
+    if has_time and call.flags["to-revision"].changed:
+        raise Exit(BAD_ARGS, "give either --to-revision or --to-time, not both")
+    if not has_time and call.number("to-revision") < 1:
+        raise Exit(
+            BAD_ARGS, "revert command needs --to-revision, with a revision of at least 1, or --to-time"
+        )
     return prefix_argument(call), call.number("to-revision")
 
 
-def _plan(call: Invocation, settings: Settings, client: Client, prefix: bytes, revision: int) -> RevertPlan:
-    archived = partial(archived_keys, call, settings) if call.text("from") else None
-    work = explore.prepare_revert(
-        client, prefix, revision, archived, only_archived=bool(call.text("timeline"))
-    )
+def _plan(
+    call: Invocation, settings: Settings, client: Client, *, prefix: bytes, revision: int, only_archived: bool
+) -> RevertPlan:
+    """Plan the revert. Unless a flag names the archive, a future revision is taken for a typing error."""
+    archived = partial(archived_keys, call, settings)
+    prepare = partial(explore.prepare_revert, client, prefix, revision)
+    if only_archived or call.text("from"):
+        return explore.finish(with_bar(prepare(archived, only_archived=only_archived)))
     try:
-        return explore.finish(with_bar(work))
-    except RevisionGone as error:
-        raise Exit(ERROR, f"{error}; name an archive with --from") from None
+        return explore.finish(with_bar(prepare()))
+    except RevisionGone:
+        print(f"Revision {revision} has been compacted; looking for it in the archive.", file=sys.stderr)
+    return explore.finish(with_bar(prepare(archived, only_archived=True)))
 
 
 def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision: int) -> Iterator[KeyValue]:
-    """Read a prefix from the archive that the flags name. Raises Exit."""
+    """Read a prefix from the archive that the flags or the members name. Raises Exit."""
     from pyetcd.archive.replay import read_range
     from pyetcd.cli.etcdctl.extensions.archive_source import reading
     from pyetcd.cli.etcdutl.progress import advancing
