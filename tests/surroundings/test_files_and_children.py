@@ -1,6 +1,7 @@
 """Files and child processes work in the forms that Go's `os` and `os/exec` accept."""
 
 import os
+import subprocess
 import threading
 
 import pytest
@@ -9,10 +10,13 @@ from pyetcd.cli.etcdctl import programs
 from pyetcd.cluster.datadir import make_directory
 from pyetcd.logs.files import File, Rotation
 from pyetcd.storage.files import OsFiles
+from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
-from tests.clusters.programs import OURS
+from tests.clusters.programs import OUR_ETCD, OURS
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import context, knock
+from tests.ports import free_port
+from tests.surroundings.balancers import listens
 
 
 def pipe(path, data):
@@ -82,3 +86,40 @@ def test_a_file_in_the_path_that_is_not_executable_is_not_found(tmp_path, monkey
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(programs.Failed, match=r'^exec: "plain": executable file not found in'):
         programs.run(["plain"], os.environ)
+
+
+@pytest.fixture(scope="module")
+def member(tmp_path_factory):
+    """A member whose socket and log have a blank in their names, which their URLs escape."""
+    directory = tmp_path_factory.mktemp("urls")
+    cluster = Cluster(directory, [OURS], log_outputs=f"stderr,file://localhost{directory}/a%20log")
+    [member] = cluster.members
+    member.flags["listen-client-urls"] = f"{member.client_url},unix://{directory}/a%20socket"
+    with cluster:
+        yield member
+
+
+def etcdctl(endpoint, *words):
+    return [OUR_ETCD.with_name("etcdctl"), f"--endpoints={endpoint}", *words]
+
+
+@pytest.mark.parametrize("name", ["a socket", "a%20socket"])
+def test_the_path_in_a_url_is_unescaped(member, name):
+    assert (member.directory / "a log").is_file()
+    assert subprocess.check_output(etcdctl(f"unix://{member.directory}/{name}", "put", "k", "v")) == b"OK\n"
+
+
+def test_a_childs_failure_is_seen_although_the_caller_ignores_sigchld(member):
+    command = etcdctl(member.client_url, "lock", "name", "--", "sh", "-c", "exit 7")
+    assert subprocess.call(["bash", "-c", 'trap "" CHLD; exec "$@"', "bash", *command]) == 7
+
+
+def test_the_grpc_proxy_ignores_the_path_of_its_metrics_url(member):
+    port = free_port()
+    flags = [f"--listen-addr=127.0.0.1:{free_port()}", f"--metrics-addr=http://127.0.0.1:{port}/metrics"]
+    flags += [f"--endpoints={member.client_url}", "--advertise-client-url="]
+    with subprocess.Popen([OUR_ETCD, "grpc-proxy", "start", *flags]) as proxy:
+        try:
+            until(lambda: listens(port), "the metrics port listens")
+        finally:
+            proxy.kill()

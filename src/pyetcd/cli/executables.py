@@ -73,6 +73,7 @@ def prepare(name: str) -> None:
         # etcdctl starts the user's programs, which would inherit SIG_IGN but not a handler.
         signal.signal(number, (lambda *_: None) if name == "etcdctl" else signal.SIG_IGN)
         signal.siginterrupt(number, False)
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if our parent ignores it, every child seems to succeed
     if os.getpid() == 1:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: os._exit(2))  # as Go's runtime does

@@ -28,15 +28,19 @@ class Target:
         scheme, separator, rest = endpoint.partition(":")
         if separator and scheme in ("unix", "unixs"):
             path = self.name = rest.removeprefix("//")
+            if "%" in path and path.startswith("/"):
+                from urllib.parse import unquote  # importing it slows the start of etcdctl
+
+                path = unquote(path)
             self.address = f"unix:{path}"
-            self.authority = path.rstrip("/").rpartition("/")[2] or "localhost"
+            self.authority = _authority(path.rstrip("/").rpartition("/")[2])
             if scheme == "unixs":
                 self.tls = TLS_ALWAYS
             return
         self.name = rest[2:] if rest.startswith("//") else endpoint
         if rest.startswith("//") and scheme.lower() in ("http", "https"):
             self.tls = TLS_ALWAYS if scheme.lower() == "https" else TLS_NEVER
-            host = self.name.partition("/")[0].partition("?")[0].rpartition("@")[2]
+            host = self.name.partition("/")[0].partition("?")[0].partition("#")[0].rpartition("@")[2]
         else:
             host = endpoint
         host = _with_port_number(host.replace("%25", "%", 1))  # a URL escapes the sign before an IPv6 zone
@@ -55,6 +59,12 @@ class Target:
         host, _, port = self.authority.rpartition(":")
         name = host if host and port.isdigit() else self.authority
         return name.removeprefix("[").removesuffix("]")
+
+
+def _authority(file_name: str) -> str:
+    """Return the name of a socket's file if it can serve as a host and port, or else `localhost`."""
+    is_plain = file_name.isascii() and all(each.isalnum() or each in "-._~:" for each in file_name)
+    return file_name if file_name and is_plain and file_name.count(":") <= 1 else "localhost"
 
 
 def _with_port_number(host: str) -> str:

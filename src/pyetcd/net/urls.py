@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
+from urllib.parse import unquote
 
 from pyetcd.logs.gotext import quote
 
@@ -209,4 +210,4 @@ def _split(text: str) -> Url:
         raise UrlError(f"{refuse}invalid port {quote(after)} after host")
     if host.startswith("["):
         host = host.replace("%25", "%", 1)  # a URL escapes the sign before an IPv6 zone
-    return Url(f"{scheme}:{slashes or '//'}{path}{tail}", scheme, host, path)
+    return Url(f"{scheme}:{slashes or '//'}{path}{tail}", scheme, host, unquote(path))

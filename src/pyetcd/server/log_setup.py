@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
 
 from pyetcd import logs
 from pyetcd.config.checks import ConfigError
@@ -63,12 +64,19 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
         else:
             from pyetcd.logs.files import File
 
-            path = output.removeprefix("file://")
             try:
-                sinks.append(File(path, rotation))
+                sinks.append(File(_path(output), rotation))
             except OSError as error:
                 raise ConfigError(f"open sink {logs.quote(output)}: {_reason(error)}") from None
     return sinks
+
+
+def _path(output: str) -> str:
+    """Return the path of an output that is a path or a `file:` URL."""
+    for prefix in ("file://localhost/", "file:///"):
+        if output.startswith(prefix):
+            return "/" + unquote(output.removeprefix(prefix))
+    return output.removeprefix("file://")
 
 
 def _reason(error: OSError) -> str:

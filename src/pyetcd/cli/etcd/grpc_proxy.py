@@ -195,7 +195,8 @@ def _metrics_entrances(
     if not given:
         return []
     try:
-        url = parse_url(given)
+        # etcd ignores a path, such as /metrics.
+        url = parse_url(given if given.startswith("unix") else "/".join(given.split("/")[:3]))
     except UrlError:
         raise OSError(f"cannot parse {logs.quote(given)}") from None
     tls = None

@@ -42,7 +42,7 @@ def test_an_endpoint_says_what_to_dial_and_as_whom(
         ("host", "dial tcp: address host: missing port in address"),
         ("http://", "dial tcp: missing address"),
         ("foo://host:1", "dial tcp: address foo://host:1: too many colons in address"),
-        ("host:http", "dial tcp: lookup tcp/http: unknown port"),
+        ("host:nothing", "dial tcp: lookup tcp/nothing: unknown port"),
         ("host:99999", "dial tcp: address 99999: invalid port"),
     ],
 )
