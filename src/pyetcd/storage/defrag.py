@@ -122,10 +122,8 @@ class Defragmentation:
                 continue
             finally:
                 copy.close()
-                replaced = copy.replaced
-                del copy
-                if replaced is not None:
-                    await in_thread(self._executor, partial(self._files.close, replaced))
+                if copy.replaced is not None:
+                    await in_thread(self._executor, partial(self._files.close, copy.replaced))
         took = asyncio.get_running_loop().time() - began
         self.seconds.append(took)
         after = backend.size_bytes, backend.size_in_use_bytes
@@ -167,8 +165,7 @@ class _Copy:
 
     async def make(self) -> None:
         """Copy the database and switch to the copy. Raise _Replaced if the source was replaced meanwhile."""
-        opened = partial(Database.open, self._files, self._path, sync=False)
-        copy = self._copy = await in_thread(self._executor, opened)
+        copy = await in_thread(self._executor, self._open)
         for _ in range(ROUNDS_MAX + 2 * self._pin.size // COMMIT_BYTES):
             if self._place == _END and self._changed.count <= LAST_STEP_CHANGES:
                 break
@@ -185,16 +182,23 @@ class _Copy:
             finally:
                 self._backend.resume_commits()
 
+    def _open(self) -> Database:
+        """Create the copy. `close` finds it even if the task is cancelled meanwhile."""
+        self._copy = Database.open(self._files, self._path, sync=False)
+        return self._copy
+
     def close(self) -> None:
         """Release the pin, and remove the copy unless it has replaced the database."""
         self._backend.on_committed = None
         self._pin.close()
         if self._took_the_place:
             return
-        if self._copy is not None:
-            self._copy.close()
-        for path in (self._path, self._path + ".sum"):
-            _remove(self._files, path)
+        try:
+            for path in (self._path, self._path + ".sum"):
+                _remove(self._files, path)
+        finally:
+            if self._copy is not None:
+                self._copy.close()  # last, because a large map frees its file in a thread
 
     def _check(self) -> None:
         if self._backend.database is not self._source:

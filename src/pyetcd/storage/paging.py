@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
 from typing import Final, Protocol
 
+from pyetcd._native import Map
 from pyetcd.former_names import renamed
 from pyetcd.storage.bolt.absence import absent, absent_after
 from pyetcd.storage.bolt.database import Database, Pin
@@ -97,7 +98,7 @@ class Paging:
             return True
         fresh = [page for page in pages if (view, page) not in self._read]
         if fresh:
-            self._awaited = self._executor.submit(_fetch, view, fresh)
+            self._awaited = self._executor.submit(_fetch, view.map, view.page_size, fresh)
             self._read.update(dict.fromkeys([(view, page) for page in fresh], self._awaited))
             return False  # even if the read is already done, pages below these may be missing
         for page in pages:
@@ -127,21 +128,20 @@ class Paging:
         self._timer = self._loop.call_later(max(ROUND_SECONDS / parts, LOOK_SECONDS_MIN), self._look)
 
 
-def _fetch(view: Pages, pages: list[int]) -> None:
+def _fetch(view: Map, size: int, pages: list[int]) -> None:
     """Read pages, and the overflow pages of those that begin a node.
 
     The reader would ask for these next, and each question costs it several turns of the loop.
     """
-    size = view.page_size
-    view.map.fetch(pages, size)
+    view.fetch(pages, size)
     tails: list[int] = []
     for page in pages:
-        head = view.map[page * size : page * size + HEADER_SIZE]
+        head = view[page * size : page * size + HEADER_SIZE]
         found, _, _, overflow = header.unpack(head.ljust(HEADER_SIZE, b"\0"))
         if found == page:
             tails += range(page + 1, page + 1 + min(overflow, TAIL_PAGES_MAX - len(tails)))
-    if missing := view.map.absent(tails, size):
-        view.map.fetch(missing, size)
+    if missing := view.absent(tails, size):
+        view.fetch(missing, size)
 
 
 class PagingOf:

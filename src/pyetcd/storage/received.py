@@ -9,6 +9,8 @@ once and cannot fill the disk. Every call here blocks on the disk.
 
 from __future__ import annotations
 
+from contextlib import closing
+
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Database, DatabaseError, meta
 from pyetcd.storage.files import Files, named
@@ -83,9 +85,8 @@ class ReceivedDatabase:
             path = self._unfinished
             database = Database.open(self._files, path, read_only=True, checksums=False, rest=rest)
             try:
-                pinned = database.pin()
-                index, _ = schema.position(pinned)
-                pinned.close()
+                with closing(database.pin()) as pinned:
+                    index, _ = schema.position(pinned)
             finally:
                 database.close()
         except DatabaseError as error:

@@ -189,7 +189,7 @@ class Installer:
                 except BaseException:
                     fresh.discard()
                     raise
-                replaced = [self._backend.database]
+                replaced = [self._backend.database.pages.map]
                 self._adopt(LoadedDatabase(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from traceback import clear_frames
 from typing import NamedTuple
 
 from pyetcd._native import sums_of
@@ -81,6 +82,7 @@ class Database:
         self.sync = sync  # whether commits sync; it may be turned on before the last commit
         self._files = files
         self._fd = fd
+        self._is_closed = False
         self._sums = sums
         self._grow_bytes = grow_bytes
         self._file_size = files.size(fd)
@@ -134,11 +136,11 @@ class Database:
             sums = SumFile(files, path + ".sum") if checksums else None
             grow = GROW_BYTES if grow_bytes is None else grow_bytes
             return cls(files, path, fd, sums, read_only, sync, grow, rest, advance)
-        except OSError as error:
+        except BaseException as error:
             files.close(fd)
-            raise named(error, path) from None
-        except BaseException:
-            files.close(fd)
+            clear_frames(error.__traceback__)  # they hold the map, and a caller may keep the error
+            if isinstance(error, OSError):
+                named(error, path)
             raise
 
     @property
@@ -165,6 +167,7 @@ class Database:
         """Record that a pin of this transaction was closed."""
         self.free.remove_reader(txid)
         self._count_size()
+        self._unmap_if_unused()
 
     # Committing
 
@@ -274,11 +277,19 @@ class Database:
             self._sums.path = path + ".sum"
 
     def close(self) -> None:
-        """Close the file and release its lock. Open pins stay readable."""
+        """Close the file and release its lock. Open pins stay readable, and the last one unmaps it."""
+        if self._is_closed:
+            return
+        self._is_closed = True
         self._files.funlock(self._fd)
         self._files.close(self._fd)
         if self._sums is not None:
             self._sums.close()
+        self._unmap_if_unused()
+
+    def _unmap_if_unused(self) -> None:
+        if self._is_closed and not self.free.readers:
+            self.pages.close()
 
 
 class Commit:

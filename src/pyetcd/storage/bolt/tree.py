@@ -63,6 +63,7 @@ class Pages:
     """
 
     __slots__ = ("_branches", "damage", "map", "page_size", "path", "sums")
+    __deletable__ = ("map",)  # for mypyc
 
     def __init__(self, path: str, page_size: int, view: Map) -> None:
         self.path = path
@@ -77,6 +78,14 @@ class Pages:
         """Estimate the memory of the branch cache and of the checksums."""
         children = sum(len(branch[1]) for branch in self._branches.values())
         return children * CHILD_BYTES + (0 if self.sums is None else self.sums.itemsize * len(self.sums))
+
+    def close(self) -> None:
+        """Release the map, and with it the space of a deleted file. No page can be read afterwards.
+
+        This is the map's only lasting reference. A thread that is reading has one until its call returns.
+        """
+        del self.map
+        self._branches.clear()
 
     def forget(self, page_id: int) -> None:
         """Evict a page that is about to be overwritten from the branch cache."""
