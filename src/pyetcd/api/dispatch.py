@@ -475,7 +475,7 @@ class Dispatcher:
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():
-                raise
+                return  # a cancelled task would keep the error, whose traceback holds this frame and the task
             self._failed(UNARY, call, method, error)  # something that the handler awaited was cancelled
         except FAILURES as error:
             if limit.expired():

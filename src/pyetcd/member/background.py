@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine
 from pyetcd import logs
 from pyetcd.member.jobs import Job, Jobs
 from pyetcd.proto.errors import EtcdError
+from pyetcd.runtime._outcome import Outcome
 
 _log = logs.get("member")
 
@@ -50,15 +51,6 @@ class Background:
 
 async def wait_for(register: Callable[[Callable[[], None], Callable[[Exception], None]], object]) -> None:
     """Call `register(run, fail)` and wait until it calls one of the two. The waiter may be cancelled."""
-    future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    def run() -> None:
-        if not future.done():
-            future.set_result(None)
-
-    def fail(error: Exception) -> None:
-        if not future.done():
-            future.set_exception(error)
-
-    register(run, fail)
-    await future
+    outcome: Outcome[None] = Outcome(asyncio.get_running_loop())
+    register(lambda: outcome.succeed(None), outcome.fail)
+    await outcome.wait()

@@ -30,6 +30,7 @@ from pyetcd.former_names import renamed
 from pyetcd.member.response_budget import TURN_BYTES, ResponseBudget
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto import errors
+from pyetcd.runtime._outcome import Outcome
 
 Result = TypeVar("Result")
 Job = Generator[None, None, Result]
@@ -162,19 +163,10 @@ class Jobs:
 
     async def run(self, job: Job[Result], *, goes_first: bool = False) -> Result:
         """Run `job` and await its result."""
-        future: asyncio.Future[Result] = self._loop.create_future()
-
-        def done(result: Result) -> None:
-            if not future.done():
-                future.set_result(result)
-
-        def failed(error: Exception) -> None:
-            if not future.done():
-                future.set_exception(error)
-
-        handle = self.start(job, done, failed, goes_first=goes_first)
+        outcome: Outcome[Result] = Outcome(self._loop)
+        handle = self.start(job, outcome.succeed, outcome.fail, goes_first=goes_first)
         try:
-            return await future
+            return await outcome.wait()
         except asyncio.CancelledError:
             handle.cancel()
             raise

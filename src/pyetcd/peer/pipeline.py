@@ -120,7 +120,7 @@ class _Post:
             try:
                 check_post_response(payload, url, link.id, link.identity.cluster_id)  # type: ignore[arg-type]
             except PostFailed as failed:
-                error = failed
+                error = failed.with_traceback(None)  # which would hold this frame in a cycle
         elif kind == FAILED:
             error = PostFailed(reason_of(payload))
         else:

@@ -37,6 +37,7 @@ from pyetcd._native import (
 )
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.net.urls import Url
+from pyetcd.runtime._outcome import Outcome
 
 EVENTS_PER_TURN = 512
 STREAM_BACKLOG_BYTES: Final = 1 << 20  # unsent bytes of a call beyond which its sender should wait
@@ -144,7 +145,7 @@ class PeerWire:
         waiter = _Waiter(self._loop)
         call = self.dial(url, method, path, headers, waiter, body=body, timeout_seconds=timeout_seconds)
         try:
-            return await waiter.answer
+            return await waiter.answer.wait()
         except asyncio.CancelledError:
             self.hang_up(call)
             raise
@@ -278,18 +279,16 @@ class PeerWire:
 
 
 class _Waiter:
-    """Resolves a future with a call's response."""
+    """Receives a call's response."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.answer: asyncio.Future[HttpResponse] = loop.create_future()
+        self.answer: Outcome[HttpResponse] = Outcome(loop)
 
     def on_event(self, kind: int, payload: object) -> None:
-        if self.answer.done():
-            return
         if kind == RESPONSE:
-            self.answer.set_result(payload)  # type: ignore[arg-type]
+            self.answer.succeed(payload)  # type: ignore[arg-type]
         elif kind in (FAILED, CANCEL):
-            self.answer.set_exception(Unreachable(reason_of(payload)))
+            self.answer.fail(Unreachable(reason_of(payload)))
 
 
 def reason_of(payload: object) -> str:

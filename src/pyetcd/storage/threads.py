@@ -26,6 +26,8 @@ async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Re
         if not future.cancelled():
             future.exception()
         raise
+    finally:
+        del future  # it holds the error, whose traceback holds this frame
 
 
 def rest() -> None:

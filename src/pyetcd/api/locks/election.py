@@ -141,6 +141,7 @@ class Observer(OneRequest[LeaderRequest]):
         self._leadership.forget(self._call)
         if self._task is not None:
             self._task.cancel()
+            self._task = None  # its traceback will hold this stream
 
     def on_writable(self) -> None:
         self._writable.set()

@@ -115,7 +115,7 @@ class ReplyInPieces:
         """grpc-go ignores a status that follows half a message, so filler replaces the missing records."""
         self.on_cancel()
         if self._size_bytes and self._owed_bytes and self._error is None and self._call >= 0:
-            self._error, self._pieces, self._running = error, _filler(self._owed_bytes), None
+            self._error, self._pieces = error, _filler(self._owed_bytes)
             self._resume(queues=False)
         else:
             self._outbox.fail(self._call, error)
@@ -124,6 +124,7 @@ class ReplyInPieces:
         self._left_out.close()
         if self._running is not None:
             self._running.cancel()
+            self._running = None
         if self._timer is not None:
             self._timer.cancel()
 

@@ -50,6 +50,7 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
     def on_cancel(self) -> None:
         if self._task is not None:
             self._task.cancel()
+            self._task = None  # its traceback will hold this stream
 
     def on_writable(self) -> None:
         self._writable.set()

@@ -16,6 +16,7 @@ from pyetcd.mvcc.hash import KeyValueHash, hash_database
 from pyetcd.mvcc.store import Store
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto import errors
+from pyetcd.runtime._outcome import Outcome
 from pyetcd.storage.bolt.errors import DatabaseCorrupt
 from pyetcd.storage.defrag import Defragmentation
 
@@ -83,24 +84,21 @@ class Upkeep:
 
     async def defragment(self) -> None:
         """Release the space of the database's free pages. This continues if the caller is cancelled."""
-        done: asyncio.Future[None] = self._loop.create_future()
+        outcome: Outcome[None] = Outcome(self._loop)
 
         async def run() -> None:
             try:
                 await self.defragmentation.run()
             except asyncio.CancelledError:
-                if not done.done():
-                    done.set_exception(errors.STOPPED())
+                outcome.fail(errors.STOPPED())
                 raise
             except FAILURES as error:
-                if not done.done():
-                    done.set_exception(error)
+                outcome.fail(error)
             else:
-                if not done.done():
-                    done.set_result(None)
+                outcome.succeed(None)
 
         self._background.spawn(run())
-        await done
+        await outcome.wait()
 
     async def hash(self) -> tuple[int, int]:
         """Return the hash of all buckets, and the revision it was computed at."""

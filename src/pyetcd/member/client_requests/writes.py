@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Collection, Set
+from functools import partial
 from typing import Any, Final
 
 from pyetcd import logs
@@ -42,6 +43,7 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
+from pyetcd.runtime._outcome import Outcome
 
 MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
 MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
@@ -50,6 +52,23 @@ QUEUE_LOOK_SECONDS: Final = 0.5
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
+
+
+def _settle(
+    outcome: Outcome[Answer],
+    unheard: Callable[[Answer], None] | None,
+    token: None,
+    answer: Answer | None,
+    error: Exception | None,
+) -> None:
+    """Pass the end of a proposal to the coroutine that waits in `Writes.request`."""
+    if answer is None:
+        assert error is not None, "a request ends with an answer or an error"
+        outcome.fail(error)
+    elif not outcome.has_ended:
+        outcome.succeed(answer)
+    elif unheard is not None:
+        unheard(answer)
 
 
 class Writes:
@@ -233,28 +252,17 @@ class Writes:
     ) -> Answer:
         """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
         passed to `unheard`."""
-        future: asyncio.Future[Answer] = self._loop.create_future()
-
-        def done(token: None, answer: Answer | None, error: Exception | None) -> None:
-            if future.done():
-                if answer is not None and unheard is not None:
-                    unheard(answer)
-            elif answer is not None:
-                future.set_result(answer)
-            else:
-                assert error is not None, "a request ends with an answer or an error"
-                future.set_exception(error)
-
-        data = self.propose(kind, payload, request, done, None, cost, meta)
+        outcome: Outcome[Answer] = Outcome(self._loop)
+        data = self.propose(kind, payload, request, partial(_settle, outcome, unheard), None, cost, meta)
         if unheard is not None:
             self._waiters.outlast(data)
         self._turn.soon()
         try:
-            return await future
+            return await outcome.wait()
         except asyncio.CancelledError:
             self._give_up({data})
-            if unheard is not None and not future.cancelled() and future.exception() is None:
-                unheard(future.result())  # the answer and the cancellation came in one turn
+            if unheard is not None and outcome.results:
+                unheard(outcome.results[0])  # the answer and the cancellation came in one turn
             raise
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:
