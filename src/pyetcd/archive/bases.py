@@ -67,7 +67,10 @@ class BaseCopy:
             gives_up = not is_last and not await self._has_room_during(writing)
             if is_last or gives_up:
                 self.close()
-            await writing
+            try:
+                await writing
+            finally:
+                del writing  # it holds the error, whose traceback holds this frame and its data
             self._parts.append(name)
             if gives_up:
                 raise ArchiveError(

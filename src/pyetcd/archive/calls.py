@@ -16,15 +16,16 @@ def start_thread(work: Callable[[], Result]) -> Future[Result]:
     future: Future[Result] = Future()
     future.set_running_or_notify_cancel()
 
-    def run() -> None:
+    def run(future: Future[Result]) -> None:
         try:
             future.set_result(work())
         except Exception as error:
             future.set_exception(error)
         except BaseException as error:  # a panic in a native library must not end the archiver's task
             future.set_exception(RuntimeError(repr(error)))
+        del future  # it holds the error, whose traceback holds this frame
 
-    threading.Thread(target=run, name="etcd-archive", daemon=True).start()
+    threading.Thread(target=run, args=(future,), name="etcd-archive", daemon=True).start()
     return future
 
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 
 from pyetcd import logs
 from pyetcd.containers.key_list import in_order
@@ -59,10 +60,7 @@ def restore(backend: StoreBackend, paging: Paging | None = None) -> Job[Restored
     index = KeyIndex()
     leases: Shards[bytes, int] = Shards()
     number = 0
-
-    def has_after(start: bytes, rows: int) -> bool:
-        return paging is None or paging.has_after(schema.KEY, start, rows)
-
+    has_after = partial(_has_after, paging)
     for rows in slices(backend, schema.KEY, bucket_key(revision_of(1)), None, CHUNK, has_after):
         number = _take(rows, index, leases) or number
         yield
@@ -82,6 +80,10 @@ def restore(backend: StoreBackend, paging: Paging | None = None) -> Job[Restored
         )
     _log.info("kvstore restored", {"current-rev": revision})
     return Restored(index, revision, compacted, scheduled if scheduled > compacted else 0, leases)
+
+
+def _has_after(paging: Paging | None, start: bytes, rows: int) -> bool:
+    return paging is None or paging.has_after(schema.KEY, start, rows)
 
 
 def _dead(index: KeyIndex) -> Iterator[list[bytes]]:

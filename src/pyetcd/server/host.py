@@ -57,6 +57,8 @@ class Controller(Protocol):
 class OwnProcess:
     """The host for the `etcd` executable."""
 
+    _has_loaded = False
+
     def descriptors(self) -> int:
         return raise_limit()
 
@@ -68,6 +70,9 @@ class OwnProcess:
             loop.add_signal_handler(number, end, -number)
 
     def loaded(self) -> None:
+        if self._has_loaded:
+            gc.collect()  # the member from before a healing, which would otherwise be frozen with its index
+        self._has_loaded = True
         gc.freeze()  # later collections skip these objects; hardly any of them are garbage
         gc.set_threshold(COLLECTED_AFTER)
 

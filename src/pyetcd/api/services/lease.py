@@ -5,6 +5,7 @@ Keep-alive streams are in `keep_alive`.
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
+from functools import partial
 from typing import Final, TypeAlias
 
 from pyetcd._native import FAILURES, Meta, delimited
@@ -92,43 +93,57 @@ class Leases:
             if request.keys:
                 self._member.checks.read_lease(caller, request.ID)
 
-        def is_outdated() -> bool:
-            return request.keys and auth.enabled and revision != auth.revision
-
-        def fail(error: Exception) -> None:
-            self._outbox.fail(call, error)
-
-        def look() -> None:
-            try:
-                if is_outdated():
-                    raise errors.AUTH_OLD_REVISION
-                if caller is not None and request.keys:  # more keys may have been attached since
-                    self._member.checks.read_lease(caller, request.ID)
-                self._answer(call, meta, self._time_to_live(request))
-            except FAILURES as error:
-                fail(error)
-
-        def local() -> None:
-            leases.when_applied(look, fail)
-
-        def told(response: LeaseTimeToLiveResponse) -> None:
-            if is_outdated():
-                fail(errors.AUTH_OLD_REVISION())
-                return
-            self._finish(call, self._with_revision(response), None)
-
-        def not_told(error: Exception) -> None:
-            if isinstance(error, errors.LEASE_NOT_FOUND):
-                response = LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
-                self._finish(call, self._with_revision(response), None)
-            else:
-                fail(error)
-
+        fail = partial(self._outbox.fail, call)
+        look = partial(self._look_up, call, meta, request, caller, revision)
+        local = partial(leases.when_applied, look, fail)
         if not leases.lessor.is_primary:
+            told = partial(self._relay, call, request, revision)
+            not_told = partial(self._relay_error, call, request)
             self._member.leader_leases.time_to_live(request.ID, request.keys, local, told, not_told)
         else:  # a leader that is cut off lacks its successor's grants and renewals
             self._member.when_current(local, fail)
         return None
+
+    def _is_outdated(self, request: LeaseTimeToLiveRequest, auth_revision: int) -> bool:
+        auth = self._member.auth
+        return request.keys and auth.enabled and auth_revision != auth.revision
+
+    def _look_up(
+        self,
+        call: int,
+        meta: Meta,
+        request: LeaseTimeToLiveRequest,
+        caller: Caller | None,
+        auth_revision: int,
+    ) -> None:
+        try:
+            if self._is_outdated(request, auth_revision):
+                raise errors.AUTH_OLD_REVISION
+            if caller is not None and request.keys:  # more keys may have been attached since
+                self._member.checks.read_lease(caller, request.ID)
+            self._answer(call, meta, self._time_to_live(request))
+        except FAILURES as error:
+            self._outbox.fail(call, error)
+
+    def _relay(
+        self,
+        call: int,
+        request: LeaseTimeToLiveRequest,
+        auth_revision: int,
+        response: LeaseTimeToLiveResponse,
+    ) -> None:
+        """Answer with the leader's response."""
+        if self._is_outdated(request, auth_revision):
+            self._outbox.fail(call, errors.AUTH_OLD_REVISION())
+        else:
+            self._finish(call, self._with_revision(response), None)
+
+    def _relay_error(self, call: int, request: LeaseTimeToLiveRequest, error: Exception) -> None:
+        if isinstance(error, errors.LEASE_NOT_FOUND):
+            response = LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
+            self._finish(call, self._with_revision(response), None)
+        else:
+            self._outbox.fail(call, error)
 
     def _time_to_live(self, request: LeaseTimeToLiveRequest) -> Work:
         lessor = self._leases.lessor

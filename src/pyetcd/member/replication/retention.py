@@ -286,14 +286,9 @@ class Retention:
         assert durable >= index, f"the database is at {durable}: the log is needed from there, not {index}"
 
     async def _mark(self, snapshot: Snapshot) -> None:
-        durable: asyncio.Future[None] = self._loop.create_future()
-
-        def saved() -> None:
-            if not durable.done():
-                durable.set_result(None)
-
-        self._consensus.save_snapshot(snapshot.index, snapshot.term, snapshot.conf_state, saved)
-        await durable
+        durable = asyncio.Event()
+        self._consensus.save_snapshot(snapshot.index, snapshot.term, snapshot.conf_state, durable.set)
+        await durable.wait()
 
     def _purge(self) -> None:
         """Runs in the executor."""

@@ -113,6 +113,7 @@ class _Sink:
         try:
             await asyncio.shield(self._work)
         except (OSError, NotTheSnapshot) as error:
+            self._work = None  # it holds the error, whose traceback holds this sink and the chunk
             raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
 
 
