@@ -8,6 +8,8 @@ import subprocess
 import pytest
 
 from pyetcd._native import ClientTls, Tls
+from pyetcd.explore.metrics import fetch
+from pyetcd.net import dialing
 from tests.clusters.programs import OUR_ETCD
 from tests.go_programs import go_program
 from tests.interop.authority import Authority
@@ -59,6 +61,12 @@ def test_etcdctl_offers_ml_kem_unless_gos_switch_turns_it_off(pair, switch, agre
             seen = go.stdout.read()
             etcdctl.kill()
     assert seen == f"{agreed} false\n"
+
+
+def test_the_tools_use_a_client_certificate_without_a_temporary_directory(pair, port, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", "/nonexistent")
+    tls = dialing.Tls(None, pair[0].read_bytes(), pair[1].read_bytes(), skip_verify=True)
+    assert fetch(f"https://127.0.0.1:{port}/metrics", tls, 60) == "GET /metrics 0"
 
 
 def counted(data, digits=2):

@@ -6,13 +6,13 @@ expired certificate must be read too, and no request follows it.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from pyetcd.explore.facts import Certificate, Seen
 from pyetcd.explore.metrics import Unknown, tls_context
+from pyetcd.net.connecting import connect
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
 
@@ -66,7 +66,7 @@ def _served(target: Target, tls: Tls | None, seconds: float) -> x509.Certificate
     address = target.server_name, int(target.address.rpartition(":")[2])
     name = (tls.server_name if tls else "") or target.server_name
     with (
-        socket.create_connection(address, seconds) as plain,
+        connect(*address, seconds) as plain,
         context.wrap_socket(plain, server_hostname=name) as secure,
     ):
         return x509.load_der_x509_certificate(secure.getpeercert(binary_form=True) or b"")

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import math
+import os
 import re
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -145,10 +146,12 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: st
     """Return the text at a URL, as the user of `token` if there is one. Raises Unknown."""
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
-    from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
+    from urllib.request import ProxyHandler, Request, build_opener
+
+    from pyetcd.net._http import Handler
 
     try:
-        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=tls_context(tls)))
+        opener = build_opener(ProxyHandler({}), Handler(tls_context(tls)))
         request = Request(url, method=method)
         if token:
             request.add_unredirected_header("Authorization", token)
@@ -175,7 +178,6 @@ def _reason(url: str, reason: object) -> str:
 def tls_context(tls: Tls | None) -> SSLContext:
     """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl
-    from tempfile import NamedTemporaryFile
 
     context = ssl.create_default_context(cadata=tls.ca.decode() if tls is not None and tls.ca else None)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # on since Python 3.13; refuses what Go accepts
@@ -185,14 +187,27 @@ def tls_context(tls: Tls | None) -> SSLContext:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     if tls.cert and tls.key:
-        with NamedTemporaryFile() as pair:  # ssl takes certificates from files only
-            pair.write(tls.cert + b"\n" + tls.key)
-            pair.flush()
+        with _as_file(tls.cert + b"\n" + tls.key) as path:  # ssl takes certificates from files only
             try:
-                context.load_cert_chain(pair.name)
+                context.load_cert_chain(path)
             except ssl.SSLError as error:
                 raise Unknown(f"client certificate error: {error}") from None
     return context
+
+
+@contextmanager
+def _as_file(data: bytes) -> Iterator[str]:
+    """Yield the path of a file with these bytes. On Linux it is in memory, as a container may be read-only."""
+    from tempfile import NamedTemporaryFile
+
+    if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
+        with open(os.memfd_create("certificate"), "wb", buffering=0) as memory:
+            memory.write(data)
+            yield f"/proc/self/fd/{memory.fileno()}"
+    else:
+        with NamedTemporaryFile(buffering=0) as file:
+            file.write(data)
+            yield file.name
 
 
 def values(text: str, names: frozenset[str]) -> dict[str, float]:
