@@ -35,6 +35,6 @@ jobs:
           go-version-file: bench/go/go.mod
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && sudo apt-get install --yes fish groff-base postgresql prometheus strace zsh
+      - run: sudo apt-get update && sudo apt-get install --yes fish groff-base haproxy nginx postgresql prometheus strace zsh
       - run: make test-all WAIVE=root
       - run: make simulate ARGS="--seeds 1-24"
