@@ -170,14 +170,17 @@ class Auth:
         if remembered is not None and remembered.has(revision, request.name, request.password):
             return stored
         if not await self._passwords.check(request.password, stored, self._password_of(ROOT)):
-            error: EtcdError = errors.AUTH_FAILED()
-            if user is not None and user.options.no_password:
-                error = EtcdError(UNKNOWN, NO_PASSWORD_USER)
-            _log.warn("invalid authentication was requested", {"user": request.name, "error": error})
-            raise error
+            raise self._refused(request.name, has_no_password=user is not None and user.options.no_password)
         if remembered is not None:
             remembered.note(revision, request.name, request.password)
         return stored
+
+    @staticmethod
+    def _refused(name: str, has_no_password: bool) -> EtcdError:
+        """Log a failed login, and return its error."""
+        error = EtcdError(UNKNOWN, NO_PASSWORD_USER) if has_no_password else errors.AUTH_FAILED()
+        _log.warn("invalid authentication was requested", {"user": name, "error": error})
+        return error
 
     async def _hashed(self, password: str, meta: Meta) -> str:
         check_length(password.encode())
