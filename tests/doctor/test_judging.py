@@ -76,6 +76,13 @@ def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cu
     assert (finding.evidence, finding.cure[1:]) == ((f"CORRUPT for {whom}",), cure)
 
 
+def test_a_disk_without_space_for_a_defragmentation_is_a_warning() -> None:
+    metrics = 'pyetcd_disk_free_bytes{directory="data"} 20e6\npyetcd_defrag_missing_bytes 53e6'
+    finding = only(*three("pyetcd_defrag_missing_bytes 0")[:2], member(3, metrics))
+    assert (finding.check, finding.severity) == ("free-space", "warning")
+    assert finding.evidence == ("m3: 20 MB free, 73 MB needed",)
+
+
 def test_the_hashes_overrule_an_alarm_that_names_a_sound_member() -> None:
     hashes = {1: KvHash(8, 50, 0), 2: KvHash(7, 50, 0), 3: KvHash(7, 50, 0)}
     found = problems(*three(errors=["memberID:2 alarm:CORRUPT "]), hashes=hashes)

@@ -24,6 +24,7 @@ CHECKS = (
     data.damage,
     data.hashes,
     data.size,
+    data.free_space,
     data.compaction,
     data.archive,
     surroundings.disk,

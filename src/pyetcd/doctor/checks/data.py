@@ -134,6 +134,18 @@ def size(observed: Observed) -> Iterator[Finding]:
         yield Finding("size", "warning", summary, tuple(_sizes(hollow)), by_alarm or (DEFRAGMENT,))
 
 
+def free_space(observed: Observed) -> Iterator[Finding]:
+    for seen, _ in observed.responding:
+        missing = seen.metrics.whole("pyetcd_defrag_missing_bytes")
+        if not missing or seen.metrics.member_id not in (0, seen.member.id):
+            continue
+        free = seen.metrics.whole("pyetcd_disk_free_bytes", directory="data")
+        summary = f"A defragmentation would not fit on the disk of {seen.name}."
+        evidence = (f"{seen.name}: {decimal_size(free)} free, {decimal_size(free + missing)} needed",)
+        cure = (f"# Enlarge the volume of {seen.name}, or free {decimal_size(missing)} on it.",)
+        yield Finding("free-space", "warning", summary, evidence, cure)
+
+
 def _sizes(members: Iterable[tuple[Seen, Status]]) -> Iterator[str]:
     for seen, status in members:
         sizes = f"{decimal_size(status.db_size)} in the file, {decimal_size(status.db_size_in_use)} in use"
