@@ -78,7 +78,7 @@ class _Socket:
 
 
 class _Sockets(Sockets):
-    def _bind(self, url: Url) -> tuple[Any, bool]:
+    def _bind(self, url: Url, *options: object) -> tuple[Any, bool]:
         return _Socket(url.host), True
 
 
