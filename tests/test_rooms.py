@@ -32,7 +32,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "archive": {*MEMBER, "member"},
     "autopilot": {*MEMBER, "peer", "member"},
     "client": {"net", "proto", "_native"},
-    "decoding": {"proto"},
+    "decoding": {"proto", "_native"},
     "explore": {"client", "decoding", "net", "proto"},
     "doctor": {"client", "explore", "net", "proto"},
     "ui": {"client", "decoding", "doctor", "explore", "net", "proto", "_native"},

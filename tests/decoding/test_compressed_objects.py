@@ -5,6 +5,7 @@ import zlib
 import pytest
 
 from pyetcd import explore
+from pyetcd._native import crc32c
 from pyetcd.decoding.kubernetes import NoObject, decode
 from pyetcd.ui.values import preview
 from tests.ui.ui_harness import CONFIG_MAP, pod
@@ -25,6 +26,16 @@ def test_a_frame_is_decoded_and_protected_as_its_content_is(plain: bytes) -> Non
         assert explore.is_kubernetes(b"key", value)
         assert explore.decode(value).form == "kubernetes"
         assert preview(value) == "compressed Kubernetes object"
+
+
+@pytest.mark.parametrize("frame", [deflated(CUSTOM), b"\0k8s\0" + CUSTOM], ids=["deflated", "stored"])
+def test_a_frame_with_a_checksum_is_decoded_only_if_that_is_right(frame: bytes) -> None:
+    def with_checksum(checksum: int) -> bytes:
+        return frame[:5] + checksum.to_bytes(4, "little") + frame[5:]
+
+    assert decode(with_checksum(crc32c(frame))) == decode(CUSTOM)
+    with pytest.raises(NoObject):
+        decode(with_checksum(crc32c(frame) ^ 1))
 
 
 def test_fields_are_compared_across_a_compression() -> None:

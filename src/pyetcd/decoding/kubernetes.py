@@ -6,7 +6,8 @@ raw, 3 contentEncoding, 4 contentType). It stores custom resources as JSON. An e
 stable API groups. For other kinds only the metadata, which is always field 1, gets names.
 
 With storage compression (KEP-6264), a value is a frame: `\\0k8s`, and then either the byte 0 and the plain
-value, or the byte 1, the plain length as a varint, and a raw DEFLATE stream.
+value, or the byte 1, the plain length as a varint, and a raw DEFLATE stream. The proposal has left
+open whether a frame has a checksum, so a CRC-32C of all other bytes may follow the 0 or 1.
 
 Decoding loses nothing. An unknown or ill-typed field appears under its number, as with `protoc --decode_raw`.
 Its bytes are shown as text if they are printable, else as a message if they parse as one, else as `{"base64":
@@ -25,6 +26,7 @@ import time
 import zlib
 from collections.abc import Callable
 
+from pyetcd._native import crc32c
 from pyetcd.decoding.json_text import Json, Number
 from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.proto.lite import BYTES, FIXED32, FIXED64, VARINT, Malformed, scan, signed
@@ -116,6 +118,8 @@ def decode(value: bytes) -> Object:
 def _unframed(rest: bytes) -> bytes:
     """Return the plain value of a frame. Raises NoObject."""
     algorithm, body = rest[:1], rest[1:]
+    if body[:4] == crc32c(FRAME + algorithm + body[4:]).to_bytes(4, "little"):
+        body = body[4:]
     if algorithm == b"\0":
         return body
     if algorithm != b"\1":
