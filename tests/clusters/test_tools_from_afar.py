@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import pyetcd
+from pyetcd.cli.etcdctl.extensions.replace import _note_for, _write
 from pyetcd.client.txn import get, when
 from pyetcd.doctor import Report, examine
 from pyetcd.explore import observer
@@ -17,7 +18,8 @@ from tests.archive.archive_tools import SECONDS, archived, tool
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.from_afar import hidden_cluster, route_to
-from tests.clusters.programs import OURS
+from tests.clusters.programs import GO, OURS
+from tests.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 
@@ -101,6 +103,21 @@ def test_nothing_is_changed_or_prescribed_for_a_member_in_an_unknown_state(tmp_p
             assert said.endswith("pass --ignore-unknown\n")
         assert "2/5 Remove" in etcdctl(url, "member replace m3 --dry-run --ignore-unknown")
         assert "m2 is running" in etcdctl(url, "member replace m2 --dry-run --ignore-unknown", code=1)
+
+
+def test_a_second_run_promotes_the_new_member_though_it_cannot_see_it(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    cluster = start([GO], 1, unsafe_no_fsync=True, listen_client_http_urls=f"http://127.0.0.1:{free_port()}")
+    voter, new = cluster.members[0], cluster.announce(GO, learner=True)
+    for flag in "advertise-client-urls", "listen-client-http-urls":
+        new.flags[flag] = f"http://127.0.0.1:{free_port()}"
+    cluster.join(new)
+    _write(_note_for(voter.client.status().header.cluster_id, "m2"), [new.peer_url], stays_learner=False)
+    said = etcdctl(voter.client_url, "member replace m2 --ignore-unknown")
+    assert "Removed" not in said
+    assert "m2 is a voter again" in said
 
 
 def test_answers_from_behind_a_balancer_are_not_taken_for_one_members(start: Start, tmp_path: Path) -> None:
