@@ -108,7 +108,12 @@ def _archive() -> Command:
             command(
                 "expire",
                 "Remove the objects that the retention does not need",
-                span("retention", 0, "history to keep (default: what each timeline has recorded)", with_days=True),
+                span(
+                    "retention",
+                    0,
+                    "history to keep (default: what each timeline has recorded)",
+                    with_days=True,
+                ),
                 switch("dry-run", "list the objects, and remove nothing"),
             ),
         ],
