@@ -38,10 +38,12 @@ def _only(gate: str, periodic_seconds: float = 0.0) -> dict[str, object]:
 
 DETECTORS: Sequence[dict[str, object]] = (
     _only("", 4.0),
+    {**_only("", 4.0), "explicit": frozenset({"corrupt-check-time"})},
     _only("CompactHashCheck"),
+    {**_only("CompactHashCheck"), "features": FeatureGates({"InitialCorruptCheck": False})},
     _only("InitialCorruptCheck"),
 )
-"""Flags that each turn one of the three comparisons on."""
+"""Flags that each turn one of the three comparisons on, as asked for by the operator or by default."""
 
 
 def oldest_record(member: Member) -> Sequence[tuple[bytes, bytes]]:

@@ -33,7 +33,12 @@ OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgrade
 )
 # The second delays a downgrade.
 OF_ODD_ENTRIES = b"skipped an invalid or unknown log entry", b"failed to read wal: entry"
-OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency", b"the shadow's data differs"
+OF_DAMAGE = (
+    b"compaction hash mismatch",
+    b"found data inconsistency",
+    b"'s data differs",
+    b"hold different data",
+)
 NOISE = (
     "closed TCP ",
     "dropped internal Raft message ",

@@ -30,7 +30,7 @@ from tests.simulator.stage import MEMBERS, Schedule, Stage
 
 PILOTED = {"autopilot": True}
 QUICK_START = {"features": FeatureGates({"InitialCorruptCheck": False})}  # waits for no silent peer
-COMPARING = {**PILOTED, "corrupt_check_time_seconds": 3.0}
+COMPARING = {**PILOTED, "corrupt_check_time_seconds": 3.0, "explicit": frozenset({"corrupt-check-time"})}
 SHORT_LOG = {"snapshot_count": 5, "snapshot_catchup_entries": 1}
 
 

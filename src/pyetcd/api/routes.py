@@ -144,6 +144,7 @@ PATHS: Final = (
     HttpPath("/leases/internal", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/autopilot/", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/compaction", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/compare", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/defrag", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/leases", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/release", Port.PEER, Need.PEER),

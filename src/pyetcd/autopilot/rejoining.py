@@ -11,6 +11,7 @@ The process may be killed at any step, because each leaves something from which 
 A member that can still serve pleads while it runs, and stops only when it has been removed. So two damaged
 members never leave at once. Peers are those of `--initial-cluster`: a member that knows of none is never
 healed. One that has recorded a claim founds no cluster, unless all peers say that they have no data either.
+A process that has had data never founds.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.decisions import Start
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster import datadir
+from pyetcd.cluster import datadir, side_files
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
 from pyetcd.cluster.claim import Claimant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, Incomplete
@@ -90,7 +91,7 @@ class Rejoining:
         self._overview: object = None  # of the directory to which that refers, while the member waits
         self._offer: Claimant | None = None  # what it records if the leader takes up its plea
         self._beginning: Beginning | None = None  # for the next start
-        self._goes_on = self._has_run = False
+        self._goes_on = self._has_run = self._has_had_data = False
         self._writing = asyncio.Lock()
 
     # Between the starts
@@ -135,21 +136,26 @@ class Rejoining:
 
     def _lacks_usable_data(self) -> bool:
         files, place = self._files, self._place
-        if self._trouble is None and (why := datadir.why_forgotten(files, place)) is not None:
+        why = side_files.why_barred(files, place)
+        if self._trouble is None and why is not None:
             self._trouble = Forgotten(why)
         if self._trouble is None and datadir.find_files(files, place).has_log:
             return not has_begun(files, self._config)
         datadir.check_reachable(files, place)
-        if self._trouble is not None and has_only_founded(files, place):
-            is_spent = isinstance(self._trouble, Forgotten)  # its ID may have acknowledged entries
+        has_given_way = why is not None and side_files.is_giving_way(why)
+        if has_given_way or (self._trouble is not None and has_only_founded(files, place)):
+            # Its ID may have acknowledged entries in the cluster that it is going to join.
+            is_spent = isinstance(self._trouble, Forgotten) and not has_given_way
             self._claims.write(self._claims.claimant(salvage_identity(files, place) if is_spent else None))
             self._move_aside()
+            self._has_had_data = False
         return True
 
     async def _wait(self, entrances: Sequence[Entrance], initial: Initial) -> None:
         """Return if the member can begin at once. Otherwise plead until another start is worth trying."""
         trouble, clock = self._trouble, asyncio.get_running_loop().time
         data = None if trouble is None else salvage_identity(self._files, self._place)
+        self._has_had_data |= data is not None
         self._overview = datadir.overview(self._files, self._place)
         if data is None and await self._finds_beginning(initial):
             return
@@ -188,7 +194,8 @@ class Rejoining:
         lists = await self._calls.lists_by_url(peers := self._peers(initial), LIST_SECONDS)
         running = decisions.own_lists(claimant, list(lists.values()))
         silent = [url for url in peers if url not in lists]
-        may_found = config.is_new_cluster and (
+        is_founder = config.is_new_cluster and not self._has_had_data
+        may_found = is_founder and (
             not is_noted or (not running and await pleas.are_empty(self._wire, silent))
         )
         founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token)) if may_found else None
@@ -250,6 +257,10 @@ class Rejoining:
             self._offer, why = None, why or decisions.NOBODY
             if not voters and self._trouble is None and self._claims.read():
                 why += f"; or delete {self._place.seen_cluster} to found or join another cluster"
+            if not voters and self._trouble is None and self._has_had_data:
+                why += (
+                    ". This process has had data, so it founds no cluster: restore a snapshot, or restart it"
+                )
         else:
             claimant = claimant._replace(cluster_id=next(iter(voters.values())).id)
             listed = (claimant.among(info.members) for info in voters.values())
@@ -281,7 +292,7 @@ class Rejoining:
     # While the member runs
 
     def chores(self, member: Member) -> Iterator[Coroutine[None, None, None]]:
-        self._has_run, self._overview = True, None
+        self._has_run, self._has_had_data, self._overview = True, True, None
         if self._knows_peers():
             yield self._plead_while_running(member)
             yield member.corruption.report_difference(lambda: member.alarms.corrupt, self.damaged)

@@ -6,6 +6,7 @@ the log, with an unknown incarnation.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import zlib
 from contextlib import suppress
@@ -28,6 +29,12 @@ class Identity(NamedTuple):
     cluster_id: int = 0
     incarnation: Incarnation = UNKNOWN
     forced_out: tuple[int, ...] = ()
+    log: str = ""  # see `log_name`; earlier versions recorded none
+
+
+def log_name(secret: bytes) -> str:
+    """Return the name of the log whose marks have this secret."""
+    return hashlib.sha256(secret).hexdigest()[:16]
 
 
 def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
@@ -37,6 +44,7 @@ def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
             "clusterID": identity.cluster_id,
             "incarnation": identity.incarnation.text,
             "forcedOut": identity.forced_out,
+            "log": identity.log,
         }
     )
     note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
@@ -50,12 +58,28 @@ def read_identity(files: Files, place: DataDir) -> Identity | None:
         return None
     found = json.loads(text)
     incarnation = parse_incarnation(found["incarnation"])
-    return Identity(found["memberID"], found["clusterID"], incarnation, tuple(found["forcedOut"]))
+    forced_out, log = tuple(found["forcedOut"]), found.get("log", "")
+    return Identity(found["memberID"], found["clusterID"], incarnation, forced_out, log)
+
+
+def has_other_log(files: Files, place: DataDir) -> bool:
+    """Return whether the log is not the one that `identity` names. A damaged log proves nothing."""
+    recorded = read_identity(files, place)
+    if recorded is None or not recorded.log:
+        return False
+    try:
+        segment = _last_segment(files, place)
+    except (wal.WalError, OSError):
+        return False
+    if segment is None or segment.metadata is None or segment.stop.damage:
+        return False
+    return log_name(segment.secret) != recorded.log
 
 
 def salvage_identity(files: Files, place: DataDir) -> Identity:
     """Return what can be read of the identity of a directory that cannot be opened."""
-    if (recorded := read_identity(files, place)) is not None:
+    recorded = read_identity(files, place)
+    if recorded is not None and not has_other_log(files, place):
         return recorded
     snapshots = Snapshots(files, place.snap).names() if files.is_dir(place.snap) else []
     is_restored = bool(snapshots) and max(snapshots).startswith(f"{BOOTSTRAP_TERM:016x}-")
@@ -69,7 +93,7 @@ def salvage_identity(files: Files, place: DataDir) -> Identity:
 def has_only_founded(files: Files, place: DataDir) -> bool:
     """Whether the directory holds nothing but the first entries of an empty cluster."""
     recorded = read_identity(files, place)
-    if recorded is None or recorded.incarnation != Incarnation(FOUNDED):
+    if recorded is None or recorded.incarnation != Incarnation(FOUNDED) or has_other_log(files, place):
         return False
     segment = _last_segment(files, place)
     if segment is None or segment.segment.sequence or segment.stop.damage:

@@ -259,13 +259,22 @@ class ServerConfig:
         return max(2.0, self.effective_election_timeout_seconds / 2)
 
     @property
+    def asks_for_initial_check(self) -> bool:
+        return self.features.explicit.get("InitialCorruptCheck", False)
+
+    @property
+    def asks_for_periodic_check(self) -> bool:
+        return "corrupt-check-time" in self.explicit and self.corrupt_check_time_seconds > 0
+
+    @property
+    def asks_for_compaction_check(self) -> bool:
+        has_interval = "compact-hash-check-time" in self.explicit
+        return has_interval or self.features.explicit.get("CompactHashCheck", False)
+
+    @property
     def _chose_comparison(self) -> bool:
         """Whether the operator has explicitly enabled a periodic corruption check."""
-        return (
-            "compact-hash-check-time" in self.explicit
-            or ("corrupt-check-time" in self.explicit and self.corrupt_check_time_seconds > 0)
-            or self.features.explicit.get("CompactHashCheck", False)
-        )
+        return self.asks_for_periodic_check or self.asks_for_compaction_check
 
     @property
     def initial_check_timeout_seconds(self) -> float:

@@ -14,6 +14,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
+from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.member.admin.upkeep import Upkeep
 from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying.state import ReplicatedState
@@ -40,19 +41,31 @@ def chores(
     corruption: Corruption,
     calls: Calls,
     clock: Callable[[], float],
+    self_check: SelfCheck | None = None,
 ) -> Iterator[Coroutine[None, None, None]]:
     """`reconfiguration`, `calls` and `clock` are unused. Programs of earlier releases pass them."""
     yield versions.follow()
     yield versions.settle()
     yield versions.end_downgrades()
     yield retention.purge_for_ever()
-    yield corruption.check_late()
-    if config.corrupt_check_time_seconds:
-        yield corruption.check_for_ever(config.corrupt_check_time_seconds)
-    if config.feature("CompactHashCheck"):
-        yield corruption.check_compactions_for_ever(config.compact_hash_check_time_seconds)
+    if not config.shadow:  # it reports differences, and acts on none
+        yield from _hash_checks(config, asked=corruption, unasked=self_check or corruption)
     if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
         yield _compactor(config, state, node, writes, upkeep).run()
+
+
+def _hash_checks(
+    config: ServerConfig, asked: Corruption, unasked: SelfCheck | Corruption
+) -> Iterator[Coroutine[None, None, None]]:
+    gates = config.feature("InitialCorruptCheck"), config.feature("CompactHashCheck")
+    if any(gates) or config.corrupt_check_time_seconds:
+        yield unasked.check_late()
+    if config.corrupt_check_time_seconds:
+        checker = asked if config.asks_for_periodic_check else unasked
+        yield checker.check_for_ever(config.corrupt_check_time_seconds)
+    if config.feature("CompactHashCheck"):
+        checker = asked if config.asks_for_compaction_check else unasked
+        yield checker.check_compactions_for_ever(config.compact_hash_check_time_seconds)
 
 
 async def defragmenting(

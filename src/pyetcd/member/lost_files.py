@@ -10,6 +10,7 @@ Rules that hold here:
 * Only two misses in a row count, and a path that cannot be examined is no miss.
 * The database is not judged while a defragmentation or a snapshot replaces it.
 * Older segments are not watched. The next snapshot makes them obsolete, and etcd serves on without them.
+* The operator may be making room for a restore, so the process does not exit at once (`await_restore`).
 """
 
 from __future__ import annotations
@@ -19,10 +20,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
+from pyetcd import logs
 from pyetcd.cluster.datadir import Incomplete
 from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.storage import wal
+from pyetcd.storage.files import Files
 
 LOOK_SECONDS = 1.0
+RESTORE_SECONDS = 30.0  # Go etcd takes up to this long to miss its files
+
+_log = logs.get("member")
 
 
 class FilesLost(Incomplete):
@@ -79,3 +86,27 @@ class FileWatch:
                 if not self._opened.files.is_at(file.fd, file.path):
                     return file
         return None
+
+
+async def await_restore(files: Files, wal_dir: str, stop: asyncio.Event) -> None:
+    """Wait until there is a log again, `stop` is set, or `RESTORE_SECONDS` have passed.
+
+    A start without a log could found an empty cluster, and would leave files that make a restore fail. Call
+    this when the member has closed its ports, so that a person can start another at once.
+    """
+    if _has_log(files, wal_dir):
+        return
+    fields = {"wal-dir": wal_dir, "timeout": logs.duration(RESTORE_SECONDS)}
+    _log.warn("waiting for the files to be put back or restored", fields)
+    for _ in range(round(RESTORE_SECONDS / LOOK_SECONDS)):
+        with suppress(TimeoutError):
+            await asyncio.wait_for(stop.wait(), LOOK_SECONDS)
+        if stop.is_set() or _has_log(files, wal_dir):
+            return
+
+
+def _has_log(files: Files, wal_dir: str) -> bool:
+    try:
+        return wal.exists(files, wal_dir)
+    except (wal.WalError, OSError):
+        return False

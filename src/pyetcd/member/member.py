@@ -19,10 +19,12 @@ from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.heirs import is_meant_to_vote
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
+from pyetcd.cluster.side_files import condemn_database
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_promote import finish_healing
-from pyetcd.member.admin.corruption import Corruption
+from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.admin.reconfigure import Reconfiguration
+from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.admin.trial import Trial
 from pyetcd.member.admin.upkeep import Upkeep
@@ -118,6 +120,7 @@ class Member:
         self.leader_changes = 0
         self.archive: Archive | None = None  # set before `start`
         self._last_leader = 0
+        self._difference = ""  # why this member has taken itself out
         self._opened = opened
         self._loop = loop
         self._file_watch = FileWatch(opened, on_failure)
@@ -137,11 +140,11 @@ class Member:
             if config.shadow and any(voter.id == self.id for voter in opened.cluster.voters()):
                 raise CannotOpen(f"{config.data_dir} belongs to a voter, and --shadow is only for a learner")
         self.incarnation_guard = IncarnationGuard(
-            opened, wire, loop.time, self.background.spawn, self._reconnect, on_failure
+            opened, wire, loop.time, self.background.spawn, self._reconnect, self._end_at_once
         )
         self._build_state(config, opened, tokens)
         self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes, admit)
-        self.incarnation_guard.begin(self.store.revision)
+        self.incarnation_guard.begin(self.store.revision, self.state)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
         self._build_requests(config, opened)
@@ -350,6 +353,14 @@ class Member:
             self.writes.raise_corrupt,
             config.request_timeout_seconds,
         )
+        self.self_check = SelfCheck(
+            self.cluster,
+            self.store,
+            self.calls,
+            self.corruption,
+            leave=self._differs,
+            raise_alarm=self.writes.raise_corrupt,
+        )
         self.trial = Trial(
             self.cluster, self.calls, self.upkeep.hash_kv, lambda: self.store.revision, self._loop.time
         )
@@ -555,6 +566,16 @@ class Member:
         self.transfer.look()
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
+        self.incarnation_guard.update_headers()
+
+    def _end_at_once(self, error: BaseException) -> None:
+        """End the member, and acknowledge nothing in the turns until it has stopped."""
+        self.consensus.stop()
+        self._on_failure(error)
+
+    def _differs(self, error: Inconsistent) -> None:
+        self._difference = str(error)
+        self._end_at_once(error)
 
     def _segment_named(self) -> None:
         """Called in a worker thread. Appends to a new log segment count as durable once it has its name."""
@@ -664,10 +685,10 @@ class Member:
 
     async def compare_at_first(self) -> None:
         """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
-        if not self.config.shadow:  # it starts anyway, to report the difference
-            await self.corruption.check_initially(
-                self.config.initial_check_timeout_seconds, self.config.autopilot
-            )
+        config = self.config
+        if not config.shadow:  # it starts anyway, to report the difference
+            majority_starts = config.autopilot or not config.asks_for_initial_check
+            await self.corruption.check_initially(config.initial_check_timeout_seconds, majority_starts)
 
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""
@@ -693,6 +714,7 @@ class Member:
             self.corruption,
             self.calls,
             self._loop.time,
+            self.self_check,
         ):
             self.background.spawn(chore)
         if self.config.shadow:
@@ -728,6 +750,9 @@ class Member:
         self.jobs.close()
         self._waiters.fail_all(errors.STOPPED())
 
+    def _condemn_database(self) -> None:
+        condemn_database(self._opened.files, self._opened.place, self._difference)
+
     async def stop(self) -> None:
         """Call `cease`, end the background work, commit the database and close the files."""
         self.cease()
@@ -738,6 +763,8 @@ class Member:
         failure: Exception | None = None
         try:
             await self.backend.close()
+            if self._difference:  # the next start may find no peer to compare with
+                await in_thread(self._opened.executor, self._condemn_database)
         except Exception as error:  # an embedded member's process lives on, and must not keep the log locked
             failure = error
         await in_thread(self._opened.executor, self._opened.wal.close)

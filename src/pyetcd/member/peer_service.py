@@ -9,7 +9,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member.background import wait_for
 from pyetcd.member.client_requests.abandoned_places import release_here
 from pyetcd.member.member import Member
-from pyetcd.peer.calls import INCARNATION, TOKEN_HASH, PeerHash, Versions, token_hash
+from pyetcd.peer.calls import TOKEN_HASH, PeerHash, Versions, token_hash
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
@@ -35,8 +35,8 @@ class PeerService:
     def about(self) -> Sequence[tuple[str, str]]:
         """The headers by which a member without data can tell whether this is its cluster."""
         member = self._member
-        incarnation, token = member.incarnation_guard.incarnation, member.config.initial_cluster_token
-        return (INCARNATION, incarnation.text), (TOKEN_HASH, token_hash(token))
+        token = member.config.initial_cluster_token
+        return *member.incarnation_guard.headers(), (TOKEN_HASH, token_hash(token))
 
     def versions(self) -> Versions:
         member = self._member

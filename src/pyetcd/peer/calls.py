@@ -49,8 +49,10 @@ LEASES_INTERNAL: Final = "/leases/internal"
 DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
 AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
 COMPACTION: Final = "/pyetcd/compaction"
+COMPARE: Final = "/pyetcd/compare"
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 INCARNATION: Final = "X-Pyetcd-Incarnation"
+EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
@@ -146,6 +148,7 @@ class ClusterInfo(NamedTuple):
     members: Sequence[Member]
     incarnation: Incarnation = UNKNOWN
     token_hash: str = ""  # of that member's --initial-cluster-token
+    is_empty: bool = False  # see `EMPTY`
 
     @property
     def has_history(self) -> bool:
@@ -202,7 +205,8 @@ class Calls:
         members = _members(_json(response.body, ANSWER_BYTES_MAX))
         incarnation = parse_incarnation(header(response.headers, INCARNATION.lower()))
         token = header(response.headers, TOKEN_HASH.lower())
-        return ClusterInfo(_cluster_id(response), members, incarnation, token)
+        is_empty = bool(header(response.headers, EMPTY.lower()))
+        return ClusterInfo(_cluster_id(response), members, incarnation, token, is_empty)
 
     async def lists_by_url(self, urls: Iterable[str], timeout_seconds: float) -> dict[str, ClusterInfo]:
         """Ask all URLs at once, and return the member list of each that answers."""
@@ -420,6 +424,12 @@ class Calls:
         """Whether a member says that no flag sets its compaction. Go etcd cannot. Raises CallFailed."""
         response = await self._ask(url, "GET", COMPACTION, timeout_seconds=timeout_seconds)
         return (response.status, response.body) == (200, b"unset")
+
+    async def ask_to_compare(self, member: Member, timeout_seconds: float) -> None:
+        """Ask a member to compare its data with the others'. Go etcd does nothing. Raises CallFailed."""
+        await self._anywhere(
+            member, COMPARE, lambda url: self._ask(url, "POST", COMPARE, timeout_seconds=timeout_seconds)
+        )
 
     async def defrag_states(
         self, members: Iterable[Member], timeout_seconds: float

@@ -27,6 +27,7 @@ from pyetcd.former_names import renamed
 from pyetcd.peer.calls import (
     CLUSTER_ID,
     COMPACTION,
+    COMPARE,
     DOWNGRADE_ENABLED,
     HASH_KV,
     ID_NOT_FOUND,
@@ -141,7 +142,13 @@ class Serving(Protocol):
 class PeerHandlers:
     """Answers requests of other members for a `Serving`. `about` gives more headers for the member list."""
 
-    def __init__(self, serving: Serving, about: Callable[[], Sequence[tuple[str, str]]] = tuple) -> None:
+    def __init__(
+        self,
+        serving: Serving,
+        about: Callable[[], Sequence[tuple[str, str]]] = tuple,
+        compare_soon: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._compare_soon = compare_soon
         self._serving = serving
         self._about = about
         self._paths: Mapping[str, Callable[[HttpRequest, Meta], Awaitable[Response]]] = {
@@ -155,6 +162,7 @@ class PeerHandlers:
             DOWNGRADE_ENABLED: self.downgrade_enabled,
             DEFRAG_STATE: self.defrag_state,
             COMPACTION: self.compaction,
+            COMPARE: self.compare,
         }
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
@@ -198,6 +206,12 @@ class PeerHandlers:
         if request.method != "GET":
             return _not_allowed("GET")
         return 200, _TEXT, b"set" if self._serving.chooses_compaction() else b"unset"
+
+    async def compare(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "POST":
+            return _not_allowed("POST")
+        self._compare_soon()
+        return 200, (), b""
 
     async def promote(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":

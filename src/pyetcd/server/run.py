@@ -8,7 +8,7 @@ import random
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, closing, suppress
+from contextlib import AsyncExitStack, closing
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -28,10 +28,11 @@ from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
-from pyetcd.member.admin.corruption import Undecided
+from pyetcd.member.admin.corruption import Inconsistent, Undecided
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
+from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.member.telemetry.config_log import log_start
@@ -96,6 +97,21 @@ async def _run_once(
     config: ServerConfig, host: Host, files: Files, pool: type[ThreadPoolExecutor], pilot: Autopilot | None
 ) -> int:
     """Start the member, serve, and stop. The autopilot does that again to heal it."""
+    ending = _Ending(host)
+    code = await _start_and_serve(config, ending, files, pool, pilot)
+    if ending.has_lost_files:
+        await await_restore(files, config.effective_wal_dir, ending.stop_request)
+    return code
+
+
+async def _start_and_serve(
+    config: ServerConfig,
+    ending: _Ending,
+    files: Files,
+    pool: type[ThreadPoolExecutor],
+    pilot: Autopilot | None,
+) -> int:
+    host = ending.host
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as undo:
         executor = undo.enter_context(pool(4, "etcd-io"))
@@ -138,7 +154,7 @@ async def _run_once(
                 audit,
                 pilot,
             )
-            return await _serve(config, initial, outside, pool)
+            return await _serve(config, initial, outside, pool, ending)
         except Interrupted:
             return 0
         except TooFewDescriptors as error:
@@ -177,10 +193,15 @@ class _Ending:
     """Collects the reasons for the member to end. The first one decides the exit `code`."""
 
     def __init__(self, host: Host) -> None:
-        self._host = host
+        self.host = host
         self._loop = asyncio.get_running_loop()
         self.code: asyncio.Future[int] = self._loop.create_future()
-        self.has_failed = False
+        self.has_failed = self.has_lost_files = False
+        self.stop_request = asyncio.Event()
+
+    def stop(self, code: int) -> None:
+        self.stop_request.set()
+        self.end(code)
 
     def end(self, code: int) -> None:
         if not self.code.done():
@@ -190,9 +211,10 @@ class _Ending:
         if self.has_failed:
             return  # one failure causes others; the first is the reason
         self.has_failed = True
-        foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | OSError)
+        self.has_lost_files = isinstance(error, FilesLost)
+        foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | Inconsistent | OSError)
         _log.fatal("the member is stopping because of an error", told(error), exc=None if foreseen else error)
-        self._host.failed(error)
+        self.host.failed(error)
         self.end(FAILED)
 
     def unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
@@ -286,7 +308,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         admit = pilot.admit if pilot is not None and (config.autopilot or config.prefix_quota) else None
         member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens, admit)
         service = PeerService(member)
-        endpoints = PeerHandlers(service, service.about)
+        endpoints = PeerHandlers(service, service.about, member.self_check.check_soon)
         guard = partial(_peer_refusal, member)
         prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
         peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard)
@@ -338,16 +360,19 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
 
 
 async def _serve(
-    config: ServerConfig, initial: Initial | None, outside: _Outside, pool: type[ThreadPoolExecutor]
+    config: ServerConfig,
+    initial: Initial | None,
+    outside: _Outside,
+    pool: type[ThreadPoolExecutor],
+    ending: _Ending,
 ) -> int:
     host, undo, executor, certificates = outside.host, outside.undo, outside.executor, outside.certificates
     loop = asyncio.get_running_loop()
-    ending = _Ending(host)
     loop.set_exception_handler(ending.unhandled)
     member, server, peer_port, peer_wire, appender, lag, process, expiry = await _open(
         config, initial, outside, ending
     )
-    host.started(loop, ending.end)
+    host.started(loop, ending.stop)
     if isinstance(host, Controller):
         host.opened(member, peer_wire)
     undo.enter_context(logs.aside())
@@ -408,7 +433,6 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Re
     """Compare the incarnation and the data with the peers' before the member joins raft.
 
     Its peers may be starting too, so it answers their hash requests meanwhile. Raft requests get a 503.
-    With the autopilot it goes on until a majority has decided who differs.
     """
     serve = wire.on_request
 
@@ -422,7 +446,7 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Re
     try:
         await member.incarnation_guard.check_remembered()
         if member.config.feature("InitialCorruptCheck"):
-            await (member.compare_at_first() if rejoining is None else _until_decided(member, rejoining))
+            await _until_decided(member, rejoining)
     except BaseException:
         await port.close()
         raise
@@ -430,10 +454,14 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Re
         wire.on_request = serve
 
 
-async def _until_decided(member: Member, rejoining: Rejoining) -> None:
-    while rejoining.stop_code is None:
-        with suppress(Undecided):
+async def _until_decided(member: Member, rejoining: Rejoining | None) -> None:
+    """Run the initial check. Repeat it while a majority may yet agree, unless etcd's rule was asked for."""
+    while rejoining is None or rejoining.stop_code is None:
+        try:
             return await member.compare_at_first()
+        except Undecided as error:
+            if rejoining is None and (member.config.asks_for_initial_check or not error.lacks_voters):
+                raise
         _log.warn("waiting for more members, because this one differs from a peer and neither has a majority")
         await asyncio.sleep(UNDECIDED_SECONDS)
     raise Interrupted

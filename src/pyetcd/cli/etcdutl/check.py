@@ -22,7 +22,8 @@ from pyetcd.cli.etcdutl.checks.together import check_together
 from pyetcd.cli.etcdutl.output import chosen_format
 from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
-from pyetcd.cluster.datadir import DataDir, forgotten_remedy, read_doubt, why_forgotten
+from pyetcd.cluster.datadir import DataDir, forgotten_remedy
+from pyetcd.cluster.side_files import why_barred, why_doubted
 from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.wal import exists
@@ -76,11 +77,11 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
         report.damage(place.wal, "there is no log, and a member cannot start without it", advice)
     check_snap_files(report, files, place.snap)
     _leftovers(report, files, place)
-    if (why := why_forgotten(files, place)) is not None:
+    if (why := why_barred(files, place)) is not None:
         report.damage(place.forgotten, why, forgotten_remedy(place) + ".")
-    elif doubt := read_doubt(files, place):
+    elif doubt := why_doubted(files, place):
         advice = f"If nobody leads, start that leader or continue from it. {forgotten_remedy(place)}."
-        report.damage(place.doubted, doubt[1], advice)
+        report.damage(place.doubted, doubt, advice)
     if contents is not None and log is not None:
         check_together(report, files, place, contents, log)
     elif log is not None and not has_database:

@@ -10,12 +10,12 @@ There are three checks, each following etcd's rules (server/etcdserver/corrupt.g
 
 A mismatch raises the CORRUPT alarm, which stops almost all service, so it needs proof. It counts only if it
 is seen twice, some time apart, and only where a single hash can be correct (see `pyetcd.mvcc.hash`). The
-late check and the compaction check blame the minority. The periodic check blames the member that differs from
-the leader, although either of the two may be wrong.
+compaction check blames the minority. The periodic check blames the member that differs from the leader,
+although either of the two may be wrong.
 
-In etcd these checks are off by default. Here they are on, because they cost little: hashing runs in slices,
-and a single member has nobody to compare with. Explicitly enabling a later check turns the initial one off,
-as in etcd, unless that is configured too (`ServerConfig.feature`).
+In etcd these checks are off by default. Here they are on, but follow etcd's rules only if the operator has
+asked for them. Otherwise they stop only the member that differs (`self_check`). Explicitly enabling a later
+check turns the initial one off, as in etcd, unless that is configured too (`ServerConfig.feature`).
 """
 
 from __future__ import annotations
@@ -67,6 +67,8 @@ class PeersInconsistent(Inconsistent):
 
 class Undecided(Inconsistent):
     """This member differs from a peer, and no majority has agreed with either."""
+
+    lacks_voters = False  # some could not be compared, and may yet decide
 
 
 class PeerAnswer(NamedTuple):
@@ -120,6 +122,11 @@ class Corruption:
         self._timeout_seconds = timeout_seconds
         self._checked = 0  # the latest compaction that all members agree on
         self._is_late = False  # this member has started without having passed the initial check
+        self._compared: Collection[int] = ()  # the members in the latest attempt at that check
+
+    @property
+    def is_late(self) -> bool:
+        return self._is_late
 
     @property
     def _id(self) -> str:
@@ -130,7 +137,7 @@ class Corruption:
     async def check_initially(self, timeout_seconds: float, peers_heal: bool = False) -> None:
         """Raise Inconsistent if a peer has different data. Peers that time out are skipped.
 
-        With `peers_heal`, a member of the majority starts, and its late check raises the alarm for the rest.
+        With `peers_heal`, a member of the majority starts all the same.
         """
         if not self._others():
             return
@@ -154,7 +161,10 @@ class Corruption:
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
-        """Retry an initial check that did not pass. Each mismatch raises the alarm, which may get lost."""
+        """Retry an initial check that did not pass. Each mismatch raises the alarm, which may get lost.
+
+        This is for programs of earlier releases. A member runs `SelfCheck.check_late` instead.
+        """
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
@@ -176,8 +186,15 @@ class Corruption:
         return suspects
 
     async def _suspects_now(self, timeout_seconds: float) -> list[int] | None:
-        revision = self._revision()  # fixed once, because entries keep being applied
-        asking = asyncio.create_task(self._ask_all(revision, timeout_seconds))
+        hashes, _ = await self.hashes_at(self._revision(), timeout_seconds)
+        self._compared = hashes.keys()
+        return minority(hashes, self._cluster.list()) if hashes else None
+
+    async def hashes_at(
+        self, revision: int, timeout_seconds: float
+    ) -> tuple[dict[int, int], Sequence[PeerAnswer]]:
+        """Return the comparable hashes by member ID, or none if no peer has one, and the peers' answers."""
+        asking = asyncio.create_task(self.ask_all(revision, timeout_seconds))
         own = None
         try:
             await asyncio.wait([asking], timeout=None if self._is_late else REFUSAL_SECONDS)
@@ -193,18 +210,20 @@ class Corruption:
             if self._agrees_with(own, answer) is not None and answer.hash is not None
         }
         if own is None or not hashes:
-            return None
+            return {}, answers
         # A hash that was kept from a compaction covers more history, so it confirms a peer's equal hash.
         for answer in answers:
             kept = answer.hash
             if kept and kept.compact_revision < own.compact_revision and kept.hash in hashes.values():
                 hashes[answer.member.id] = kept.hash
-        return _minority({self._cluster.local_id: own.hash, **hashes}, self._cluster.list())
+        return {self._cluster.local_id: own.hash, **hashes}, answers
 
     def _refusal(self, reason: str, suspects: Sequence[int] = ()) -> Inconsistent:
         text = f"{self._id} {reason}"
         if 0 in suspects:
-            failure: Inconsistent = Undecided(text)
+            undecided = Undecided(text)
+            undecided.lacks_voters = any(voter.id not in self._compared for voter in self._cluster.voters())
+            failure: Inconsistent = undecided
         elif suspects and self._cluster.local_id not in suspects:
             failure = PeersInconsistent(text, suspects)
         else:
@@ -356,7 +375,7 @@ class Corruption:
     async def _holders(self, own: KeyValueHash) -> dict[int, list[int]]:
         """Group the members that respond by their hash for one compaction."""
         holders: dict[int, list[int]] = {own.hash: [self._cluster.local_id]}
-        answers = await self._ask_all(own.revision, self._timeout_seconds)
+        answers = await self.ask_all(own.revision, self._timeout_seconds)
         for answer in answers:
             theirs = answer.hash
             if theirs is not None and theirs.compact_revision == own.compact_revision:
@@ -449,7 +468,7 @@ class Corruption:
                     return report(Inconsistent("its compacted history differed from that of the majority"))
             await asyncio.sleep(ALARMED_SECONDS)
 
-    # For the autopilot. Each result has this member's value too. They raise EtcdError, or one of UNREADABLE.
+    # Each of these results has this member's value too. They raise EtcdError, or one of UNREADABLE.
 
     async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
         """Return the comparable hashes of these members at this one's present revision."""
@@ -495,7 +514,7 @@ class Corruption:
         others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
         return [member for member in others if not member.is_shadow]  # it withholds its hashes
 
-    async def _ask_all(self, revision: int, timeout_seconds: float) -> Sequence[PeerAnswer]:
+    async def ask_all(self, revision: int, timeout_seconds: float) -> Sequence[PeerAnswer]:
         asks = (self._ask(member, revision, timeout_seconds) for member in self._others())
         return await asyncio.gather(*asks)
 
@@ -530,10 +549,10 @@ class Corruption:
 
 def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
     """Whether a quorum of the other voters has one hash, and this member has another."""
-    return own_id in _minority(hashes, members)
+    return own_id in minority(hashes, members)
 
 
-def _minority(hashes: Mapping[int, Hashable], members: Sequence[Member]) -> list[int]:
+def minority(hashes: Mapping[int, Hashable], members: Sequence[Member]) -> list[int]:
     """Return the members that differ from a quorum of the voters, or the ID 0 if no quorum agrees."""
     voters = [member.id for member in members if not member.is_learner]
     for commonest, count in Counter(hashes[id] for id in voters if id in hashes).items():

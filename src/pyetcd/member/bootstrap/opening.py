@@ -14,6 +14,7 @@ Rules that hold here:
 * A restored member that has not run yet must hear from a peer that its ID is new, as a founder must.
 * A directory marked as having lost acknowledged entries is refused until `--force-new-cluster` has made
   its member the only one.
+* Side files that were written beside another log are ignored, and removed once the new log is open.
 * If the log depends on a database received from a leader that has not been installed yet, that database is
   verified before it replaces the current one.
 * The log is replayed from its newest marker. Entries up to the database's consistent index are not applied
@@ -31,6 +32,7 @@ from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd._native import Appender
+from pyetcd.cluster import side_files
 from pyetcd.cluster.bootstrap import (
     BOOTSTRAP_TERM,
     Beginning,
@@ -44,15 +46,13 @@ from pyetcd.cluster.datadir import (
     DataDir,
     Found,
     check_database,
-    check_memory,
     discard_unused,
     note,
     place_received,
     prepare,
-    read_doubt,
     received_databases,
 )
-from pyetcd.cluster.identity import Identity, read_identity
+from pyetcd.cluster.identity import Identity, log_name
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
@@ -156,7 +156,7 @@ def open_member(
     place = DataDir(config.data_dir, config.wal_dir)
     found = prepare(files, place)
     if not (config.force_new_cluster and found.has_log):
-        check_memory(files, place)
+        side_files.check_not_barred(files, place)
     opening = _Opening(config, files, executor, appender, chance, place, cluster, segment_bytes)
     opened = opening.again(found) if found.has_log else opening.anew()
     opened.snapshots.tidy()
@@ -180,6 +180,7 @@ class _Opening:
     def anew(self) -> Opened:
         """Create a member that has no log yet."""
         beginning = self._beginning()
+        side_files.clear_all(self.files, self.place)
         wal = Wal.create(
             self.files,
             self.place.wal,
@@ -345,7 +346,7 @@ class _Opening:
                 if position.index:
                     why = f"holds no hard state, yet {self.place.database} has applied entry {position.index}"
                     raise CannotOpen(f"{self.place.wal} {why}")
-                check_memory(self.files, self.place)  # such a log cannot be forced, and would rejoin
+                side_files.check_not_barred(self.files, self.place)  # such a log cannot be forced
                 unborn.append(self._begin_again(cluster))
 
         wal, replay = Wal.open(
@@ -362,6 +363,7 @@ class _Opening:
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
+        side_files.clear_outdated(self.files, self.place, wal, is_forced=self.config.force_new_cluster)
         if unborn:
             return self._begin(unborn[0], wal, backend)
         if (storage_version(backend) or (0, 0)) < (3, 6):
@@ -381,15 +383,15 @@ class _Opening:
             _log.info("forcing restart member", {**_ids(cluster), **fields})
         else:
             _log.info("restarting local member", {**_ids(cluster), "commit-index": commit})
-        identity, peers = self._identity(cluster, replay.marker), () if is_forced else cluster.list()
+        identity, peers = self._identity(cluster, wal, replay.marker), () if is_forced else cluster.list()
         if identity.incarnation.origin == RESTORED and sum(not each.is_learner for each in peers) > 1:
             note(self.files, self.place, self.place.unanswered, UNANSWERED)
         return self._opened(wal, node, backend, cluster, position, peers, (), identity)
 
-    def _identity(self, cluster: Membership, marker: Marker) -> Identity:
+    def _identity(self, cluster: Membership, wal: Wal, marker: Marker) -> Identity:
         """Return the recorded identity if it fits the log, and otherwise the one that the log shows."""
         ids = cluster.local_id, cluster.cluster_id
-        recorded = read_identity(self.files, self.place)
+        recorded = side_files.valid_identity(self.files, self.place, wal)
         identity = recorded if recorded is not None and recorded[:2] == ids else Identity(*ids)
         if self._has_only_begun() and self.storage.last_index():
             # The record may date from before a restore. Otherwise it knows better than such a log.
@@ -430,10 +432,10 @@ class _Opening:
     def _check_doubt(self, cluster: Membership) -> None:
         """The only voter would elect itself, and no other leader would ever settle a doubt about its log."""
         is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
-        if is_alone and (doubt := read_doubt(self.files, self.place)):
+        if is_alone and (doubt := side_files.why_doubted(self.files, self.place)):
             # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
             raise CannotOpen(
-                f"{self.place.doubted}: {doubt[1]}. It knows no other voter. If its cluster has others, "
+                f"{self.place.doubted}: {doubt}. It knows no other voter. If its cluster has others, "
                 f"replace it. Otherwise copy {self.place.path}, then start once with --force-new-cluster"
             )
 
@@ -525,7 +527,7 @@ class _Opening:
             [member for member in members if member.id != local_id],
             [member for member in remotes if member.id != local_id],
             Amnesia(self.files, self.place, local_id, self._has_only_begun(), is_restored),
-            identity,
+            identity._replace(log=log_name(wal.secret)),
         )
 
     def _has_only_begun(self) -> bool:

@@ -3,13 +3,14 @@
 Without it, a member that missed a restore would return with the higher term, and replicate its old data over
 the restored data. Rules that hold here:
 
-* Each request to a peer names this member's incarnation. A request that names a conflicting one is refused.
-* A member ends if the voters that it has just refused leave it no quorum. It records nothing, so it starts
-  again once the operator has finished a restore on the other machines.
-* So does a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
+* Each request to a peer names this member's incarnation, and says if it is empty. A request that names a
+  conflicting incarnation is refused, and `cluster.yielding` decides what else happens.
+* A member is outvoted if the voters that it has just refused leave it no quorum. It records nothing, so it
+  starts again once the operator has finished a restore on the other machines.
+* So is a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
   first member of their cluster, and has begun again alone.
+* An empty member that gives way records that. It must not serve while the member with the data restarts.
 * A request of a peer that was restored alike, and has not served, tells a restored member that its ID is new.
-* A founder whom nobody has answered yet ends at the first such voter, because it has nothing to defend.
 * A member that has missed the birth, or has data of Go etcd, learns its incarnation from the peers that list
   it as published. If all peers could know one and none does, it takes the origin `ADOPTED`.
 * Until then, it asks at each start whether its peers remember it (`check_remembered`).
@@ -19,19 +20,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation
+from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation, note
 from pyetcd.cluster.identity import read_identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.cluster.membership import Membership
+from pyetcd.cluster.side_files import GaveWay
+from pyetcd.cluster.yielding import Stake, Verdict, who_yields
+from pyetcd.member.applying.emptiness import has_applied_write, has_unapplied_write
+from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.peer.calls import CLUSTER_ID, INCARNATION, Calls, has_served
+from pyetcd.peer.calls import CLUSTER_ID, EMPTY, INCARNATION, Calls, has_served
 from pyetcd.peer.headers import header, parse_id
 from pyetcd.peer.port import Response
 from pyetcd.peer.replies import TEXT
 from pyetcd.peer.wire import PeerWire
+from pyetcd.runtime.version import SERVER_VERSION
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest
@@ -44,8 +50,22 @@ HEARD_MAX: Final = 100  # senders
 REFUSAL: Final = (
     b"the cluster has been restored or founded again, and one of these two members has missed that"
 )
+# A peer reads the status of a stream's response only if that names a version.
+_REMOVED: Final = 410, (*TEXT, ("X-Server-Version", SERVER_VERSION)), b"removed member"
+_LAST_COPY: Final = (
+    "That member is empty, and gives way. If too few members with data are left for a quorum, restart one of "
+    "them once with --force-new-cluster."
+)
 
 _log = logs.get("member")
+
+
+class _Heard(NamedTuple):
+    """What a request has said about its sender. One of an earlier version always counts as having data."""
+
+    incarnation: Incarnation
+    has_data: bool
+    at: float
 
 
 class IncarnationGuard:
@@ -67,26 +87,62 @@ class IncarnationGuard:
         self._spawn = spawn
         self._reconnect = reconnect
         self._on_failure = on_failure
-        self._heard: dict[int, tuple[Incarnation, float]] = {}  # the latest request of each member
+        self._heard: dict[int, _Heard] = {}  # the latest request of each member
         self._warned_at = clock() - WARN_SECONDS
+        self._state: ReplicatedState | None = None
+        self._is_assumed = False  # the incarnation holds only for this run
+        self._has_given_way = False
 
     @property
     def incarnation(self) -> Incarnation:
         return self.identity.incarnation
 
-    def begin(self, revision: int) -> None:
+    def begin(self, revision: int, state: ReplicatedState | None = None) -> None:
+        self._state = state
         is_unread = self.incarnation.origin == RESTORED
         self._become(Incarnation(FOUNDED + revision) if is_unread else self.incarnation)
 
     def record(self) -> None:
         """Make the identity durable. Raises OSError."""
+        self._opened.wal.store_secret()
+        self._write_identity()
+
+    def _write_identity(self) -> None:
         files, place, identity = self._opened.files, self._opened.place, self.identity
+        if self._is_assumed:
+            identity = identity._replace(incarnation=UNKNOWN)
         if read_identity(files, place) != identity:
             write_identity(files, place, identity)
 
     def _become(self, incarnation: Incarnation) -> None:
         self.identity = self.identity._replace(incarnation=incarnation)
-        self._wire.headers = ((INCARNATION, incarnation.text),) if incarnation.origin else ()
+        self.update_headers()
+
+    def headers(self) -> list[tuple[str, str]]:
+        """Return the headers that describe this member's data."""
+        headers = [(INCARNATION, self.incarnation.text)]
+        if self._is_empty():
+            headers.append((EMPTY, "true"))
+        return headers
+
+    def update_headers(self) -> None:
+        """Call it at each tick, so that peers learn of the first write."""
+        self._wire.headers = self.headers() if self.incarnation.origin else ()
+
+    def _is_empty(self) -> bool:
+        if self._state is None or self.incarnation.origin != FOUNDED or self.identity.forced_out:
+            return False
+        return not has_applied_write(self._state)
+
+    def other_copies(self) -> list[int]:
+        """Return the members whose latest request showed data of another incarnation."""
+        return [
+            id
+            for id, heard in self._heard.items()
+            if id in self._opened.cluster.members
+            and heard.has_data
+            and self.incarnation.conflicts_with(heard.incarnation)
+        ]
 
     # Completing the incarnation
 
@@ -120,19 +176,20 @@ class IncarnationGuard:
         self._spawn(self._record_aside())
         for id in list(self._opened.cluster.members):
             # Its streams date from before. So do the requests for them that are still on their way to it.
-            if id not in self._heard or incarnation.conflicts_with(self._heard[id][0]):
+            if id not in self._heard or incarnation.conflicts_with(self._heard[id].incarnation):
                 self._reconnect(id)
 
     async def _record_aside(self) -> None:
         try:
-            await asyncio.get_running_loop().run_in_executor(self._opened.executor, self.record)
+            await asyncio.get_running_loop().run_in_executor(self._opened.executor, self._write_identity)
         except OSError as error:  # the next start learns it again
             _log.warn("failed to record the cluster's incarnation", {"error": error})
 
     async def check_remembered(self) -> None:
         """Raise OtherIncarnation if this member has served, and a quorum of its peers has no record of that.
 
-        Any quorum has a member with the committed entry that published this one.
+        Any quorum has a member with the committed entry that published this one. If that quorum is empty,
+        this member stays, and assumes an incarnation that conflicts with theirs.
         """
         cluster, id = self._opened.cluster, self.identity.member_id
         if self.incarnation.origin or id not in cluster.members or not cluster.members[id].client_urls:
@@ -140,10 +197,15 @@ class IncarnationGuard:
         others = [voter for voter in cluster.voters() if voter.id != id]
         lists = (await Calls(self._wire).lists_of(others, RECENT_SECONDS)).values()
         anew = [info for info in lists if info.id == cluster.cluster_id and info.incarnation.origin]
-        count = sum(any(each.id == id and not each.client_urls for each in info.members) for info in anew)
-        if count > len(cluster.voters()) // 2:
+        anew = [info for info in anew if info.member(id) and not has_served([info], id)]
+        if len(anew) <= len(cluster.voters()) // 2:
+            return
+        have_data = not all(info.is_empty for info in anew)
+        if who_yields(Stake.DATA, other_has_data=have_data, is_outvoted=True) is Verdict.EXIT:
             why = f"member {id:x} has served, but not in its peers' cluster, which has the same ID and was"
             raise OtherIncarnation(f"{why} {anew[0].incarnation.description}", self._opened.place)
+        self._is_assumed = True
+        self._become(Incarnation(ADOPTED))
 
     # Requests of peers
 
@@ -154,46 +216,84 @@ class IncarnationGuard:
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
-        if sender in cluster.removed:
-            # It would exit as a removed member. Only a forced restore may do that to another incarnation.
-            is_meant = self.incarnation.is_restored and sender in self.identity.forced_out
-            return (412, TEXT, REFUSAL) if self.incarnation.conflicts_with(theirs) and not is_meant else None
+        heard = _Heard(theirs, not header(headers, EMPTY.lower()), self._clock())
         ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
-        if len(self._heard) >= HEARD_MAX:
-            self._heard.clear()
-        for id in ids or ([sender] if sender else []):
-            self._heard[id] = theirs, self._clock()
-        if not self.incarnation.conflicts_with(theirs):
-            amnesia = self._opened.amnesia
-            if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
-                amnesia.told(has_served=False)  # this member may be unable to dial it and ask
-            return None
-        if sender and sender not in self.identity.forced_out:  # its removal may not be applied yet
-            self._judge(sender, theirs)
+        if sender and sender not in cluster.removed:
+            if len(self._heard) >= HEARD_MAX:
+                self._heard.clear()
+            self._heard.update(dict.fromkeys(ids or [sender], heard))
+        if self.incarnation.conflicts_with(theirs):
+            return self._judge(sender, heard, is_listed=bool(ids)) if sender else (412, TEXT, REFUSAL)
+        amnesia = self._opened.amnesia
+        if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
+            amnesia.told(has_served=False)  # this member may be unable to dial it and ask
+        return None
+
+    def _judge(self, sender: int, heard: _Heard, *, is_listed: bool) -> Response:
+        """Act on the request of another incarnation's member, and return the response."""
+        stake = self._stake(sender, is_listed=is_listed)
+        conflict = (
+            f"this member's cluster was {self.incarnation.description}, but member {sender:x} belongs to one "
+            f"with the same ID that was {heard.incarnation.description}"
+        )
+        match who_yields(stake, other_has_data=heard.has_data, is_outvoted=self._is_outvoted(heard)):
+            case Verdict.REMOVE_OTHER:
+                return _REMOVED
+            case Verdict.GIVE_WAY if stake is Stake.UNANSWERED:
+                why = f"theirs was {heard.incarnation.description}"
+                self._on_failure(FalseFounding(why, self._opened.place))
+            case Verdict.GIVE_WAY:
+                self._give_way(GaveWay(conflict, self._opened.place))
+            case Verdict.EXIT:
+                self._on_failure(OtherIncarnation(conflict, self._opened.place))
+            case Verdict.STAY if heard.at - self._warned_at >= WARN_SECONDS:
+                self._warned_at = heard.at
+                fields = {"error": conflict}
+                if stake is Stake.DATA and not heard.has_data:
+                    fields["remedy"] = _LAST_COPY
+                _log.warn("refusing a member of another incarnation of this cluster", fields)
         return 412, TEXT, REFUSAL
 
-    def _judge(self, sender: int, theirs: Incarnation) -> None:
-        own, now, voters = self.incarnation, self._clock(), self._opened.cluster.voters()
-        conflict = (
-            f"this member's cluster was {own.description}, but member {sender:x} belongs to one with the "
-            f"same ID that was {theirs.description}"
-        )
+    def _stake(self, sender: int, *, is_listed: bool) -> Stake:
+        opened, forced_out = self._opened, self.identity.forced_out
+        # A forced start no longer concerns a machine that has been added again: it may be restored by now.
+        is_being_removed = sender in forced_out and sender in opened.cluster.members
+        if is_being_removed or (forced_out and not is_listed):
+            return Stake.FORCED
+        if self._state is None or not self._is_empty() or has_unapplied_write(self._state, opened.storage):
+            return Stake.DATA
+        if opened.amnesia.is_unknown:
+            return Stake.UNANSWERED
+        own = opened.cluster.members.get(opened.member_id)
+        is_catching_up = self.incarnation.is_complete and not (own and own.client_urls)
+        return Stake.DATA if is_catching_up else Stake.EMPTY
+
+    def _is_outvoted(self, latest: _Heard) -> bool:
+        """Count the members that were just refused, and that have data exactly if the latest has."""
+        own, cluster = self.incarnation, self._opened.cluster
         refused = {
             id
-            for id, (each, at) in self._heard.items()
-            if own.conflicts_with(each) and now - at < RECENT_SECONDS
+            for id, heard in self._heard.items()
+            if own.conflicts_with(heard.incarnation)
+            and heard.has_data == latest.has_data
+            and latest.at - heard.at < RECENT_SECONDS
         }
-        count = sum(voter.id in refused for voter in voters)
-        is_outnumbered = not own.is_restored and 0 < len(voters) < len(
-            refused - self._opened.cluster.members.keys()
-        )
-        if count and self._opened.amnesia.is_unknown and not own.is_restored:
-            self._on_failure(FalseFounding(f"theirs was {theirs.description}", self._opened.place))
-        elif is_outnumbered or (count and len(voters) - count <= len(voters) // 2):
-            self._on_failure(OtherIncarnation(conflict, self._opened.place))
-        elif now - self._warned_at >= WARN_SECONDS:
-            self._warned_at = now
-            _log.warn("refusing a member of another incarnation of this cluster", {"error": conflict})
+        voters = {voter.id for voter in cluster.voters()}
+        unlisted = refused - cluster.members.keys()
+        is_outnumbered = not (own.is_restored or self.identity.forced_out) and 0 < len(voters) < len(unlisted)
+        return is_outnumbered or (bool(voters & refused) and len(voters - refused) <= len(voters) // 2)
+
+    def _give_way(self, reason: GaveWay) -> None:
+        """Mark the directory and end the member. This blocks the loop, so no write comes between."""
+        if self._has_given_way:
+            return
+        self._has_given_way = True
+        place = self._opened.place
+        try:
+            note(self._opened.files, place, place.forgotten, str(reason))
+        except OSError as error:  # the next start gives way again
+            _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})
+        self._on_failure(reason)
 
 
 def _listed_as(cluster: Membership, sender: int, urls: list[str]) -> list[int]:

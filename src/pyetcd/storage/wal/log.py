@@ -120,6 +120,7 @@ class Wal:
         self._next: Future[tuple[str, int]] | None = None
         self._is_second_try = False
         self.bytes_written = 0
+        self.had_secret = True  # when it was opened; Go etcd and a restore write none
 
     # Creating and opening
 
@@ -226,6 +227,7 @@ class Wal:
                 self._files.fdatasync(segment.fd)
             except OSError as error:
                 raise named(error, segment.path) from None
+        self.had_secret = bool(log.secret)
         self._offset = log.end
         self._last_index = log.last_index
         self._state = log.replay.hard_state
@@ -276,6 +278,16 @@ class Wal:
     def reaffirm(self, marker: Marker) -> None:
         """Write the current marker again, as `save_now` does, so that no marker behind it becomes valid."""
         self._write_now(self._encoder.record(SNAPSHOT, marker_bytes(marker)))
+
+    @property
+    def secret(self) -> bytes:
+        """The secret of the marks. It tells this log from any other."""
+        return self._encoder.secret
+
+    def store_secret(self) -> None:
+        """Write a mark, as `save_now` would, if the log has none and nothing has been queued."""
+        if not self.had_secret and self._sequence == 0 and self._held is None:
+            self._write_now(self._encoder.mark())
 
     def _write_now(self, data: bytes) -> None:
         assert self._sequence == 0, "the appender may be behind"
