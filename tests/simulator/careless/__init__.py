@@ -6,5 +6,5 @@ manual says (`mending`, `steps`). The simulator knows what each directory holds 
 to (`sites`). `rules` compares the members' actions with that, and `ledger` their answers.
 
 What would harm etcd in the same way is not drawn: two clusters with one token, flags that name only their own
-member, a rollback, and `--force-new-cluster` left among the flags.
+member, one member's rollback, and `--force-new-cluster` left among the flags.
 """

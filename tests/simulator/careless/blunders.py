@@ -11,15 +11,17 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from pyetcd.member.lost_files import RESTORE_SECONDS
 from tests.simulator.careless.estate import Estate
 from tests.simulator.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS
-from tests.simulator.careless.sites import DAMAGES, Data, Incarnation, Site, Volume
+from tests.simulator.careless.sites import DAMAGES, Data, Incarnation, Site, Volume, cluster_id_of
 from tests.simulator.careless.steps import EXISTING, NEW, PATIENCE_SECONDS, Steps
 from tests.simulator.damage import spoil_a_value
 
 LATE_SECONDS_MAX = 7.0  # an empty directory waits for ten
 VANISHED_SECONDS = 10.0  # until a member without files has stopped
 CONFLICT_SECONDS = 30.0
+COMPARING_SECONDS = 75.0  # two late comparisons
 UNSTARTED_SECONDS = 120.0  # a learner has a minute, and a new leader counts anew
 
 
@@ -160,6 +162,103 @@ class Blunders:
         await self._connect(mends)
         await self._pause(15, 40)
         return self._home
+
+    async def empty_majority_first(self) -> Incarnation:
+        """They serve before the last copy is back, but nobody writes. The last copy may be forced."""
+        home, estate, steps = self._home, self._estate, self._steps
+        survivor, *wiped = self._sites
+        await steps.stop(*self._sites)
+        estate.is_idle = True
+        for site in wiped:
+            steps.wipe(site)
+            site.flag(home, home.wanted, NEW)
+            steps.start(site)
+        await estate.expect(
+            PATIENCE_SECONDS, lambda: all(each.serves for each in wiped), "they found nothing"
+        )
+        await self._pause(0.1, 10)
+        if cluster_id_of(home.wanted, home.token) == home.cluster_id:  # or they are strangers, as in etcd
+            if self._maybe(0.4):
+                home = await steps.force(home, survivor)
+                for site in wiped:
+                    site.is_enabled = False  # a removed member serves for a moment at each start
+            steps.start(survivor)
+            process = survivor.around
+            await self._pause(10, 20)
+            if survivor.around is not process or any(each.serves for each in wiped):
+                raise estate.violation(f"empty members do not give way to the last copy, {survivor.name}")
+        estate.is_idle = False
+        return home
+
+    async def skewed_volume_snapshots(self) -> Incarnation:
+        """All volumes are rolled back. One snapshot was taken later, and its member starts last."""
+        old, estate, (newest, *older) = self._home, self._estate, self._sites
+        home = estate.begin(old.name, old.token, old.cluster_id, "rolled back", old.wanted)
+        home.due, home.possible, home.everywhere = list(old.due), set(old.possible), old.everywhere
+        images = {site: site.disk.image() for site in older}
+        await estate.within(PATIENCE_SECONDS, lambda: len(old.due) > len(home.due) + len(self._sites))
+        await self._pause(1, 30)
+        images[newest] = newest.disk.image()
+        for site in self._sites:
+            site.switch_off()
+            site.empty()
+            site.disk.put_back(images[site])
+            site.home = home
+        newest.data = Data.DIFFERENT
+        for site in older:
+            self._steps.start(site)
+        await self._until_all_serve(home, older)
+        self._steps.start(newest)
+        await asyncio.sleep(COMPARING_SECONDS)
+        if newest.data is Data.DIFFERENT:
+            if newest.member is not None and not (newest.is_closing or newest.serves):
+                raise estate.violation(f"a member that alone differs stays in: {newest.name}")
+            self._steps.wipe(newest)  # even if the leader's snapshot has replaced its data
+        return home
+
+    async def restore_under_running_members(self) -> Incarnation:
+        """Their files are taken away first, and their flags would found a cluster."""
+        await self._steps.stop(*self._sites)
+        for site in self._sites:
+            site.flag(self._home, self._home.wanted, NEW)
+            self._steps.start(site)
+        await self._until_all_serve(self._home)
+        home, restore = await self._plan_restore()
+        self._estate.tell("the files of all members are moved aside")
+        for site in self._sites:
+            site.delete_files()
+        await self._pause(VANISHED_SECONDS, RESTORE_SECONDS)
+        for site in self._sites:
+            if site.serves or any(each.exists() for each in site.directories()):
+                raise self._estate.violation(f"a member is in the way of a restore: {site.name}")
+            site.disk.forget()
+            restore(site)
+            site.has_deleted_files = False
+            if home.token != self._home.token:  # new flags need a new process
+                site.kill()
+        await self._until_all_serve(home)
+        return home
+
+    async def side_files_left(self) -> Incarnation:
+        """A restore replaces only `snap` and `wal`. Go etcd, which ignores our files, runs first on one."""
+        home, restore = await self._plan_restore()
+        place = self._victim.place
+        left = {place.identity: Path(place.identity).read_bytes()}
+        if self._maybe(0.5):
+            left[self._choice.choice((place.forgotten, place.doubted))] = b"1 about the former log"
+        await self._steps.stop(*self._sites)
+        for site in self._sites:
+            restore(site)
+            self._steps.start(site)
+        await self._until_all_serve(home)
+        await self._pause(0, 20)
+        await self._steps.stop(self._victim)
+        self._victim.disk.forget()
+        for path, content in left.items():
+            Path(path).write_bytes(content)
+        self._steps.start(self._victim)
+        await self._until_all_serve(home)
+        return home
 
     async def forced_too_soon(self) -> Incarnation:
         """The members that `--force-new-cluster` has given up come back: as they were, damaged or empty."""
@@ -322,8 +421,7 @@ class Blunders:
         return self._home
 
     async def silent_difference(self) -> Incarnation:
-        """One member differs, and all restart some seconds apart. Without the flag, pyetcd refuses to start
-        beside it, so the plan gives the flag to all."""
+        """One member differs, and all restart some seconds apart."""
         site, member = self._victim, self._victim.member
         assert member is not None, "the cluster is whole"
         assert site.around is not None, "the cluster is whole"
@@ -410,6 +508,10 @@ KINDS: dict[str, tuple[int, Callable[[Blunders], Awaitable[Incarnation]]]] = {  
     "partial restore": (3, Blunders.partial_restore),
     "restore missed": (2, Blunders.restore_missed),
     "majority wiped": (3, Blunders.majority_wiped),
+    "empty majority first": (3, Blunders.empty_majority_first),
+    "skewed volume snapshots": (2, Blunders.skewed_volume_snapshots),
+    "restore under running members": (2, Blunders.restore_under_running_members),
+    "side files left": (1, Blunders.side_files_left),
     "forced too soon": (2, Blunders.forced_too_soon),
     "removed machine returns": (3, Blunders.removed_machine_returns),
     "learner never starts": (1, Blunders.learner_never_starts),
@@ -420,3 +522,5 @@ KINDS: dict[str, tuple[int, Callable[[Blunders], Awaitable[Incarnation]]]] = {  
     "deleted while running": (1, Blunders.deleted_while_running),
     "silent difference": (3, Blunders.silent_difference),
 }
+# These check that a process lives on, or would harm etcd too if an election came between.
+UNDISTURBED = {"empty majority first", "skewed volume snapshots", "restore under running members"}

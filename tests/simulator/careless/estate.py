@@ -27,6 +27,7 @@ class Estate:
             Site(world, self.network, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, SITES + 1)
         ]
         self.incarnations: list[Incarnation] = []
+        self.is_idle = False  # clients only read
         self._awaiting: list[asyncio.Future[Site]] = []
 
     def begin(self, name: str, token: str, id: int, origin: str, wanted: Sequence[Site]) -> Incarnation:

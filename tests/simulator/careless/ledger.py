@@ -38,7 +38,9 @@ class Ledger:
             # While the data is NONE, `rules` has yet to say whose member it is.
             if site.home is None or not site.serves or site.data is Data.NONE:
                 continue
-            ask = self._around.chance.choice((self._write, self._read))
+            ask = (
+                self._read if self._estate.is_idle else self._around.chance.choice((self._write, self._read))
+            )
             try:
                 await ask(site, site.home)
             except CallFailed:

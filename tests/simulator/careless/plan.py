@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from tests.simulator.careless.blunders import KINDS
+from tests.simulator.careless.blunders import KINDS, UNDISTURBED
 from tests.simulator.careless.estate import SITES
 
 BLUNDER_SECONDS = 20.0  # of `--run-seconds`, for each blunder at most. It takes as long as it needs.
@@ -50,7 +50,7 @@ def draw(seed: int, seconds: float) -> Plan:
     kinds = dict.fromkeys(choice.choices(list(KINDS), [weight for weight, _ in KINDS.values()], k=count))
     # A member that differs must not spread its data by a snapshot, which would harm etcd too.
     differs = "silent difference" in kinds
-    piloted = 1.0 if differs else choice.choice((1.0, 1.0, 1.0, 1.0, 0.6, 0.6, 0.0))  # shares of the machines
+    piloted = choice.choice((1.0, 1.0, 1.0, 1.0, 0.6, 0.6, 0.0))  # shares of the machines
     unpromoting = choice.choice((0.0, 0.0, 0.5, 1.0))
     settings = {
         "snapshot_count": choice.choice((20, 10_000)),
@@ -63,8 +63,12 @@ def draw(seed: int, seconds: float) -> Plan:
         settings=settings,
         own_settings=[_own_settings(choice, piloted, unpromoting) for _ in range(SITES)],
         restart_seconds=choice.choice((1.0, 2.0, 5.0)),
-        schedule=[Blunder(kind, choice.getrandbits(32), choice.choice((0, 0, 2, 5))) for kind in kinds],
+        schedule=[_blunder(choice, kind) for kind in kinds],
     )
+
+
+def _blunder(choice: random.Random, kind: str) -> Blunder:
+    return Blunder(kind, choice.getrandbits(32), 0 if kind in UNDISTURBED else choice.choice((0, 0, 2, 5)))
 
 
 def _own_settings(choice: random.Random, piloted: float, unpromoting: float) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from tests.simulator.careless.estate import Estate
 from tests.simulator.careless.sites import Data, Incarnation, Site, Volume
 from tests.simulator.journal import OUR_FAULT
 
-SERVING_SECONDS = 45.0  # a late comparison takes 30 s to raise its alarm
+SERVING_SECONDS = 45.0
 HEARING_SECONDS = 4.0  # a peer that has been within reach for so long has been asked
 
 
@@ -34,6 +34,8 @@ class Rules:
             if site.home is not None and site.member is not None and site.serves:
                 self._serves(site, site.home, site.member)
                 self._follow_list(site)
+                if site.member.alarms.corrupt:
+                    self._break(f"one member that differs stops all writes of {site.home}")
         self._check_service()
         if self._broken:
             raise self._broken[0]
@@ -52,6 +54,7 @@ class Rules:
             self._estate.acted(site)
         match action:
             case "move-aside":
+                self._leave_empty_twin(site)
                 self._check_given_up(site, "moves aside")
                 site.data, site.data_id = Data.NONE, 0
             case "join":
@@ -60,6 +63,13 @@ class Rules:
                 self._break(f"writes are refused far below the quota by {site.name}")
 
     # A member's own steps
+
+    def _leave_empty_twin(self, site: Site) -> None:
+        """A member may give up a cluster that was founded by mistake, until that has acknowledged a write."""
+        twin = site.home
+        for home in self._estate.incarnations:
+            if twin is not None and twin in home.refounded.values() and not twin.due:
+                site.home, site.data = home, Data.NONE
 
     def _check_given_up(self, site: Site, how: str) -> None:
         """Rules 2 and 3."""
@@ -70,6 +80,8 @@ class Rules:
             self._break(f"a member {how} its sound {site.home.origin} copy: {site.name} of {site.home}")
 
     def _opened(self, site: Site, member: Member) -> None:
+        if not member.consensus.node.last_index:  # a power cut may have swallowed the line about moving aside
+            self._leave_empty_twin(site)
         home = site.home
         assert home is not None, "it has flags"
         has_log, is_new = member.consensus.node.last_index > 0, member.id != site.data_id

@@ -177,8 +177,9 @@ class Steps:
         return home
 
     def restore(self, home: Incarnation, site: Site, backup: Backup, bump: int, *, by_go: bool) -> None:
-        """`by_go` leaves only the files that Go's etcdutl writes."""
-        self.wipe(site)
+        """`by_go` leaves only the files that Go's etcdutl writes. An emptied site's process may run on."""
+        if not site.has_deleted_files:
+            self.wipe(site)
         self._estate.tell(
             f"{site.name} is restored for {home}{', by Go' * by_go}, token {home.token}, bump {bump}"
         )
