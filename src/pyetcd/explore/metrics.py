@@ -197,7 +197,7 @@ def tls_context(tls: Tls | None) -> SSLContext:
 
 @contextmanager
 def _as_file(data: bytes) -> Iterator[str]:
-    """Yield the path of a file with these bytes. On Linux it is in memory, as a container may be read-only."""
+    """Yield the path of a file with these bytes. On Linux it is in memory, as /tmp may be read-only."""
     from tempfile import NamedTemporaryFile
 
     if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
