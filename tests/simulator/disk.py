@@ -6,6 +6,7 @@ unsynced changes of names. A power loss reverts a random part of these. Rules th
 * Any subset of a file's unsynced sectors may survive, with either the old or the new length.
 * A prefix of a directory's unsynced changes survives, as in a journal.
 * After `cut_after` more changes the power fails, in the middle of whatever is going on.
+* A disk with a size refuses growth beyond it. It has no sparse files.
 * A dead process changes nothing: its `SimulatedFiles` raise `PowerCut`.
 """
 
@@ -21,10 +22,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyetcd._native import Map
-from pyetcd.storage.files import Data, OsFiles
+from pyetcd.storage.files import Data, OsFiles, Volume
 from tests.simulator.pages import WarmMap
 
 SECTOR: Final = 512
+PLENTY_BYTES: Final = 1 << 40
 SYNC_SECONDS_MAX: Final = 0.2  # a slower disk counts as unhealthy
 
 
@@ -71,6 +73,7 @@ class Disk:
         self.on_received: Callable[[], object] = lambda: None  # a leader's database has got its name
         self.locks: dict[str, SimulatedFiles] = {}  # by path; an mmap would hold a real lock too long
         self.map_type: type[Map] = WarmMap
+        self.size_bytes = PLENTY_BYTES
         self.is_full = False
         self.hangs = False  # no sync ends
         self.is_broken = False  # every write fails
@@ -83,6 +86,24 @@ class Disk:
     @property
     def is_slow(self) -> bool:
         return self.sync_seconds() > SYNC_SECONDS_MAX
+
+    @property
+    def is_small(self) -> bool:
+        return self.size_bytes < PLENTY_BYTES
+
+    def leave_free(self, free_bytes: int) -> None:
+        """Set its size so that this much is free now."""
+        self.size_bytes = self._used_bytes() + free_bytes
+
+    def free_bytes(self) -> int:
+        if self.is_full:
+            return 0
+        return max(self.size_bytes - self._used_bytes(), 0) if self.is_small else PLENTY_BYTES
+
+    def _used_bytes(self) -> int:
+        """Count whole pages. The lengths of some notes depend on the name of the temporary directory."""
+        sizes = [path.stat().st_size for path in self.root.rglob("*") if path.is_file()]
+        return sum(size + -size % 4096 for size in sizes)
 
     def be_quick(self) -> None:
         self.sync_seconds = _quick
@@ -201,6 +222,7 @@ class SimulatedFiles(OsFiles):
         self.spent = 0.0
         self.on_sync: Callable[[], object] = lambda: None
         self.dead = False
+        self.seen_free: list[int] = []  # the result of each measurement
 
     def kill(self) -> None:
         self.dead = True
@@ -246,6 +268,10 @@ class SimulatedFiles(OsFiles):
     def mmap(self, fd: int, length: int) -> Map:
         return self._disk.map_type(fd, length)
 
+    def volume(self, path: str) -> Volume:
+        self.seen_free.append(self._disk.free_bytes())
+        return Volume(0, self.seen_free[-1])
+
     def lock(self, fd: int) -> bool:
         return self._disk.locks.setdefault(self._fds[fd], self) is self
 
@@ -264,7 +290,7 @@ class SimulatedFiles(OsFiles):
         if self._overwrite(fd, data, offset, end):
             return
         fits = len(data)
-        if self._disk.is_full and end > self.size(fd):
+        if end - self.size(fd) > self._disk.free_bytes():
             fits = self._disk.part(max(self.size(fd) - offset, 0), fits)
         if fits:
             self._keep(fd, offset, offset + fits)
@@ -291,6 +317,8 @@ class SimulatedFiles(OsFiles):
     def truncate(self, fd: int, length: int) -> None:
         self._step()
         size = self.size(fd)
+        if self._disk.is_small and length - size > self._disk.free_bytes():
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         if length < size:
             self._keep(fd, length, size)
             self._maps.clear()
@@ -302,7 +330,7 @@ class SimulatedFiles(OsFiles):
         size = self.size(fd)
         if length <= size:
             return
-        if self._disk.is_full:
+        if length - size > self._disk.free_bytes():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._keep_length(fd, size)
         os.ftruncate(fd, length)

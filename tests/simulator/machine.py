@@ -19,7 +19,7 @@ from pyetcd.net.urls import parse_urls
 from pyetcd.raft import Entry
 from pyetcd.server.run import run
 from tests.clusters.history import Violation
-from tests.simulator.disk import Disk
+from tests.simulator.disk import PLENTY_BYTES, Disk
 from tests.simulator.loop import TURN_SECONDS
 from tests.simulator.network import Network
 from tests.simulator.surroundings import Surroundings
@@ -118,7 +118,7 @@ class Machine:
             and self.is_ready
             and not (self.is_ending or self.is_starved or self._stalled is not None or around.loop.is_held_up)
             and (self.stutters or not around.loop.suspended)
-            and not (disk.is_full or disk.is_broken or disk.hangs or disk.is_slow)
+            and not (disk.is_full or disk.is_small or disk.is_broken or disk.hangs or disk.is_slow)
             and disk.cut_after < 0
             and around.slow_syncs_end <= around.world.now
         )
@@ -233,6 +233,7 @@ class Machine:
         disk = self.disk
         disk.is_full = disk.is_broken = disk.hangs = self.stutters = False
         disk.cut_after = -1
+        disk.size_bytes = PLENTY_BYTES
         disk.be_quick()
         self.disk_fails_until = min(self.disk_fails_until, self.world.now)
         self.starve(0.0)

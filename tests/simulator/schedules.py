@@ -1,5 +1,5 @@
 """Plays named, scripted schedules: past bugs of pyetcd (`past_here`, `past_membership`) and of etcd
-(`past_etcd`), and other guarantees (`promises`, `archiving`, `piloting`, `belonging`, `yielding`, `flowing`).
+(`past_etcd`), and the guarantees in the other `MODULES`.
 
 python -m tests.simulator.schedules [NAMES]     plays these, or all
 python -m tests.simulator.schedules -           plays those that standard input names, one on each line
@@ -23,6 +23,7 @@ MODULES = (
     "belonging",
     "yielding",
     "flowing",
+    "disk_space",
 )
 
 

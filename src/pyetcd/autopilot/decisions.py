@@ -9,9 +9,10 @@ A cluster is never worse off with the autopilot. In doubt it does what etcd does
    it has its old directory. A restored or forced directory is never given up for the cluster that it left.
 3. Nobody founds beside a cluster that serves (`empty_start`, and `joining` without the flag). Members that
    began empty never displace a sound copy with history that they lack (`conflict`, `cluster.incarnation`).
-4. Check before you cut. A member confirms its plea only after it has written and synced in its directories
-   (`rejoining`). The healthy voters without it must be a quorum with equal hashes (`objection`). It moves its
-   data aside only once they list a successor (`successor`), and never runs under an ID that has served.
+4. Check before you cut. A member pleads only if a new copy fits on its disk, and confirms its plea only after
+   it has written and synced there (`rejoining`). The healthy voters without it must be a quorum with equal
+   hashes (`objection`). It moves its data aside only once they list a successor (`successor`), and never runs
+   under an ID that has served.
 5. What it begins, it finishes or takes back. A successor's ID says whether it is meant to vote, so the
    learner can promote itself (`cluster.heirs`). One that never starts is removed (`is_abandoned`).
 6. Waiting is not being stuck. A waiting member looks at its directory again, and tells the others that it is

@@ -63,14 +63,14 @@ class Logbook:
         row = {"time": time, "action": action.value, "reason": sentence}
         self._rows[action].append((self._counts.total(), row))
 
-    def note_lasting(self, action: Action, sentence: str) -> None:
-        """Like `note`, unless the same was said within the last minute."""
-        now = self._clock()
-        if sentence in self._told and now - self._told[sentence] < REPEAT_SECONDS:
+    def note_lasting(self, action: Action, sentence: str, topic: str = "") -> None:
+        """Like `note`, unless this sentence, or another on `topic`, was said within the last minute."""
+        now, topic = self._clock(), topic or sentence
+        if topic in self._told and now - self._told[topic] < REPEAT_SECONDS:
             return
         if len(self._told) >= LASTING_MAX:
             self._told.clear()
-        self._told[sentence] = now
+        self._told[topic] = now
         self.note(action, sentence)
 
     def actions(self) -> list[dict[str, str]]:

@@ -2,7 +2,8 @@
 
 The process may be killed at any step, because each leaves something from which the next start goes on:
 
-1. The member pleads (`pleas`). Its data is untouched, and stays so while the others have no quorum.
+1. The member pleads (`pleas`). Its data is untouched, and stays so while the others have no quorum, or
+   while a second copy would not fit beside it.
 2. Before it confirms the plea, it tries its disk and records its claim (`cluster.claim`). From then on it
    never runs under its old ID, and knows that the removal of that ID is no operator's decision.
 3. Once the others list its successor, it moves the log aside, and last the directory with the marks.
@@ -45,6 +46,7 @@ from pyetcd.peer.calls import AUTOPILOT, Calls, ClusterInfo
 from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import AWAITS_HEALING
+from pyetcd.storage._free_space import measure, more_space
 from pyetcd.storage.bolt import DatabaseCorrupt, NotADatabase
 from pyetcd.storage.files import Files
 from pyetcd.storage.threads import in_thread
@@ -253,6 +255,11 @@ class Rejoining:
         """Plead with these voters unless there is a reason `why` not to. Log what the member waits for."""
         if not self._has_room_aside():
             why = f"{KEPT_MAX} old directories are in {self._place.path}; check the disk, then delete some"
+        topic = ""
+        if voters and not why:
+            missing = await in_thread(self._executor, partial(self._missing_bytes, list(voters.values())))
+            if missing:
+                why, topic = f"a new database and log need {more_space(missing)}", "space for healing"
         if why or not voters:
             self._offer, why = None, why or decisions.NOBODY
             if not voters and self._trouble is None and self._claims.read():
@@ -267,7 +274,16 @@ class Rejoining:
             self._offer = claimant.giving_up(next(filter(None, listed), None))
             why = await Plea(claimant, self._secret).send(self._wire, voters)
         sentence = f"waiting to heal this member ({self._trouble or 'it has no data'}): {why}"
-        self._logbook.note_lasting(Action.WAIT, sentence)
+        self._logbook.note_lasting(Action.WAIT, sentence, topic)
+
+    def _missing_bytes(self, lists: Sequence[ClusterInfo]) -> int:
+        """Return how much more free space a healing needs. Any of these voters may send its database."""
+        files, place = self._files, self._place
+        database_bytes = max(info.database_bytes for info in lists)
+        if not database_bytes:  # Go etcd and earlier releases do not tell
+            with suppress(OSError):
+                database_bytes = files.file_size(place.database)
+        return measure(files, place.path, place.wal_dir or place.path).missing_for_healing(database_bytes)
 
     async def _tell(self, request: HttpRequest, meta: Meta) -> Response:
         status = pleas.EMPTY if request.target == AUTOPILOT and self._trouble is None else 503

@@ -9,16 +9,20 @@ import math
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 
+from pyetcd import logs
 from pyetcd.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
-from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.autopilot.logbook import REPEAT_SECONDS, Action, Logbook
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.admin.auto_disarm import DISARM_CHECK_SECONDS, Disarming
 from pyetcd.member.chores import by_size, compact_at, defragmenting, may_compact
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import AlarmRequest
+from pyetcd.storage._free_space import more_space
 
 LOOK_SECONDS = 0.1
 FOLLOWER_LEVEL = 0.75  # a follower compacts here, in case its leader has a larger quota or no autopilot
+
+_log = logs.get("autopilot")
 
 
 class Space:
@@ -30,6 +34,7 @@ class Space:
         self._logbook = logbook
         self._clock = clock
         self._quota_bytes = member.config.quota_limit_bytes or 0
+        self._warned_at = -math.inf
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         member, quota = self._member, self._quota_bytes
@@ -37,13 +42,20 @@ class Space:
         may_defragment, may_disarm = config.autopilot_may("auto-defrag"), config.autopilot_may("auto-disarm")
         if may_defragment:
             done = partial(self._shrunk, f"{config.auto_defrag_free_percent}% of it or more were free")
-            yield defragmenting(config, member.state, node, member.upkeep, member.calls, done)
+            yield defragmenting(config, member.state, node, member.upkeep, member.calls, done, self._fits)
         averts_alarm = may_defragment and config.autopilot
         if quota and (averts_alarm or may_disarm):
             seconds = LOOK_SECONDS if config.autopilot else DISARM_CHECK_SECONDS
             disarm = self._disarm if may_disarm else None
             yield Disarming(
-                member.id, quota, member.alarms, self._backend, self._defragment, disarm, self._clock
+                member.id,
+                quota,
+                member.alarms,
+                self._backend,
+                defragment=self._defragment,
+                send=disarm,
+                clock=self._clock,
+                fits=self._fits,
             ).for_ever(seconds, CROWDED_LEVEL * quota if averts_alarm else math.inf)
         if quota and config.autopilot and not config.chooses_compaction:
             limit, urgent = int(COMPACTING_LEVEL * quota), int(CROWDED_LEVEL * quota)
@@ -70,6 +82,20 @@ class Space:
         await compact_at(self._member.writes, revision)
         why = f"{percent}% of the quota was in use"
         self._logbook.note(Action.COMPACT, f"compacted the history before revision {revision}, because {why}")
+
+    async def _fits(self) -> bool:
+        """Return whether the disk has the space for a defragmentation. If not, say so once a minute."""
+        disk = self._member.upkeep.disk
+        await disk.measure()
+        missing = disk.missing_bytes
+        if missing and self._clock() >= self._warned_at + REPEAT_SECONDS:
+            self._warned_at = self._clock()
+            sentence = f"waiting to defragment the database: its copy needs {more_space(missing)}"
+            if self._member.config.autopilot:
+                self._logbook.note(Action.WAIT, sentence)
+            else:
+                _log.warn(sentence)
+        return not missing
 
     async def _defragment(self) -> None:
         percent = 100 * self._backend.size_bytes // self._quota_bytes

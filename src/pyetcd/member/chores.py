@@ -11,6 +11,7 @@ from functools import partial
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.admin.auto_disarm import always_fits
 from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
@@ -48,6 +49,7 @@ def chores(
     yield versions.settle()
     yield versions.end_downgrades()
     yield retention.purge_for_ever()
+    yield upkeep.disk.measure_for_ever()
     if not config.shadow:  # it reports differences, and acts on none
         yield from _hash_checks(config, asked=corruption, unasked=self_check or corruption)
     if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
@@ -75,13 +77,14 @@ async def defragmenting(
     upkeep: Upkeep,
     calls: Calls,
     on_done: Callable[[], None] = lambda: None,
+    fits: Callable[[], Awaitable[bool]] = always_fits,
 ) -> None:
     async def ask_peers() -> Mapping[int, DefragState]:
         peers = [member for member in state.cluster.list() if member.id != node.id]
         return await calls.defrag_states(peers, config.request_timeout_seconds)
 
     percent = config.auto_defrag_free_percent
-    await upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers, on_done)
+    await upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers, on_done, fits)
 
 
 async def may_compact(config: ServerConfig, leader: Leader, calls: Calls) -> bool:

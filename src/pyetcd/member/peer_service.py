@@ -9,12 +9,13 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member.background import wait_for
 from pyetcd.member.client_requests.abandoned_places import release_here
 from pyetcd.member.member import Member
-from pyetcd.peer.calls import TOKEN_HASH, PeerHash, Versions, token_hash
+from pyetcd.peer.calls import DATABASE_BYTES, TOKEN_HASH, PeerHash, Versions, token_hash
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
+from pyetcd.runtime._outcome import Outcome
 from pyetcd.runtime.version import SERVER_VERSION
 
 
@@ -33,10 +34,14 @@ class PeerService:
         return self._member.cluster.list()
 
     def about(self) -> Sequence[tuple[str, str]]:
-        """The headers by which a member without data can tell whether this is its cluster."""
+        """The headers by which a member without data can tell whether this is its cluster, and its size."""
         member = self._member
         token = member.config.initial_cluster_token
-        return *member.incarnation_guard.headers(), (TOKEN_HASH, token_hash(token))
+        return (
+            *member.incarnation_guard.headers(),
+            (TOKEN_HASH, token_hash(token)),
+            (DATABASE_BYTES, str(member.backend.size_bytes)),
+        )
 
     def versions(self) -> Versions:
         member = self._member
@@ -59,9 +64,9 @@ class PeerService:
     async def renew(self, lease_id: int) -> int:
         renewal = _Renewal()
         self._member.renewals.renew(lease_id, renewal, caught_up=True)
-        if not renewal.ttl.done():
+        if not renewal.ttl.has_ended:
             self._member.turn.soon()
-        return await renewal.ttl
+        return await renewal.ttl.wait()
 
     def renew_at_once(self, lease_id: int) -> int:
         renewal = _Attempt()
@@ -111,14 +116,14 @@ class _Renewal:
     """A renewal that a follower has forwarded; fulfils `renewals.Requester`."""
 
     def __init__(self) -> None:
-        self.ttl: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self.ttl: Outcome[int] = Outcome(asyncio.get_running_loop())
 
     def may_renew(self, lease_id: int) -> bool:
-        return not self.ttl.cancelled()  # the follower has checked the client's permission
+        return not self.ttl.has_ended  # the follower has checked the client's permission
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         if ttl_seconds:
-            self.ttl.set_result(ttl_seconds)
+            self.ttl.succeed(ttl_seconds)
         else:
             self.failed(errors.LEASE_NOT_FOUND())
 
@@ -126,8 +131,7 @@ class _Renewal:
         self.failed(NotPrimary())
 
     def failed(self, error: Exception) -> None:
-        if not self.ttl.cancelled():
-            self.ttl.set_exception(error)
+        self.ttl.fail(error)
 
 
 class _Attempt:

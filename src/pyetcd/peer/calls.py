@@ -53,6 +53,7 @@ COMPARE: Final = "/pyetcd/compare"
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
+DATABASE_BYTES: Final = "X-Pyetcd-Database-Bytes"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
@@ -149,6 +150,7 @@ class ClusterInfo(NamedTuple):
     incarnation: Incarnation = UNKNOWN
     token_hash: str = ""  # of that member's --initial-cluster-token
     is_empty: bool = False  # see `EMPTY`
+    database_bytes: int = 0  # the size of a snapshot from that member, if it tells
 
     @property
     def has_history(self) -> bool:
@@ -206,7 +208,9 @@ class Calls:
         incarnation = parse_incarnation(header(response.headers, INCARNATION.lower()))
         token = header(response.headers, TOKEN_HASH.lower())
         is_empty = bool(header(response.headers, EMPTY.lower()))
-        return ClusterInfo(_cluster_id(response), members, incarnation, token, is_empty)
+        return ClusterInfo(
+            _cluster_id(response), members, incarnation, token, is_empty, _database_bytes(response)
+        )
 
     async def lists_by_url(self, urls: Iterable[str], timeout_seconds: float) -> dict[str, ClusterInfo]:
         """Ask all URLs at once, and return the member list of each that answers."""
@@ -447,16 +451,19 @@ class Calls:
 
     async def _anywhere(self, member: Member, path: str, ask: Callable[[Url], Awaitable[T]]) -> T:
         failure = CallFailed(f"member {member.hex_id} has no peer URLs")
-        for text in member.peer_urls or ():
-            try:
-                return await ask(parse_url(text))
-            except UrlError as error:
-                failure = CallFailed(str(error))
-            except CallFailed as error:
-                failure = error
-            fields = {"address": text + path, "remote-member-id": member.hex_id, "error": str(failure)}
-            _log.warn("failed to reach the peer URL", fields)
-        raise failure
+        try:
+            for text in member.peer_urls or ():
+                try:
+                    return await ask(parse_url(text))
+                except UrlError as error:
+                    failure = CallFailed(str(error))
+                except CallFailed as error:
+                    failure = error
+                fields = {"address": text + path, "remote-member-id": member.hex_id, "error": str(failure)}
+                _log.warn("failed to reach the peer URL", fields)
+            raise failure
+        finally:
+            del failure  # its traceback holds this frame
 
     async def _ask(
         self,
@@ -525,6 +532,13 @@ def _members(found: object) -> Sequence[Member]:
         return tuple(from_fields(each)[0] for each in found)
     except BadMember as error:
         raise CallFailed(f"the answer has an invalid member: {error}") from None
+
+
+def _database_bytes(response: Response) -> int:
+    try:
+        return int(header(response.headers, DATABASE_BYTES.lower()))
+    except ValueError:
+        return 0
 
 
 def _cluster_id(response: Response) -> int:

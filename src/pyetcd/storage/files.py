@@ -23,7 +23,7 @@ import struct
 import sys
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pyetcd._native import Map, fallocate, write_back
 
@@ -38,6 +38,13 @@ _MAX_PARTS = 1024
 _OFD_WRITE_LOCK = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
 
 Data = bytes | bytearray | memoryview
+
+
+class Volume(NamedTuple):
+    """A file system. `free_bytes` leaves out the space that is reserved for root."""
+
+    device: int
+    free_bytes: int
 
 
 class Files(Protocol):
@@ -290,6 +297,11 @@ class OsFiles:
 
     def mode(self, path: str) -> int:
         return os.stat(path).st_mode & 0o7777
+
+    def volume(self, path: str) -> Volume | None:
+        """Return the file system of `path`, or None if it tells no size. Other `Files` need not have this."""
+        found = os.statvfs(path)
+        return Volume(os.stat(path).st_dev, found.f_bavail * found.f_frsize) if found.f_blocks else None
 
     def listdir(self, path: str) -> list[str]:
         return sorted(os.listdir(path))

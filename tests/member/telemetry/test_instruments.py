@@ -19,7 +19,7 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.proto.rpc_pb2 import CompactionRequest, LeaseGrantRequest, PutRequest
-from pyetcd.storage.files import OsFiles
+from pyetcd.storage.files import OsFiles, Volume
 from tests.member.driven_members import Log, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run, stand_still
@@ -39,6 +39,28 @@ def value(registry: Registry, name: str) -> float:
     """The sum of the samples with this name."""
     families = text_string_to_metric_families(registry.expose().decode())
     return sum(sample.value for family in families for sample in family.samples if sample.name == name)
+
+
+def test_the_gauges_follow_the_free_space(tmp_path: Path) -> None:
+    class Filling(UnsyncedFiles):
+        free_bytes = 10**9
+
+        def volume(self, path: str) -> Volume:
+            return Volume(2, 7) if path.endswith("wal") else Volume(1, self.free_bytes)
+
+    async def work() -> None:
+        files = Filling()
+        async with serving(configured(tmp_path), files) as member:
+            registry = instrumented(member)
+            await asyncio.sleep(6)
+            assert value(registry, "pyetcd_defrag_missing_bytes") == 0
+            files.free_bytes = 1000
+            await asyncio.sleep(6)
+            assert value(registry, "pyetcd_defrag_missing_bytes") == member.backend.size_in_use_bytes - 1000
+            assert b'pyetcd_disk_free_bytes{directory="data"} 1000\n' in registry.expose()
+            assert b'pyetcd_disk_free_bytes{directory="wal"} 7\n' in registry.expose()
+
+    run(work())
 
 
 def test_leases_hashes_and_compactions_are_counted(tmp_path: Path) -> None:

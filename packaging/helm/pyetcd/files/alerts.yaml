@@ -70,6 +70,11 @@ EtcdDatabaseDamaged:
   for: 1m
   severity: critical
   summary: The member has read a damaged page of its database. Replace the member.
+EtcdDiskTooFullToDefragment:
+  expr: pyetcd_defrag_missing_bytes{} > 0
+  for: 5m
+  severity: warning
+  summary: A defragmentation would no longer fit on the member's disk. Enlarge the volume.
 EtcdWritesRefused:
   expr: pyetcd_writes_refused_since_timestamp_seconds{} > 0
   for: 1m

@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 
 from pyetcd import logs
-from pyetcd.member.admin.auto_disarm import DEFRAGMENT_SECONDS, Sizes
+from pyetcd.member.admin.auto_disarm import DEFRAGMENT_SECONDS, Sizes, always_fits
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed
@@ -49,10 +49,12 @@ class AutoDefrag:
         leader: Callable[[], int],
         ask_peers: AskPeers,
         on_done: Callable[[], None] = lambda: None,
+        fits: Callable[[], Awaitable[bool]] = always_fits,
     ) -> None:
+        """`fits` tells whether the disk has the space. A member without it is idle, and holds up nobody."""
         while True:
             await asyncio.sleep(CHECK_SECONDS)
-            if not self._is_due(free_percent):
+            if not self._is_due(free_percent) or not await fits():
                 self.state = DefragState.IDLE
             elif self.state is DefragState.IDLE:
                 self.state = DefragState.DUE
@@ -60,7 +62,7 @@ class AutoDefrag:
                 await asyncio.sleep(CHECK_SECONDS)  # the same compaction is about to make the others due
             elif _is_next(member_id, leader(), await ask_peers()):
                 self.state = DefragState.RUNNING
-                if _is_next(member_id, leader(), await ask_peers()):
+                if _is_next(member_id, leader(), await ask_peers()) and await fits():
                     await self._run_and_rest(on_done)
                 else:
                     self.state = DefragState.DUE

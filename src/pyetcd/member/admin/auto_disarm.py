@@ -30,6 +30,10 @@ DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-d
 _log = logs.get("member")
 
 
+async def always_fits() -> bool:
+    return True
+
+
 class Sizes(Protocol):
     """The part of the backend that is needed here."""
 
@@ -53,8 +57,13 @@ class Disarming:
         defragment: Callable[[], Awaitable[None]],
         send: Callable[[AlarmRequest], Awaitable[object]] | None,
         clock: Callable[[], float],
+        fits: Callable[[], Awaitable[bool]] = always_fits,
     ) -> None:
-        """`send` puts a request through the log. Without it, the alarm is left to the operator."""
+        """`send` puts a request through the log. Without it, the alarm is left to the operator.
+
+        `fits` tells whether the disk has the space for a defragmentation.
+        """
+        self._fits = fits
         self._member_id = member_id
         self._room_bytes = quota_bytes * ROOM_SHARE
         self._alarms = alarms
@@ -91,7 +100,7 @@ class Disarming:
                 _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
 
     async def _give_back(self) -> None:
-        if self._clock() < self._paused_until:
+        if self._clock() < self._paused_until or not await self._fits():
             return
         before = self._backend.size_bytes
         try:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from pyetcd._native import FAILURES
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.admin._disk_space import DiskSpace
 from pyetcd.member.admin.auto_defrag import AutoDefrag
 from pyetcd.member.background import Background
 from pyetcd.member.bootstrap.opening import Opened
@@ -37,6 +38,7 @@ class Upkeep:
             opened.files, opened.backend, opened.executor, sync=not config.unsafe_no_fsync
         )
         self.auto_defrag = AutoDefrag(opened.backend, store.compacted, self.defragment)
+        self.disk = DiskSpace(opened)
         self.hash_seconds: list[float] = []
         self.hash_revision_seconds: list[float] = []
         self.snapshot_seconds: list[float] = []

@@ -77,6 +77,7 @@ class Instruments:
                 "etcd_server_quota_backend_bytes": lambda: quota,
                 "pyetcd_commit_stall_seconds": self._stall_seconds,
                 "pyetcd_database_damaged": lambda: int(member.damage() is not None),
+                "pyetcd_defrag_missing_bytes": lambda: member.upkeep.disk.missing_bytes,
                 "etcd_server_slow_apply_total": lambda: times.slow,
                 "etcd_server_slow_read_indexes_total": lambda: member.reads.slow,
                 "etcd_server_read_indexes_failed_total": lambda: member.reads.failed,
@@ -157,6 +158,14 @@ class Instruments:
             "1 for an alarm that is raised.",
             ("alarm_type", "server_id"),
         ).rows = self._alarms
+        add(
+            "pyetcd_disk_free_bytes", "gauge", "Free space for the database or the log.", ("directory",)
+        ).rows = self._free_space
+
+    def _free_space(self) -> Iterable[Row]:
+        free = self._member.upkeep.disk.free
+        volumes = {"data": free.data, "wal": free.wal}
+        return [((name,), volume.free_bytes) for name, volume in volumes.items() if volume is not None]
 
     def _known_peers(self) -> Iterable[Row]:
         local = f"{self._member.id:x}"

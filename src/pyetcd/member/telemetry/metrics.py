@@ -48,6 +48,7 @@ _COUNTERS: Final = {
 }
 _GAUGES: Final = {
     "pyetcd_commit_stall_seconds": "Time since a scrape first met the oldest uncommitted log entry.",
+    "pyetcd_defrag_missing_bytes": "How much more free disk space a defragmentation would need.",
     "pyetcd_database_damaged": "1 once a damaged page has been read, until the database is replaced.",
     "etcd_debugging_auth_revision": "Revision of the auth store.",
     "etcd_debugging_mvcc_compact_revision": "Revision up to which history is compacted, -1 for never.",
