@@ -14,7 +14,7 @@ PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
 PART = $(findstring tests,$(ARGS))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd soak mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
@@ -114,6 +114,10 @@ simulate-proof: simulator  ## check that the simulator finds known defects in a 
 
 crowd: setup  ## run random clients against Go etcd and pyetcd, and compare; ARGS="--seeds 1-200" (needs Go)
 	$(PY) -m tests.crowd $(ARGS)
+
+soak: SECONDS = 7200
+soak: setup  ## check that three members' memory, descriptors and disk level off within SECONDS (default 7200)
+	$(PY) -m tests.soak $(SECONDS)
 
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
 	$(PY) -m tests.mutation $(ARGS)
