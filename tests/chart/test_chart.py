@@ -212,7 +212,7 @@ def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
     (group,) = everything["PrometheusRule/store"]["spec"]["groups"]
     assert len(group["rules"]) > 10
     for rule in group["rules"]:
-        assert rule["expr"].count(ours) == len(re.split(" / | or ", rule["expr"]))
+        assert rule["expr"].count(ours) == len(re.split(r" (?:/|or|unless|>) (?!\d)", rule["expr"]))
         plain = rule["expr"].replace(ours + "}", "").replace(ours + ",", "{")
         assert f"| `{plain}`" in manual
     fewer = render(EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["EtcdSlowDisk"]}})
@@ -222,12 +222,15 @@ def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
     ]
 
 
-def test_an_alert_fires_for_a_member_that_is_down_or_has_no_pod(
+def test_an_alert_fires_for_a_member_that_is_down_has_no_pod_or_needs_a_certificate(
     everything: Mapping[str, Object], tmp_path: Path
 ) -> None:
-    def case(ups: list[str], *firing: str) -> Object:
+    def case(ups: list[str], *firing: str, **certificate: int) -> Object:
         series = {f'up{{namespace="apps",job="store",pod="store-{n}"}}': up for n, up in enumerate(ups)}
         series['up{namespace="apps",job="other"}'] = "1+0x10"
+        labels = '{namespace="apps",job="store",of="cert-file"}'
+        for name, hours in certificate.items():
+            series[f"pyetcd_certificate_{name}_seconds{labels}"] = f"{hours * 3600}+0x10"
         asked = {
             "expr": 'count by (alertname) (ALERTS{alertstate="firing",namespace="apps",job="store"})',
             "eval_time": "10m",
@@ -244,6 +247,9 @@ def test_an_alert_fires_for_a_member_that_is_down_or_has_no_pod(
         case([*two, "1 1 stale"], "EtcdPodMissing"),
         case(two, "EtcdPodMissing"),
         case([], "EtcdPodMissing"),
+        case([*two, "1+0x10"], expiry_timestamp=23, lifetime=24),
+        case([*two, "1+0x10"], "EtcdCertificateExpires", expiry_timestamp=5, lifetime=24),
+        case([*two, "1+0x10"], "EtcdCertificateExpires", expiry_timestamp=23),  # of an earlier release
     ]
     (tmp_path / "rules.yaml").write_text(json.dumps(everything["PrometheusRule/store"]["spec"]))
     (tmp_path / "cases.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": cases}))
