@@ -229,6 +229,17 @@ async def a_member_without_its_files_exits_no_sooner_than_go(stage: Stage) -> No
     assert await value_at(stage, machine) is None, "a new process gets a new store"
 
 
+async def a_log_elsewhere_does_not_end_the_wait_for_a_restore(stage: Stage) -> None:
+    [machine] = stage.machines
+    fork(stage)
+    wipe(machine)
+    restart(stage, machine, wal_dir="log")
+    await stage.serves()
+    await take_files(stage)
+    await asyncio.sleep(RESTORE_SECONDS)
+    assert os.listdir(machine.data_dir) == []
+
+
 async def a_member_that_awaits_a_restore_stops_when_it_is_told(stage: Stage) -> None:
     [machine] = stage.machines
     await take_files(stage)
@@ -261,6 +272,7 @@ SCHEDULES = (
     Schedule(a_forced_start_removes_a_pair_that_has_taken_writes),
     Schedule(a_majority_restore_stands_long_after_a_forced_start, settings=PILOTED),
     Schedule(a_member_without_its_files_exits_no_sooner_than_go, size=1),
+    Schedule(a_log_elsewhere_does_not_end_the_wait_for_a_restore, size=1),
     Schedule(a_member_that_awaits_a_restore_stops_when_it_is_told, size=1),
     Schedule(a_process_that_has_had_data_founds_nothing, settings=PILOTED),
 )

@@ -21,7 +21,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import Incomplete
+from pyetcd.cluster.datadir import DataDir, Incomplete, overview
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
@@ -88,25 +88,26 @@ class FileWatch:
         return None
 
 
-async def await_restore(files: Files, wal_dir: str, stop: asyncio.Event) -> None:
-    """Wait until there is a log again, `stop` is set, or `RESTORE_SECONDS` have passed.
+async def await_restore(files: Files, place: DataDir, stop: asyncio.Event) -> None:
+    """Wait until a log and a database are back and at rest, `stop` is set, or `RESTORE_SECONDS` are over.
 
-    A start without a log could found an empty cluster, and would leave files that make a restore fail. Call
+    A start without them could found an empty cluster, and would leave files that make a restore fail. Call
     this when the member has closed its ports, so that a person can start another at once.
     """
-    if _has_log(files, wal_dir):
-        return
-    fields = {"wal-dir": wal_dir, "timeout": logs.duration(RESTORE_SECONDS)}
+    fields = {"data-dir": place.path, "timeout": logs.duration(RESTORE_SECONDS)}
     _log.warn("waiting for the files to be put back or restored", fields)
     for _ in range(round(RESTORE_SECONDS / LOOK_SECONDS)):
+        before = _contents(files, place)
         with suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), LOOK_SECONDS)
-        if stop.is_set() or _has_log(files, wal_dir):
+        if stop.is_set() or (before is not None and before == _contents(files, place)):
             return
 
 
-def _has_log(files: Files, wal_dir: str) -> bool:
+def _contents(files: Files, place: DataDir) -> object:
+    """Return the directory's `overview`, or None if it lacks a log or a database."""
     try:
-        return wal.exists(files, wal_dir)
+        is_whole = files.exists(place.database) and wal.exists(files, place.wal)
+        return overview(files, place) if is_whole else None
     except (wal.WalError, OSError):
-        return False
+        return None

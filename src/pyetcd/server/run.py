@@ -24,7 +24,7 @@ from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.auth.provider import make_tokens
-from pyetcd.cluster.datadir import DataDirError
+from pyetcd.cluster.datadir import DataDir, DataDirError
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
@@ -100,7 +100,7 @@ async def _run_once(
     ending = _Ending(host)
     code = await _start_and_serve(config, ending, files, pool, pilot)
     if ending.has_lost_files:
-        await await_restore(files, config.effective_wal_dir, ending.stop_request)
+        await await_restore(files, DataDir(config.data_dir, config.wal_dir), ending.stop_request)
     return code
 
 

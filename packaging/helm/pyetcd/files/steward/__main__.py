@@ -49,7 +49,7 @@ def main(command: list[str]) -> int:
 
 
 def end_when_wiped(founder: subprocess.Popen[bytes]) -> None:
-    """The autopilot would start it again within its process, where it still may found a cluster."""
+    """Its next start then decides anew whether it may found a cluster. The running process never would."""
     while not starting.has_data():
         time.sleep(FILES_SECONDS)
     while starting.has_data():
