@@ -313,7 +313,8 @@ class OtherData(Down):
     checks = frozenset({"hashes"})
 
     def prepare(self) -> None:
-        self.victim.flags["feature-gates"] = "InitialCorruptCheck=false"
+        self.victim.flags["feature-gates"] = "InitialCorruptCheck=false,CompactHashCheck=false"
+        self.victim.flags["corrupt-check-time"] = "0s"  # with any check on, it would take itself out
 
     def bring_about(self) -> None:
         self.victim.stop()

@@ -1,7 +1,9 @@
 """Hash comparisons find a member whose data was altered: at its start, in the leader's periodic check, and
-after compactions. The cluster then serves almost nothing."""
+after compactions. With etcd's flags, the cluster then serves almost nothing. Without, it goes on."""
 
 from __future__ import annotations
+
+from urllib.request import urlopen
 
 import grpc
 import pytest
@@ -90,6 +92,32 @@ def test_a_member_with_other_data_does_not_start(
     assert victim.output.has("found different hash values from remote peer")
     assert victim.output.has("found data inconsistency with peers")
     cluster.members[0].client.put(b"a", b"the others go on")
+
+
+def ask_to_compare(member: Member) -> None:
+    """Spare the test the twelve hours until its next check."""
+    urlopen(f"{member.peer_url}/pyetcd/compare", b"", FOUND_SECONDS).close()
+
+
+def test_a_member_that_differs_from_go_members_takes_only_itself_out(start: Start) -> None:
+    cluster, victim = with_history(start, [GO, OURS, GO], feature_gates="InitialCorruptCheck=false")
+    changed_behind_its_back(victim)
+    cluster.restart(victim)
+    ask_to_compare(victim)
+    assert victim.wait_end(2 * FOUND_SECONDS) == 1
+    cluster.begin_restart(victim)
+    assert victim.wait_end(2 * FOUND_SECONDS) == 1
+    assert victim.output.has("a quorum agrees on other data")
+    cluster.leader().client.put(b"a", b"the others go on")
+
+
+def test_a_go_member_that_differs_is_named_and_stops_nobody(start: Start) -> None:
+    cluster, victim = with_history(start, [OURS, GO, OURS])
+    changed_behind_its_back(victim)
+    cluster.restart(victim)
+    ask_to_compare(cluster.members[0])
+    assert cluster.members[0].output.wait(f'"remote-peer-ids":["{cluster.id_of(victim):x}"]', FOUND_SECONDS)
+    cluster.members[0].client.put(b"a", b"the cluster goes on")
 
 
 def test_a_sound_member_starts_whoever_answers(start: Start) -> None:
