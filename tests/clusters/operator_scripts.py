@@ -15,6 +15,7 @@ from tests.clusters.programs import GO, OURS
 
 Step = tuple[str, ...]
 STATES = ("new", "existing")
+SNAPSHOT_COUNTS = ("5", "10000")  # with the first, each member soon has a Raft snapshot
 
 
 class Mishap(NamedTuple):
@@ -75,6 +76,24 @@ def forced_cluster(chance: Random, a: str, b: str, c: str) -> Mishap:
     return Mishap([*steps, ("replace", b, a)], (c,))
 
 
+def skewed_volume_snapshots(chance: Random, a: str, b: str, c: str) -> Mishap:
+    return Mishap([("roll_back_all", a, b, c), ("switch_on", c), ("look_away",)], (c,))
+
+
+def empty_pair_first(chance: Random, a: str, b: str, c: str) -> Mishap:
+    """The last copy returns as it was, or is forced at once."""
+    steps = [("switch_off", a, b, c), ("return_after_empty", chance.choice(["plain", "forced"]), a, b, c)]
+    return Mishap([*steps, ("force_new_cluster", a), ("replace", b, a)], (c,))
+
+
+def restore_under_running_members(chance: Random, a: str, b: str, c: str) -> Mishap:
+    return Mishap([("back_up", a), ("restore_while_running", chance.choice([GO, OURS]))])
+
+
+def side_files_left(chance: Random, a: str, b: str, c: str) -> Mishap:
+    return Mishap([("back_up", a), ("restore_snap_and_wal", chance.choice([GO, OURS]), a), ("restart", a)])
+
+
 MISHAPS: list[Callable[[Random, str, str, str], Mishap]] = [
     *[lost_data] * 3,
     removed_machine_returns,
@@ -85,6 +104,10 @@ MISHAPS: list[Callable[[Random, str, str, str], Mishap]] = [
     new_token,
     stale_url,
     forced_cluster,
+    skewed_volume_snapshots,
+    empty_pair_first,
+    restore_under_running_members,
+    side_files_left,
 ]
 
 
@@ -97,7 +120,7 @@ def ordinary(chance: Random) -> list[Step]:
 
 def draw(seed: int) -> list[Step]:
     chance = Random(seed)
-    steps: list[Step] = [("found",)]
+    steps: list[Step] = [("found", chance.choice(SNAPSHOT_COUNTS))]
     broken, sound = (), list(NAMES)
     for _ in range(2):
         steps += [("replace", name, sound[0]) for name in broken]

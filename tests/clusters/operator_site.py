@@ -33,6 +33,7 @@ VALUE, DAMAGED_VALUE = b"a sound value", b"a wrong value"
 ROUND_SECONDS = 0.4  # between two rounds of the supervisor and the client
 RESTART_SECONDS = 3.0  # from an exit to the next start; up to three times as long after further exits
 LATE_SECONDS = 4.0  # of a late volume
+MOVED_SECONDS = 8.0  # from moving the files aside to the restore
 WATCH_SECONDS = 20.0  # for what may never happen; less would only make the test miss faults
 LIMIT_SECONDS = 90.0  # for what must happen
 
@@ -211,8 +212,9 @@ class Site:
 
     # Ordinary steps
 
-    def found(self) -> None:
+    def found(self, snapshot_count: str) -> None:
         for machine in self.machines.values():
+            machine.flags["snapshot-count"] = snapshot_count
             machine.initial = self._listing(set(NAMES))
             machine.on()
         if self.await_serving(set(NAMES)):
@@ -292,6 +294,43 @@ class Site:
         machine.is_sound = False
         self._start(machine)
 
+    def roll_back_all(self, *names: str) -> None:
+        """Their volumes are snapshotted in turn, and restored. The one with the newest copy stays off."""
+        machines = [self.machines[name] for name in names]
+        history = machines[0].fork(set(NAMES))
+        for machine in machines:
+            self.wait(lambda: False, 5 * ROUND_SECONDS)
+            machine.freeze()
+            shutil.copytree(machine.data, self.directory / f"{machine.name}.image")
+            machine.thaw()
+        history.sent |= machines[0].history.sent
+        self.switch_off(*names)
+        for machine in machines:
+            machine.erase()
+            (self.directory / f"{machine.name}.image").rename(machine.data)
+            machine.history = history
+        machines[-1].is_sound = False
+        for machine in machines[:-1]:
+            machine.on()
+
+    def return_after_empty(self, how: str, name: str, *emptied: str) -> None:
+        """Empty members found a cluster, to which nobody writes. Ours must stop once `name` is back."""
+        survivor, empty = self.machines[name], [self.machines[each] for each in emptied]
+        for machine in empty:
+            machine.erase()
+            machine.state, machine.initial, machine.is_sound = "new", self._listing(set(NAMES)), False
+            machine.on()
+        if not all(machine.output.wait(READY, LIMIT_SECONDS) for machine in empty):
+            raise Stuck("the empty members found nothing")
+        survivor.flags["force-new-cluster"] = str(how == "forced").lower()
+        survivor.on()
+        del survivor.flags["force-new-cluster"]
+        if self.kind != GO:
+            have_stopped = all(machine.output.wait("closed etcd server", LIMIT_SECONDS) for machine in empty)
+            if not (have_stopped and survivor.running):
+                self.wrong = f"empty members do not give way to {name}"
+        self.switch_off(*emptied)
+
     def delete_while_running(self, name: str) -> None:
         machine = self.machines[name]
         machine.erase()
@@ -339,21 +378,55 @@ class Site:
 
     def restore(self, maker: str, *names: str) -> None:
         """Restore the backup with the same token, by the etcdutl of `maker`. Go's site always uses Go's."""
-        etcdutl = go_program("etcdutl") if GO in (maker, self.kind) else OUR_ETCD.with_name("etcdutl")
         for name in names:
             machine = self._begin_next(name)
-            flags = {
-                "name": name,
-                "data-dir": machine.data,
-                "initial-cluster": machine.initial,
-                "initial-cluster-token": machine.flags.get("initial-cluster-token", "etcd-cluster"),
-                "initial-advertise-peer-urls": machine.peer_url,
-            }
-            command = [etcdutl, "snapshot", "restore", self.directory / "backup.db"]
-            command += [f"--{flag}={value}" for flag, value in flags.items()]
-            subprocess.run(command, check=True, capture_output=True, timeout=LIMIT_SECONDS)
+            self._run_restore(maker, machine)
             machine.on()
         self.wait(lambda: machine.serves or machine.exits > 1, WATCH_SECONDS)
+
+    def _run_restore(self, maker: str, machine: Machine) -> None:
+        etcdutl = go_program("etcdutl") if GO in (maker, self.kind) else OUR_ETCD.with_name("etcdutl")
+        flags = {
+            "name": machine.name,
+            "data-dir": machine.data,
+            "initial-cluster": self._listing(set(NAMES)),
+            "initial-cluster-token": machine.flags.get("initial-cluster-token", "etcd-cluster"),
+            "initial-advertise-peer-urls": machine.peer_url,
+        }
+        command = [etcdutl, "snapshot", "restore", self.directory / "backup.db"]
+        command += [f"--{flag}={value}" for flag, value in flags.items()]
+        subprocess.run(command, check=True, capture_output=True, timeout=LIMIT_SECONDS)
+
+    def restore_while_running(self, maker: str) -> None:
+        """`member` is taken from the running members. They are stopped only when the restore begins."""
+        machines = [self.machines[name] for name in NAMES]
+        for machine in machines:
+            shutil.rmtree(machine.data / "member")
+        for _ in range(int(MOVED_SECONDS / ROUND_SECONDS)):  # Go's members would die of a client's write
+            time.sleep(ROUND_SECONDS)
+            for machine in machines:
+                machine.supervise()
+        self.switch_off(*NAMES)
+        for machine in machines:
+            if (machine.data / "member").exists() or (machine.data / "seen-cluster").exists():
+                raise Stuck(f"{machine.name} has filled its directory again")
+        self.restore(maker, *NAMES)
+
+    def restore_snap_and_wal(self, maker: str, go_first: str) -> None:
+        """The other files in `member` stay. The machine `go_first` runs Go etcd until its next start."""
+        self.switch_off(*NAMES)
+        for name in NAMES:
+            files = (self.machines[name].data / "member").iterdir()
+            left = {path: path.read_bytes() for path in files if path.is_file()}
+            machine = self._begin_next(name)
+            self._run_restore(maker, machine)
+            for path, content in left.items():
+                path.write_bytes(content)
+            flags = machine.flags
+            if name == go_first:
+                machine.kind, machine.flags = GO, {key: flags[key] for key in flags if key != "autopilot"}
+            machine.on()
+            machine.kind, machine.flags = self.kind, flags
 
     def start_empty(self, state: str, *names: str) -> None:
         """The operator expects the restored members to fill these."""

@@ -22,7 +22,8 @@ from tests.clusters.operator_site import NAMES, Site, Stuck
 from tests.clusters.programs import GO, OURS
 from tests.go_programs import go_program
 
-SEEDS = [23, 41]  # absent and late volumes; a rolling restore and a stale URL
+# Absent and late volumes; a rolling restore and a stale URL; restores under running members and side files.
+SEEDS = [396, 498, 51]
 if {"OPERATOR_SEED", "OPERATOR_SCRIPTS"} & os.environ.keys():
     FIRST = int(os.environ.get("OPERATOR_SEED", "1"))
     SEEDS = list(range(FIRST, FIRST + int(os.environ.get("OPERATOR_SCRIPTS", "1"))))
@@ -80,7 +81,7 @@ def run(seed: int, directory: Path, report: list[str]) -> None:
                 sites[0].switch_off(*NAMES)
                 del sites[0], outcomes[0]
             if any(isinstance(outcome, Stuck) for outcome in outcomes):
-                assert step != ("found",), "nothing was compared"
+                assert step[0] != "found", "nothing was compared"
                 return
 
 
