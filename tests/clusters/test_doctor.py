@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 from contextlib import ExitStack, closing, suppress
 from itertools import count
@@ -83,6 +84,29 @@ def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> Non
         assert shell(cluster, *findings["alarms"].cure, *findings["size"].cure).returncode == 0
         found(cluster)
         client.put("/app/busy/key", VALUE)
+
+
+def test_a_copy_that_a_new_cluster_has_outvoted_is_found(start: Start) -> None:
+    cluster, survivor = with_history(start, [OURS], unsafe_no_fsync=True)
+    pair = cluster.others(survivor)
+    for member in pair:
+        member.kill()
+        shutil.rmtree(member.data)
+    for member in pair:
+        cluster.begin_restart(member)
+    for member in pair:
+        member.wait_ready()
+        member.client.put(b"key", b"of the new cluster")
+
+    def exits_and_is_heard() -> bool:
+        cluster.begin_restart(survivor)
+        assert survivor.wait_end(60) == 1
+        return pair[0].output.has("refusing a member of another incarnation")
+
+    until(exits_and_is_heard, "one of its requests arrives before it exits", 120)
+    findings = found(cluster, "copies", "quorum")
+    assert findings["copies"].summary.startswith("m2 holds another copy")
+    assert all(line.startswith("#") for finding in findings.values() for line in finding.cure)
 
 
 def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:

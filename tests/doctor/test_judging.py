@@ -105,6 +105,24 @@ def test_a_member_that_does_not_vote_counts_against_the_quorum() -> None:
     assert finding.cure[-1] == f"{AT_ALL} etcdctl member replace m3 --old-id 3"
 
 
+def beside_an_unstarted_founder(metrics: str) -> dict[str, Finding]:
+    absent = Sample(error="it has not started")
+    return problems(*three(metrics)[:2], Seen(Member(3, "m3", [], [], False), "", absent, absent))
+
+
+def test_no_command_runs_that_would_discard_another_copy() -> None:
+    found = beside_an_unstarted_founder('pyetcd_other_copy{Remote="3"} 1')
+    assert found["copies"].summary.startswith("m3 holds another copy")
+    assert found["copies"].cure[-1] == "# To discard its data: etcdctl member replace m3 --old-id 3"
+    assert all(line.startswith("#") for finding in found.values() for line in finding.cure)
+
+
+def test_the_replacement_of_a_founder_that_has_never_served_comes_with_a_warning() -> None:
+    *_, warning, command = beside_an_unstarted_founder("")["quorum"].cure
+    assert "may hold the only copy" in warning
+    assert "member replace m3" in command
+
+
 def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:
     absent = Sample(error="connection refused")
     dead = Seen(Member(0xAB, "m4", [], [], True), "", absent, absent)

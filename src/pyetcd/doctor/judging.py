@@ -13,6 +13,7 @@ from pyetcd.explore.facts import Observed
 
 CHECKS = (
     serving.clusters,
+    members.copies,
     members.quorum,
     serving.commits,
     serving.refusals,

@@ -5,9 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pyetcd.doctor.checks.wording import absence, counted, names, period, removal, repeatable, replacing
+from pyetcd.doctor.checks.wording import (
+    absence,
+    counted,
+    names,
+    period,
+    removal,
+    repeatable,
+    replacement,
+    replacing,
+)
 from pyetcd.doctor.findings import Finding, Severity
-from pyetcd.explore.facts import Observed
+from pyetcd.explore.facts import Observed, Seen
 
 _GROW = ("# Add members until there are three: etcdctl member add NAME --learner --peer-urls URL",)
 _LOST = (
@@ -41,13 +50,47 @@ def quorum(observed: Observed) -> Iterator[Finding]:
         if has_unknown:
             summary = f"Only {len(voters) - len(absent)} of {len(voters)} voters are known to work."
         lost = [seen for seen in absent if seen.abstains or observed.presence(seen) == "down"]
-        cures = replacing(observed, lost)
+        lost = [seen for seen in lost if not _witnesses_of_copy(observed, seen)]  # see `copies`
+        cures = [*_possible_copies(lost), *replacing(observed, lost)]
         advice = "# Start the member, or mend its network." + " If its data is lost or damaged:" * bool(lost)
         yield Finding("quorum", "warning" if margin else "critical", summary, evidence, (advice, *cures))
     elif not margin:
         severity: Severity = "note" if len(voters) == 1 else "warning"
         summary = f"A cluster of {counted(len(voters), 'voter')} survives no failure."
         yield Finding("quorum", severity, summary, (f"voters: {names(voters)}",), _GROW)
+
+
+def copies(observed: Observed) -> Iterator[Finding]:
+    """Report members that hold the data of another incarnation. Only a person can choose, so nothing runs."""
+    for seen in observed.members:
+        witnesses = _witnesses_of_copy(observed, seen)
+        if witnesses:
+            summary = (
+                f"{seen.name} holds another copy of the data, which may have writes that this one lacks."
+            )
+            evidence = (f"{names(witnesses)} refused it, because one side was restored or founded again",)
+            cure = (
+                f"# Copy the data directory of {seen.name}. Then decide which data to keep.",
+                "# To keep its data, stop the other members, and start it once with --force-new-cluster.",
+                f"# To discard its data: {replacement(seen)}",
+            )
+            yield Finding("copies", "critical", summary, evidence, cure)
+
+
+def _witnesses_of_copy(observed: Observed, holder: Seen) -> list[Seen]:
+    if observed.takes_part(holder):
+        return []
+    return [
+        seen for seen in observed.members if seen.metrics.whole("pyetcd_other_copy", Remote=holder.hex_id)
+    ]
+
+
+def _possible_copies(lost: list[Seen]) -> Iterator[str]:
+    """Warn of founders that have never served here. Their peers may not have heard them since a restart."""
+    for seen in lost:
+        if seen.status is None and seen.member.name and not seen.member.client_urls:
+            yield f"# {seen.name} has never served in this cluster. If that was restored or founded again,"
+            yield "# it may hold the only copy of the former data. Save it first: a replacement discards it."
 
 
 def learners(observed: Observed) -> Iterator[Finding]:

@@ -159,6 +159,9 @@ class Instruments:
             ("alarm_type", "server_id"),
         ).rows = self._alarms
         add(
+            "pyetcd_other_copy", "gauge", "1 for a member that has data of another incarnation.", ("Remote",)
+        ).rows = lambda: [((f"{id:x}",), 1) for id in self._member.incarnation_guard.other_copies()]
+        add(
             "pyetcd_disk_free_bytes", "gauge", "Free space for the database or the log.", ("directory",)
         ).rows = self._free_space
 
