@@ -228,15 +228,17 @@ def test_many_who_keep_a_lease_alive_all_get_answers(channel: grpc.Channel) -> N
     assert [each.TTL for each in gone] == [0]
 
 
-def test_a_client_that_does_not_read_is_cut_off_and_others_are_told(
+def test_a_client_that_does_not_read_is_served_later_and_others_are_told(
     running: Proxy, channel: grpc.Channel
 ) -> None:
-    with grpc.insecure_channel(running.address, options=[("grpc.http2.bdp_probe", 0)]) as stuck:
+    # Go etcd sends a watcher that is behind up to 1,000 revisions in one message.
+    options = [("grpc.http2.bdp_probe", 0), ("grpc.max_receive_message_length", -1)]
+    with grpc.insecure_channel(running.address, options=options) as stuck:
         never = threading.Event()
 
         def requests() -> Iterator[WatchRequest]:
             yield WatchRequest(create_request=WatchCreateRequest(key=b"big"))
-            never.wait(SECONDS)
+            never.wait(120)
 
         call = stuck.stream_stream(
             "/etcdserverpb.Watch/Watch", WatchRequest.SerializeToString, WatchResponse.FromString
@@ -249,7 +251,8 @@ def test_a_client_that_does_not_read_is_cut_off_and_others_are_told(
             assert len(next(watching.answers).events) == 1, number
         resident = int(Path(f"/proc/{running.process.pid}/statm").read_text().split()[1]) * 4096
         assert resident < 300 << 20
-        running.wait("failed to put a watch response")
+        events = (event for answer in slow for event in answer.events)
+        assert [next(events).kv.version for _ in range(60)] == list(range(1, 61))
         never.set()
         watching.requests.put(None)
 

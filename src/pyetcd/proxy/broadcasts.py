@@ -4,9 +4,15 @@ A broadcast is one such upstream watch with its receivers. A new watcher joins a
 its start revision, or else gets a new one. A broadcast that catches up with another hands its receivers over
 and ends. A popular broadcast does not, because moving many receivers costs more than it saves.
 
-These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with one difference. etcd takes a
-broadcast's position from the header revision, which runs ahead of the events while a watch catches up. We
-take it from the events.
+These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with two differences:
+
+* etcd takes a broadcast's position from the header revision, which runs ahead of the events while a watch
+  catches up. We take it from the events.
+* Receivers are never handed back to a broadcast that replays history. If it does so for a slow client, new
+  watchers that are ahead of it stay away too.
+
+A replay has an upstream stream of its own. On a shared one, other events would wait behind the history, even
+after the watch is cancelled.
 """
 
 from __future__ import annotations
@@ -22,6 +28,8 @@ from pyetcd.proxy.watch_line import WatchLine
 from pyetcd.proxy.watch_news import News
 
 POPULAR: Final = 5  # a broadcast with at least this many receivers does not hand them over
+# Further replays share a stream, because a member may limit their number. Half are reserved for slow clients.
+_SEPARATE_MAX: Final = 16
 
 
 class Receiver(Protocol):
@@ -49,6 +57,8 @@ class Broadcast:
         self.responses = 0
         self.receivers: dict[Receiver, None] = {}
         self.number = 0
+        self.is_slow = False  # it was opened for a receiver that had fallen behind
+        self._created_at = 0  # the cluster's revision
 
     def creation(self) -> WatchCreateRequest:
         key, end = self._ranges.within(self.span)
@@ -64,6 +74,8 @@ class Broadcast:
         if response.created and self.responses and not response.canceled:
             return  # the watch was reopened, which the receivers must not notice
         news = News(response, self._ranges.hidden)
+        if news.created:
+            self._created_at = news.revision
         if news.last_revision:
             self.next_revision = news.last_revision + 1
         elif self.next_revision == 0 or news.is_progress:
@@ -79,6 +91,8 @@ class Broadcast:
             self._ranges.gone(self)
         else:
             self._ranges.coalesce(self)
+            if self._is_live:
+                self._ranges.share_line(self)
 
     def lost(self, reason: str) -> None:
         for receiver in list(self.receivers):
@@ -92,7 +106,17 @@ class Broadcast:
         """
         if self.next_revision > receiver.next_revision:
             return False
+        if self.is_slow and self.would_delay(receiver.next_revision):
+            return False
         return self.next_revision != 0 or receiver.next_revision == 0
+
+    def would_delay(self, revision: int) -> bool:
+        """Return whether the broadcast may have history to replay before it reaches `revision`."""
+        return not self._is_live and self.next_revision < revision
+
+    @property
+    def _is_live(self) -> bool:
+        return self.responses > 0 and self.next_revision > self._created_at
 
 
 class BroadcastsByRange:
@@ -107,6 +131,7 @@ class BroadcastsByRange:
         self.seen = seen
         self._broadcasts: dict[Span, list[Broadcast]] = {}
         self._of: dict[Receiver, Broadcast] = {}
+        self._separate: dict[Broadcast, str] = {}  # those with a line of their own, and their tokens
         self.events_shared = 0
 
     @property
@@ -118,8 +143,13 @@ class BroadcastsByRange:
         """Return the range with the namespace prefix added."""
         return prefixed_span(self._namespace, *span)
 
-    def add(self, receiver: Receiver, span: Span, token: str) -> None:
-        """Subscribe the receiver to the range, starting at its next revision."""
+    def add(
+        self, receiver: Receiver, span: Span, token: str, *, is_behind: bool = False, is_slow: bool = False
+    ) -> None:
+        """Subscribe the receiver to the range, starting at its next revision.
+
+        `is_behind` says that this revision lies in the past, and `is_slow` that the receiver was paused.
+        """
         broadcasts = self._broadcasts.setdefault(span, [])
         for broadcast in broadcasts:
             if broadcast.takes(receiver):
@@ -129,10 +159,25 @@ class BroadcastsByRange:
                     receiver.tell_created()
                 return
         broadcast = Broadcast(self, span, self._open_line(token), receiver.next_revision)
+        broadcast.is_slow = is_slow
+        limit = _SEPARATE_MAX if is_slow else _SEPARATE_MAX // 2
+        if (is_behind or is_slow) and len(self._separate) < limit:
+            broadcast.line = broadcast.line.separate()
+            self._separate[broadcast] = token
         broadcasts.append(broadcast)
         broadcast.receivers[receiver] = None
         self._of[receiver] = broadcast
         broadcast.number = broadcast.line.add(broadcast)
+
+    def share_line(self, broadcast: Broadcast) -> None:
+        """Move a broadcast to its token's shared line, unless it is there."""
+        if broadcast not in self._separate:
+            return
+        # The token may have expired, and a client that has kept up must not lose its stream for that.
+        if broadcast.is_slow or not self._separate[broadcast]:
+            broadcast.line.close()
+            broadcast.line = self._open_line(self._separate.pop(broadcast))
+            broadcast.number = broadcast.line.add(broadcast)
 
     def remove(self, receiver: Receiver) -> None:
         """Unsubscribe the receiver, and end its broadcast if it was the last."""
@@ -157,6 +202,8 @@ class BroadcastsByRange:
         for other in self._broadcasts[broadcast.span]:
             if other is broadcast or not other.responses or broadcast.next_revision < other.next_revision:
                 continue
+            if other.would_delay(broadcast.next_revision):
+                continue
             for receiver in broadcast.receivers:
                 other.receivers[receiver] = None
                 self._of[receiver] = other
@@ -165,6 +212,7 @@ class BroadcastsByRange:
             return
 
     def _end(self, broadcast: Broadcast) -> None:
+        self._separate.pop(broadcast, None)
         broadcast.line.remove(broadcast.number)
         broadcasts = self._broadcasts.get(broadcast.span, [])
         if broadcast in broadcasts:

@@ -14,7 +14,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
-from pyetcd.proto.errors import NO_LEADER, OK, RESOURCE_EXHAUSTED, EtcdError
+from pyetcd.proto.errors import NO_LEADER, OK, UNAVAILABLE, EtcdError
 from pyetcd.proto.retries import may_reopen
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from pyetcd.proxy.calls import CallContext
@@ -107,7 +107,7 @@ class KeepAliveLine:
         assert self._line is not None
         if not self._line.send(LeaseKeepAliveRequest(ID=lease).SerializeToString()):
             for who in set(self._waiting.pop(lease)):
-                who.end(RESOURCE_EXHAUSTED, TOO_MANY)
+                who.end(UNAVAILABLE, TOO_MANY)
 
     def _close_if_idle(self) -> None:
         self._timer = None
@@ -129,7 +129,7 @@ class KeepAlives:
 
     def on_message(self, payload: bytes) -> None:
         if self._unanswered >= UNANSWERED_MAX:
-            raise EtcdError(RESOURCE_EXHAUSTED, TOO_MANY)
+            raise EtcdError(UNAVAILABLE, TOO_MANY)
         lease = LeaseKeepAliveRequest.FromString(payload).ID
         self._unanswered += 1
         self._service.line(self._token).ask(lease, self)
@@ -149,7 +149,7 @@ class KeepAlives:
     def answer(self, message: bytes) -> None:
         self._unanswered -= 1
         if self._service.send(self._call, message) > UNSENT_BYTES_MAX:
-            self.end(RESOURCE_EXHAUSTED, "grpc-proxy: keepalives are not read")
+            self.end(UNAVAILABLE, "grpc-proxy: keepalives are not read")
         elif self._is_half_closed and not self._unanswered:
             self.end(OK, "")
 

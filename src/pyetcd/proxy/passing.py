@@ -1,6 +1,7 @@
 """Forwards the calls that the proxy has nothing to add to, and the Snapshot and Observe streams.
 
-A stream is read from the cluster only as fast as its client reads it.
+A stream is read from the cluster only as fast as its client reads it. While it waits, it occupies part of
+the upstream connection's receive window, so only a limited number may wait.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
-from pyetcd.proto.errors import UNKNOWN
+from pyetcd.proto.errors import UNAVAILABLE, UNKNOWN
 from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle
 from pyetcd.proxy.front import OpenStream, Unary
 from pyetcd.proxy.namespace import without_foreign_keys
@@ -21,6 +22,7 @@ TIME_TO_LIVE: Final = "/etcdserverpb.Lease/LeaseTimeToLive"
 SNAPSHOT: Final = "/etcdserverpb.Maintenance/Snapshot"
 OBSERVE: Final = "/v3electionpb.Election/Observe"
 UNSENT_BYTES_MAX: Final = 1 << 20  # upstream reading pauses while a client stream has more unsent
+_PAUSED_MAX: Final = 32  # their windows make up half of a connection's (native/src/client/link.rs)
 
 _AUTH: Final = (
     "AuthEnable",
@@ -87,14 +89,23 @@ def _not_implemented(payload: bytes, caller: CallContext, done: Done) -> Handle:
 
 
 class PassedStream(OneRequest[bytes]):
-    """A stream that answers one request."""
+    """A stream that answers one request. All share `paused`, an ordered set of those that wait."""
 
-    def __init__(self, upstream: Upstream, outbox: Outbox, path: str, call: int, caller: CallContext) -> None:
+    def __init__(
+        self,
+        upstream: Upstream,
+        outbox: Outbox,
+        path: str,
+        call: int,
+        caller: CallContext,
+        paused: dict[PassedStream, None] | None = None,
+    ) -> None:
         self._upstream = upstream
         self._outbox = outbox
         self._path = path
         self._call = call
         self._caller = caller
+        self._paused = {} if paused is None else paused
         self._line: Line | None = None
         self._unread = 0  # messages received but not yet acknowledged with `Line.read`
 
@@ -115,17 +126,26 @@ class PassedStream(OneRequest[bytes]):
         self._unread += 1
         if unsent <= UNSENT_BYTES_MAX:
             self.on_writable()
+            return
+        self._paused[self] = None
+        if len(self._paused) > _PAUSED_MAX:
+            oldest = next(iter(self._paused))
+            oldest.on_cancel()
+            oldest.on_end(UNAVAILABLE, "grpc-proxy: too many streams are not read")
 
     def on_writable(self) -> None:
+        self._paused.pop(self, None)
         if self._line is not None and self._unread:
             self._line.read(self._unread)
             self._unread = 0
 
     def on_end(self, code: int, text: str) -> None:
+        self._paused.pop(self, None)
         self._line = None
         self._outbox.finish(self._call, code, text)
 
     def on_cancel(self) -> None:
+        self._paused.pop(self, None)
         if self._line is not None:
             self._line.cancel()
             self._line = None
@@ -133,12 +153,13 @@ class PassedStream(OneRequest[bytes]):
 
 def passed_streams(upstream: Upstream, outbox: Outbox) -> Mapping[str, OpenStream]:
     """Return the openers of the forwarded streams."""
+    paused: dict[PassedStream, None] = {}
 
     def opening(path: str) -> OpenStream:
         def opened(call: int, meta: Meta) -> PassedStream:
             seconds = meta.timeout_seconds
             deadline = None if seconds is None else upstream.loop.time() + seconds
-            return PassedStream(upstream, outbox, path, call, CallContext(meta.token or "", deadline))
+            return PassedStream(upstream, outbox, path, call, CallContext(meta.token or "", deadline), paused)
 
         return opened
 

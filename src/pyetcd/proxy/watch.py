@@ -5,8 +5,9 @@ Rules:
 * The proxy checks a client's permission first, by counting the range with the client's token. Later requests
   on the same stream wait for that check.
 * Each stream numbers its watchers from 0 and ignores requested IDs, as etcd's proxy does.
-* The proxy does not wait for a slow client. It ends a stream with too much unsent data, and the client
-  library resumes from its last revision.
+* A watcher whose stream is full is paused: it leaves its broadcast, and subscribes again at the same event
+  when the client has caught up. So the backlog stays in the cluster, and no upstream stream ever waits.
+* A stream that the proxy cannot serve ends with Unavailable, after which clients resume their watches.
 """
 
 from __future__ import annotations
@@ -19,8 +20,8 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.former_names import renamed
-from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, RESOURCE_EXHAUSTED, EtcdError
-from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchRequest
+from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, UNAVAILABLE, EtcdError
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest
 from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.calls import CallContext, Handle, Kv
 from pyetcd.proxy.kv import RANGE
@@ -28,8 +29,9 @@ from pyetcd.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.proxy.upstream import status_text
 from pyetcd.proxy.watch_news import NO_WATCH_ID, News, filters_of, header_at, message
 
-UNSENT_BYTES_MAX: Final = 16 << 20  # per stream
+UNSENT_BYTES_MAX: Final = 8 << 20  # a stream with more is full, until its client has read nearly all
 WAITING_MAX: Final = 10_000  # queued requests per stream
+_UNREAD_REPLIES_MAX: Final = 100_000  # to create and cancel requests, on a full stream
 EMPTY_HEADER: Final = b"\x0a\x00"
 SLOW: Final = "failed to put a watch response on the watcher's proxy stream channel,err is timeout"
 
@@ -42,6 +44,7 @@ class ProxyWatcher:
     def __init__(self, stream: WatchStream, number: int, request: WatchCreateRequest) -> None:
         self._stream = stream
         self.number = number
+        self.span = (request.key, request.range_end)
         self.next_revision = request.start_revision
         self._progress = request.progress_notify
         self._previous = request.prev_kv
@@ -50,8 +53,14 @@ class ProxyWatcher:
         self.last_header = EMPTY_HEADER
 
     def tell(self, news: News) -> None:
-        if news.is_progress and not self._progress:
+        if news.created and news.canceled and self._is_created:
+            # The token may have expired since the watch began. Only the client can get a new one.
+            self._stream.end(UNAVAILABLE, f"grpc-proxy: the watch must be opened again: {news.reason}")
             return
+        if news.is_progress:
+            self._stream.mark_served(self)
+            if self._stream.is_full or not self._progress:
+                return
         if news.events and self.next_revision > news.revision:
             return
         if self.next_revision == 0:
@@ -59,6 +68,11 @@ class ProxyWatcher:
         events = b""
         if news.last_revision >= self.next_revision:
             events = news.form(self._previous, self._filters, self.next_revision)
+            if events and self._stream.is_full:
+                # The revisions since its last event may be compacted, although it has missed nothing.
+                self.next_revision = max(self.next_revision, news.events[0].kv.mod_revision)
+                self._stream.pause(self, len(events))
+                return
             self.next_revision = news.last_revision + 1
         if not (events or news.is_progress or news.created or news.canceled or news.compact_revision):
             return
@@ -79,8 +93,12 @@ class ProxyWatcher:
         )
         if news.canceled:
             self._stream.forget(self)
+        elif events:
+            self._stream.mark_served(self)
 
     def tell_created(self) -> None:
+        if self._is_created:
+            return
         self._is_created = True
         self._stream.send(message(header_at(self.next_revision), self.number, created=True))
 
@@ -103,7 +121,11 @@ class WatchStream:
         self._next = 0
         self._waiting: deque[WatchRequest] = deque()
         self._asking: Handle | None = None
-        self._is_cut_off = False
+        self.is_full = False
+        self._unread_replies = 0
+        # The bytes that each paused watcher could not send. It keeps its position until it has sent them.
+        self._paused: dict[ProxyWatcher, int] = {}
+        self._resuming: set[ProxyWatcher] = set()  # those of them that have subscribed again
 
     def on_message(self, payload: bytes) -> None:
         request = WatchRequest.FromString(payload)
@@ -112,7 +134,7 @@ class WatchStream:
         elif len(self._waiting) < WAITING_MAX:
             self._waiting.append(request)
         else:
-            raise EtcdError(RESOURCE_EXHAUSTED, "grpc-proxy: too many requests on a watch stream")
+            raise EtcdError(UNAVAILABLE, "grpc-proxy: too many requests on a watch stream")
 
     def on_half_close(self) -> None:
         """End the stream, as etcd's proxy does. etcd's server would keep sending events."""
@@ -126,20 +148,51 @@ class WatchStream:
         for watcher in self._watchers.values():
             self._service.ranges.remove(watcher)
         self._watchers.clear()
+        self._paused.clear()
         self._service.closed(self)
 
-    def on_writable(self) -> None: ...
+    def on_writable(self) -> None:
+        self.is_full = False
+        self._unread_replies = 0
+        self._resume()
 
     def send(self, parts: list[bytes]) -> None:
-        unsent = self._service.send(self._call, parts)
-        if unsent > UNSENT_BYTES_MAX + sum(map(len, parts)) and not self._is_cut_off:
-            self._is_cut_off = True
-            _log.error(SLOW)
-            self._service.loop_soon(self.cut_off)
+        if self.is_full:
+            self._unread_replies += 1
+            if self._unread_replies == _UNREAD_REPLIES_MAX:
+                _log.error(SLOW)
+                self._service.loop_soon(self.cut_off)
+        if self._service.send(self._call, parts) > UNSENT_BYTES_MAX:
+            self.is_full = True
+
+    def pause(self, watcher: ProxyWatcher, size: int) -> None:
+        """Unsubscribe a watcher until the stream has room for its next `size` bytes."""
+        self._service.ranges.remove(watcher)
+        self._paused[watcher] = size
+        self._resuming.discard(watcher)
+
+    def mark_served(self, watcher: ProxyWatcher) -> None:
+        """Take a watcher out of the queue of paused ones, if it is there, and let the next ones resume."""
+        if watcher in self._paused:
+            del self._paused[watcher]
+            self._resuming.discard(watcher)
+            if not self._resuming:
+                self._service.loop_soon(self._resume)
+
+    def _resume(self) -> None:
+        """Subscribe as many paused watchers as will fill the stream. More would read history in vain."""
+        room = 0 if self.is_full else UNSENT_BYTES_MAX
+        for watcher, size in self._paused.items():
+            if room <= 0:
+                break
+            room -= size
+            if watcher not in self._resuming:
+                self._resuming.add(watcher)
+                self._service.ranges.add(watcher, watcher.span, self._token, is_slow=True)
 
     def cut_off(self) -> None:
-        """End a slow client's stream. The client requests the missing events again."""
-        self.end(CANCELED_CODE, "context canceled")
+        """End the stream of a client that keeps sending requests, and reads none of the replies."""
+        self.end(UNAVAILABLE, "grpc-proxy: watch responses are not read")
 
     def end(self, code: int, text: str) -> None:
         self.on_cancel()
@@ -148,6 +201,7 @@ class WatchStream:
     def forget(self, watcher: ProxyWatcher) -> None:
         """Forget a watcher whose cancellation has been sent."""
         self._watchers.pop(watcher.number, None)
+        self.mark_served(watcher)
 
     def _take(self, request: WatchRequest) -> None:
         kind = request.WhichOneof("request_union")
@@ -171,7 +225,7 @@ class WatchStream:
             if answer is None:
                 self._refuse(status_text(code, text))
             else:
-                self._begin(request)
+                self._begin(request, RangeResponse.FromString(answer).header.revision)
             if not ended_at_once:
                 self._go_on()
 
@@ -187,22 +241,24 @@ class WatchStream:
         while self._waiting and self._asking is None:
             self._take(self._waiting.popleft())
 
-    def _begin(self, request: WatchCreateRequest) -> None:
+    def _begin(self, request: WatchCreateRequest, revision: int) -> None:
         key, end = request.key, request.range_end
         if end and end != b"\0" and end <= key:
             self._refuse("")
             return
         watcher = self._watchers[self._next] = ProxyWatcher(self, self._next, request)
         self._next += 1
-        self._service.ranges.add(watcher, (key, end), self._token)
+        is_behind = 0 < request.start_revision <= revision
+        self._service.ranges.add(watcher, watcher.span, self._token, is_behind=is_behind)
         _log.debug("create watcher", {"key": key, "end": end, "watcherId": self._next})
 
     def _refuse(self, reason: str) -> None:
         self.send(message(EMPTY_HEADER, NO_WATCH_ID, created=True, canceled=True, reason=reason))
 
     def _cancel(self, number: int) -> None:
-        watcher = self._watchers.pop(number, None)
+        watcher = self._watchers.get(number)
         if watcher is not None:
+            self.forget(watcher)
             self._service.ranges.remove(watcher)
             self.send(message(watcher.last_header, number, canceled=True))
         _log.debug("cancel watcher", {"watcherId": number})

@@ -60,6 +60,10 @@ class WatchLine:
     def __len__(self) -> int:
         return len(self._watches)
 
+    def separate(self) -> WatchLine:
+        """Return an empty line with the same token, and a stream of its own."""
+        return WatchLine(self._upstream, self._caller.token, has_leader=self._has_leader)
+
     def add(self, watch: Watch) -> int:
         """Start a watch and return its number for `remove`."""
         self._last += 1
