@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from pyetcd.client.blocking.watch import Watch as Watch
     from pyetcd.client.config import Options as Options
     from pyetcd.client.errors import AuthenticationFailed as AuthenticationFailed
+    from pyetcd.client.errors import Cancelled as Cancelled
     from pyetcd.client.errors import ClientClosed as ClientClosed
     from pyetcd.client.errors import ClusterChanged as ClusterChanged
     from pyetcd.client.errors import Compacted as Compacted
@@ -76,6 +77,7 @@ _EXPORTS = {
     "config": ("Options",),
     "errors": (
         "AuthenticationFailed",
+        "Cancelled",
         "ClientClosed",
         "ClusterChanged",
         "Compacted",

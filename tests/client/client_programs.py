@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import multiprocessing
 import os
 import signal
 import sys
@@ -130,6 +131,51 @@ def ctrl_c_takes_a_waiter_out_of_the_queue(endpoint):
         with suppress(KeyboardInterrupt):
             client.lock("job", ttl=LONG).acquire()
         assert queue.next(60).type == "delete"
+
+
+def a_signal_handler_ends_each_wait(endpoint):
+    client = pyetcd.connect(endpoint, timeout=60)
+
+    def interrupt():
+        main = threading.main_thread().ident
+        while sys._current_frames()[main].f_code.co_name != "receive":
+            time.sleep(0.01)
+        signal.pthread_kill(main, signal.SIGTERM)
+
+    def end_with(end, wait):
+        signal.signal(signal.SIGTERM, lambda *_: end())
+        threading.Thread(target=interrupt).start()
+        try:
+            return wait()
+        except pyetcd.EtcdError as error:
+            return type(error)
+
+    leader, rival = client.election("job", ttl=LONG), client.election("job", ttl=LONG)
+    leader.campaign()
+    leaders, watch, lease = rival.observe(), client.watch("k"), client.lease(LONG)
+    next(leaders)
+    assert end_with(rival.resign, rival.campaign) is pyetcd.Cancelled
+    assert end_with(leaders.close, lambda: list(leaders)) == []
+    assert end_with(watch.close, watch.next) is None
+    assert end_with(lease.revoke, lease.wait_lost) is False
+    assert end_with(leader.resign, leader.wait_lost) is False
+    leader.campaign()
+    assert end_with(client.close, rival.campaign) is pyetcd.ClientClosed
+
+
+def count_and_close(client):
+    if isinstance(client, pyetcd.AsyncClient):
+        return asyncio.run(client.count())
+    with client:
+        return client.count()
+
+
+def a_client_is_passed_to_workers_under_every_start_method(endpoint):
+    clients = [pyetcd.connect(endpoint, timeout=60), pyetcd.connect_async(endpoint, timeout=60)]
+    with clients[0].lock("job", ttl=LONG):
+        for method in multiprocessing.get_all_start_methods():
+            with multiprocessing.get_context(method).Pool(1) as pool:
+                assert pool.map(count_and_close, clients) == [1, 1]
 
 
 if __name__ == "__main__":

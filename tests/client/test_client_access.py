@@ -1,14 +1,17 @@
 """Users, certificates, environment variables and DNS discovery."""
 
+import asyncio
 import os
+import pickle
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
 import pyetcd
 from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
-from tests.client.client_harness import PATIENCE, until_unavailable_says
+from tests.client.client_harness import PATIENCE, only_pyetcd, until_unavailable_says
 from tests.interop.servers import Etcd
 from tests.native.issued import Form, issue
 
@@ -62,6 +65,40 @@ def test_calls_and_watches_renew_their_token(root, connect, relay):
     app.put("app/k", "2")
     with app.lock("app/lock", ttl=600):
         assert app.get("app/k").version == 2
+
+
+def test_a_password_function_is_asked_at_each_login_and_may_fail(root, connect, relay):
+    password = Mock(side_effect=["pw", OSError("the vault is away"), "new"])
+    watch = connect(relay.url, user="app", password=lambda: password()).watch("app/k")
+    root.auth.change_password("app", "new")
+    relay.cut()
+    root.put("app/k", "1")
+    assert next(watch).text == "1"
+    assert password.call_count == 3
+    with pytest.raises(pyetcd.AuthenticationFailed, match="must return a str, not bytes"):
+        connect(relay.url, user="app", password=lambda: b"new").get("app/k")
+
+
+@only_pyetcd
+def test_a_password_may_be_a_coroutine_function_only_with_asyncio(root, server):
+    async def password():
+        return "pw"
+
+    client = pyetcd.connect_async(server.client_url, user="app", password=password, timeout=PATIENCE)
+    assert asyncio.run(client.count("app/")) == 0
+    with pytest.raises(TypeError, match="only with asyncio"):
+        pyetcd.connect(server.client_url, user="app", password=password)
+
+
+@only_pyetcd
+def test_a_pickled_client_logs_in_by_itself(root, server):
+    with pyetcd.connect(server.client_url, user="app:pw", tls=True, timeout=PATIENCE) as client:
+        pickled = pickle.dumps(client)
+        for resource in (client.lease(600), client.watch("app/k")):
+            with pytest.raises(TypeError, match="cannot pickle a"):
+                pickle.dumps(resource)
+    with pickle.loads(pickled) as copy:
+        assert copy.count("app/") == 0
 
 
 def test_missing_rights_and_wrong_credentials_raise(root, connect, server):

@@ -255,3 +255,20 @@ def test_results_are_convenient_and_still_tuples(client):
 def test_the_package_tells_its_version():
     project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
     assert pyetcd.__version__ == project["version"]
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_transaction_whose_operations_were_discarded_warns(other):
+    mistaken = when(version("k") == 0)
+    mistaken.then(put("k", "v")).otherwise(get("k"))
+    for use in (other.txn, when().then):
+        with pytest.warns(RuntimeWarning, match=r"t = t\.then") as caught:
+            assert use(mistaken)
+        assert caught[0].filename == __file__
+    check = when(version("k") == 0)
+    assert other.txn(check)
+    kept = check.then(put("k", "v")).otherwise(get("k"))
+    assert other.txn(check)
+    assert other.txn(kept)
+    del kept
+    assert not other.txn(check)

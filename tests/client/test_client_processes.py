@@ -33,6 +33,8 @@ def python(*arguments):
         "an_async_client_moves_between_loops_and_processes",
         "exiting_revokes_leases_and_locks",
         "ctrl_c_takes_a_waiter_out_of_the_queue",
+        "a_signal_handler_ends_each_wait",
+        "a_client_is_passed_to_workers_under_every_start_method",
     ],
 )
 def test_a_program_ends_quietly_and_leaves_no_key(program, server, other):

@@ -1,7 +1,7 @@
 """The options of `connect`, and their equivalents among etcdctl's environment variables."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypedDict, cast
 
 from pyetcd._native import ClientTls, plain_pem
@@ -22,7 +22,8 @@ class Options(TypedDict, total=False):
 
     user: str | None
     """A user name, or `name:password`. The client logs in, and renews its token when necessary."""
-    password: str | None
+    password: str | Callable[[], str | Awaitable[str]] | None
+    """The password, or a function that returns it for each login. With asyncio, that may be `async`."""
     token: str | None
     """A token that was issued elsewhere. It replaces user and password, and cannot be renewed."""
     cacert: Pem | None
@@ -176,12 +177,17 @@ def _targets(endpoints: str | Sequence[str]) -> list[Target]:
 
 
 def _credentials(options: Options) -> tuple[str, str, str]:
+    """Return user, password and token. The password is empty if a function provides it."""
     if token := (options.get("token") or "").strip(AROUND_TOKEN):
         return "", "", token
-    user, password = split_user(options.get("user") or "", options.get("password") or "")
+    user, password = options.get("user") or "", options.get("password")
+    if password is None or isinstance(password, str):
+        user, password = split_user(user, password or "")
+    elif not callable(password):
+        raise TypeError(f"password must be a str or a function, not {type(password).__name__}")
     if bool(user) != bool(password):
         raise ValueError("user and password must be given together")
-    return user, password, ""
+    return user, password if isinstance(password, str) else "", ""
 
 
 def _positive(seconds: float | None, name: str, default: float) -> float:

@@ -82,6 +82,10 @@ class LockTimeout(EtcdError, TimeoutError):
     """Someone else held the lock or the leadership for the whole timeout."""
 
 
+class Cancelled(EtcdError):
+    """A wait for a lock or a leadership was ended by `cancel` or `resign`."""
+
+
 class ClientClosed(EtcdError):
     """The client was used after `close`."""
 

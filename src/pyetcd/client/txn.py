@@ -5,6 +5,8 @@ Conditions, operations and transactions are immutable and belong to no client, s
 
 from __future__ import annotations
 
+import warnings
+import weakref
 from collections.abc import Callable
 from typing import Generic, NoReturn, TypeVar, cast, get_args
 
@@ -32,6 +34,10 @@ _EQUAL, _GREATER, _LESS, _NOT_EQUAL = range(4)
 _VERSION, _CREATE, _MOD, _VALUE, _LEASE = range(5)
 _FIRST_OPERAND = 4  # Compare has one operand field for each target, in the same order
 _RANGE, _PUT, _DELETE, _TXN = range(1, 5)  # the fields of RequestOp
+_DISCARDED = (
+    "this transaction has no operations, because then() and otherwise() return a copy, which was discarded: "
+    "write `t = t.then(...)`, or `client.txn(when(...).then(...))`"
+)
 
 
 class Condition:
@@ -226,6 +232,10 @@ _Branch = tuple[AnyOperation, ...]
 class Txn(Operation[TxnResult]):
     """A transaction, made by `when`. It is an operation itself, so transactions nest."""
 
+    _origin: Txn | None = None  # the transaction without operations that this one extends
+    _last_copy: weakref.ref[Txn] | None = None
+    _has_used_copy = False
+
     def __init__(
         self, conditions: bytes, success: tuple[AnyOperation, ...], failure: tuple[AnyOperation, ...]
     ) -> None:
@@ -236,11 +246,31 @@ class Txn(Operation[TxnResult]):
 
     def then(self, *operations: Operation[object]) -> Txn:
         """Return a copy that also runs `operations` if all conditions hold."""
-        return Txn(self._conditions, self._success + cast(_Branch, operations), self._failure)
+        return self._extended(cast(_Branch, operations), ())
 
     def otherwise(self, *operations: Operation[object]) -> Txn:
         """Return a copy that also runs `operations` if a condition fails."""
-        return Txn(self._conditions, self._success, self._failure + cast(_Branch, operations))
+        return self._extended((), cast(_Branch, operations))
+
+    def _extended(self, success: _Branch, failure: _Branch) -> Txn:
+        copy = Txn(self._conditions, self._success + success, self._failure + failure)
+        for operation in success + failure:
+            if isinstance(operation, Txn):
+                operation._note_use(stacklevel=4)
+        if self._success or self._failure:
+            copy._origin = self._origin
+        elif success or failure:
+            copy._origin = self
+        if copy._origin is not None:
+            copy._origin._last_copy = weakref.ref(copy)
+        return copy
+
+    def _note_use(self, stacklevel: int = 3) -> None:
+        """Record that the transaction is run or nested. Warn if only a discarded copy got its operations."""
+        if self._origin is not None:
+            self._origin._has_used_copy = True
+        elif self._last_copy is not None and self._last_copy() is None and not self._has_used_copy:
+            warnings.warn(_DISCARDED, RuntimeWarning, stacklevel=stacklevel)
 
 
 def when(*conditions: Condition) -> Txn:

@@ -59,6 +59,8 @@ def connect_async(endpoints: str | Sequence[str] | None = None, **options: Unpac
 class AsyncClient(runtime.Startable):
     """A client for one etcd cluster. Create one and share it; it also works after a fork.
 
+    It can be pickled for another process, where it connects anew. The pickle holds its credentials.
+
     Keys and values are bytes, and text is encoded as UTF-8. These arguments recur:
 
     * `prefix=True` selects all keys that start with `key`, and `end` selects the range `[key, end)`.
@@ -88,7 +90,8 @@ class AsyncClient(runtime.Startable):
     async def close(self, *, timeout: float | None = None) -> None:
         """End all watches, release all locks, revoke the leases that are kept alive, and disconnect.
 
-        What cannot be revoked within `timeout` is left to expire.
+        What cannot be revoked within `timeout` is left to expire. By default, an outage delays this call
+        by about two seconds.
         """
         await self._connection.close(timeout)
 
@@ -252,6 +255,7 @@ class AsyncClient(runtime.Startable):
         """Run a transaction that was built with `pyetcd.client.txn.when`."""
         if not isinstance(transaction, Txn):
             raise TypeError(f"expected when(...).then(...), not {type(transaction).__name__}")
+        transaction._note_use()
         return await self._run(TXN if transaction.writes else READ_ONLY_TXN, transaction, timeout)
 
     async def create(

@@ -299,5 +299,13 @@ async def invoke(callback: Callable[[T], object], argument: T) -> None:
         await result
 
 
+async def result_of(function: Callable[[], object]) -> object:
+    """Return the result of a function of the application. It may block, or be a coroutine function."""
+    from inspect import isawaitable
+
+    result = await in_thread(function)
+    return await result if isawaitable(result) else result
+
+
 def at_exit(close: Callable[[], object]) -> None:
     """Do nothing, because no loop runs at exit. The leases of a client that was not closed expire."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import deque
 from time import monotonic
-from typing import Literal, Self
+from typing import Literal, NoReturn, Self
 
 from pyetcd.client import causes, codec, errors, forks, policy
 from pyetcd.client.aio import runtime
@@ -21,6 +21,7 @@ from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
 from pyetcd.client.aio.watch_stream import reports_progress_in_order as reports_progress_in_order
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
+from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
 from pyetcd.net.dialing import Deadline
@@ -73,6 +74,9 @@ class AsyncWatch(runtime.Startable):
     def __del__(self) -> None:
         if self._subscription is not None:
             self._subscription.close(wake=False)
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle a watch: pass the client and the watch's revision")
 
     @property
     def revision(self) -> int:
@@ -182,7 +186,10 @@ class AsyncWatch(runtime.Startable):
             await runtime.sleep(deadline.cap(pause))
             return None
         self._connection.check_open()
-        return self._replace_subscription(await self._connection.token(self._connection.deadline()))
+        return self._replace_subscription(await self._connection.token(self._call_deadline()))
+
+    def _call_deadline(self) -> Deadline:
+        return CancellableDeadline(self._connection.config.timeout, lambda: self._closed)
 
     def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
         start = 0 if from_now else self._next_revision
@@ -294,8 +301,7 @@ class AsyncWatch(runtime.Startable):
 
     async def _check_for_restore(self) -> None:
         """Raise if the whole cluster, not just one lagging member, is behind what the watch has seen."""
-        connection = self._connection
-        response = await connection.call(RANGE, codec.span(self._span[0], b""), connection.deadline())
+        response = await self._connection.call(RANGE, codec.span(self._span[0], b""), self._call_deadline())
         revision = codec.range_result(response).revision
         if revision < self._cluster_revision:
             cause = f"the cluster went back from revision {self._cluster_revision} to {revision}"

@@ -25,6 +25,7 @@ from pyetcd.proto.errors import (
     CANCELED_CODE,
     DEADLINE_EXCEEDED_CODE,
     LEADER_CHANGED,
+    UNAUTHENTICATED,
     UNAVAILABLE,
     UNIMPLEMENTED,
 )
@@ -37,10 +38,12 @@ QUIET_SECONDS = 1.0
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 END_SECONDS = 0.1
 ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
+_CLEANUP_SECONDS = 2.0  # how long all cleanups together wait for a cluster that does not answer
+_OUTAGE_SECONDS = 10.0  # how long after that the cluster still counts as down
 
 
 class Resource(Protocol):
-    """A watch or a lease, which ends with its client."""
+    """A watch, a lease or a wait for a lock, which ends with its client."""
 
     def _abandon(self) -> None: ...
     def _shut_down(self, deadline: Deadline) -> None: ...
@@ -82,10 +85,29 @@ class Connection:
         self._resources: WeakValueDictionary[int, Resource] = WeakValueDictionary()
         self._token = None if config.user else config.token  # None: a login is due
         self._login: runtime.Flag | None = None  # present while one is under way
+        self._cleanup_ends_at = NEVER
+        password = config.options.get("password")
+        if callable(password) and not runtime.can_invoke(password):
+            raise TypeError("password may be a coroutine function only with asyncio")
         _connections.add(self)
+
+    def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:
+        """Pickle only the settings. The copy connects and logs in by itself."""
+        return type(self), (self.config,)
 
     def deadline(self, timeout: float | None = None) -> Deadline:
         return Deadline(self.config.timeout if timeout is None else to_seconds(timeout))
+
+    def cleanup_deadline(self) -> Deadline:
+        """Return how long to wait for the release of a lease, which would also expire by itself.
+
+        Until the cluster answers, all callers share one deadline. So nested blocks do not add up their waits.
+        """
+        now = monotonic()
+        if now > self._cleanup_ends_at + _OUTAGE_SECONDS:
+            seconds = max(_CLEANUP_SECONDS, 2 * self.config.failover_timeout)
+            self._cleanup_ends_at = now + min(seconds, self.config.timeout)
+        return Deadline(self._cleanup_ends_at - now)
 
     @property
     def has_been_served(self) -> bool:
@@ -192,6 +214,10 @@ class Connection:
             reply = call.wait(balancer.step_seconds)
             seen_at = NEVER
             while reply is None:
+                if self.closed:
+                    return policy.failure("the client is closed")
+                if rpc.repeatable and deadline.passed():  # it was cancelled
+                    return 0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, False
                 if needs.needs_leader and endpoint.leader_changed_at > sent_at:
                     return policy.failure(LEADER_CHANGED.message)
                 failures = endpoint.failed_at if rpc.repeatable else endpoint.stalled_at
@@ -210,13 +236,15 @@ class Connection:
             endpoint.replied_at, endpoint.has_answered = monotonic(), True
             if needs.needs_leader:
                 endpoint.had_leader_at = endpoint.replied_at
+        if self._cleanup_ends_at != NEVER and needs.needs_leader and policy.is_healthy(reply):
+            self._cleanup_ends_at = NEVER
         return reply
 
     def token(self, deadline: Deadline) -> str:
         """Return the token, or "" if none is needed. Callers share one login, which is expensive."""
         while (token := self._token) is None:
             if (login := self._login) is not None:
-                if not login.wait(deadline.left()):
+                if not login.wait(deadline.cap(policy.PAUSE_SECONDS_MAX)) and deadline.passed():
                     raise errors.Unavailable("etcd is unavailable: the login has not finished", UNAVAILABLE)
                 continue
             login = self._login = runtime.Flag()
@@ -228,7 +256,7 @@ class Connection:
         return token
 
     def _log_in(self, deadline: Deadline) -> str:
-        user, password = self.config.user, self.config.password
+        user, password = self.config.user, self._password()
         try:
             response = self.ask(AUTHENTICATE, "Authenticate", deadline, name=user, password=password)
         except errors.EtcdError as error:
@@ -238,6 +266,20 @@ class Connection:
                 error.explain("the password ends with a line break")
             raise
         return response.text("token")
+
+    def _password(self) -> str:
+        """Return the current password. A failure counts as an outage, which watches and leases outlast."""
+        function = self.config.options.get("password")
+        if not callable(function):
+            return self.config.password
+        try:
+            password = runtime.result_of(function)
+        except Exception as error:
+            raise errors.Unavailable(f"the password function has failed: {error!r}", UNAVAILABLE) from error
+        if not isinstance(password, str):
+            cause = f"the password function must return a str, not {type(password).__name__}"
+            raise errors.AuthenticationFailed(cause, UNAUTHENTICATED)
+        return password
 
     def discard_token(self, token: str) -> None:
         """Log in before the next call, unless `token` has been replaced already."""
@@ -260,7 +302,8 @@ class Connection:
             for resource in resources:  # first, so that none of our waiters gets a lock that we release
                 resource._abandon()
             for resource in resources:
-                resource._shut_down(deadline)
+                is_impatient = timeout is None and not deadline.passed()
+                resource._shut_down(self.cleanup_deadline() if is_impatient else deadline)
         finally:
             self.closed = True
             self.balancer.close()
@@ -268,6 +311,7 @@ class Connection:
     def _after_fork(self) -> None:
         """Forget the work of the parent's threads. The native channels reconnect by themselves."""
         self._login, self.unread = None, Budget()
+        self._cleanup_ends_at = NEVER
         for endpoint in self.balancer.endpoints:
             endpoint.replied_at = endpoint.had_leader_at = NEVER
             endpoint.next_check_at.clear()

@@ -10,8 +10,9 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from time import monotonic
-from typing import Self
+from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import errors, forks
@@ -19,6 +20,7 @@ from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
+from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.net.dialing import Deadline
@@ -54,8 +56,10 @@ class Leases:
 
     def grant(self, ttl: int, *, timeout: float | None = None) -> int:
         """Create a lease that expires after `ttl` seconds unless it is renewed. Return its ID."""
+        return self._grant(ttl, self._connection.deadline(timeout))
+
+    def _grant(self, ttl: int, deadline: Deadline) -> int:
         lease = int.from_bytes(os.urandom(8)) >> 1 or 1
-        deadline = self._connection.deadline(timeout)
         try:
             self._connection.ask(GRANT, "LeaseGrant", deadline, ID=lease, TTL=to_integer(ttl, "ttl", 1))
         except errors.InvalidRequest as error:
@@ -65,7 +69,9 @@ class Leases:
 
     def renew(self, lease: HasLeaseId | int, *, timeout: float | None = None) -> int:
         """Restart a lease's TTL and return it. Raise LeaseNotFound if the lease has ended."""
-        deadline = self._connection.deadline(timeout)
+        return self._renew(lease, self._connection.deadline(timeout))
+
+    def _renew(self, lease: HasLeaseId | int, deadline: Deadline) -> int:
         response = self._connection.ask(RENEW, "LeaseKeepAlive", deadline, ID=to_lease_id(lease))
         if response.number("TTL") <= 0:
             raise errors.LeaseNotFound(LEASE_NOT_FOUND.message, LEASE_NOT_FOUND.code)
@@ -115,6 +121,9 @@ class Lease(runtime.Startable):
         self._inherited = self._is_revoked = False
         super().__init__()
 
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle a lease or a held lock: pass the lease's id, or the lock's guard")
+
     @property
     def id(self) -> int:
         if not self._id:
@@ -156,7 +165,7 @@ class Lease(runtime.Startable):
         try:
             if kind is None and not (self.lost or self._ended.is_set()):
                 with suppress(errors.EtcdError):  # without an answer, the clock decides
-                    self._verify()
+                    self._verify(self._connection.cleanup_deadline())
         finally:
             self._discard()
         if kind is None and not self._inherited:
@@ -166,15 +175,18 @@ class Lease(runtime.Startable):
         if not self._id:
             self._connection.adopt(self)
             sent_at = monotonic()
-            lease = self._calls.grant(self.ttl)
+            lease = self._calls._grant(self.ttl, self._call_deadline())
             if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
                 with suppress(errors.LeaseNotFound):  # then it is lost from the start
                     renewed_at = monotonic()
-                    self.ttl, sent_at = self._calls.renew(lease), renewed_at
+                    self.ttl, sent_at = self._calls._renew(lease, self._call_deadline()), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
             _kept_alive[lease] = self
             runtime.spawn(self._keep_alive, "pyetcd-lease")
         return self
+
+    def _call_deadline(self) -> Deadline:
+        return self._connection.deadline()
 
     def _keep_alive(self) -> None:
         try:
@@ -204,7 +216,8 @@ class Lease(runtime.Startable):
         expiry = Deadline(self._expires_at - sent_at)
         try:
             # A member may hold the request for a leader that is gone, so leave time for another attempt.
-            ttl = self._calls.renew(self._id, timeout=expiry.cap(self.ttl / 3))
+            deadline = CancellableDeadline(expiry.cap(self.ttl / 3), self._ended.is_set)
+            ttl = self._calls._renew(self._id, deadline)
         except errors.LeaseNotFound:
             self._lose(ENDED)
         except errors.EtcdError as error:
@@ -214,10 +227,10 @@ class Lease(runtime.Startable):
         else:
             self.ttl, self._expires_at = ttl, sent_at + ttl
 
-    def _verify(self) -> None:
+    def _verify(self, deadline: Deadline) -> None:
         """Ask the server about a loss that has not been noticed yet."""
         try:
-            self._calls.renew(self._id)
+            self._calls._renew(self._id, deadline)
         except errors.LeaseNotFound:
             self._lose(ENDED)
 
@@ -229,22 +242,30 @@ class Lease(runtime.Startable):
     def _error(self) -> errors.LeaseLost:
         return errors.LeaseLost(f"lease {self._id:x} is lost: {self._loss}")
 
-    def _discard(self, deadline: Deadline | None = None) -> None:
+    def _discard(self) -> None:
+        """Revoke the lease. If the cluster does not answer soon, go on trying in the background."""
+
+        def discard() -> None:
+            self._try_to_revoke(self._connection.cleanup_deadline())
+            if not (self._is_revoked or self._connection.closed):
+                with suppress(RuntimeError):  # no thread can start
+                    runtime.spawn(partial(self._try_to_revoke, self._connection.deadline()), "pyetcd-revoke")
+
+        forks.notice()
+        if not (self._inherited or self._is_revoked):
+            runtime.shielded(discard)
+
+    def _try_to_revoke(self, deadline: Deadline) -> None:
         """Revoke the lease if possible. Otherwise it expires, so there is no use in trying for longer."""
         seconds = max(self._expires_at - monotonic(), REVOKE_SECONDS_MIN)
-        timeout = (deadline or self._connection.deadline()).cap(seconds)
-
-        def revoke() -> None:
-            with suppress(errors.EtcdError):
-                self.revoke(timeout=timeout)
-
-        runtime.shielded(revoke)
+        with suppress(errors.EtcdError):
+            self.revoke(timeout=deadline.cap(seconds))
 
     def _abandon(self) -> None:
         self._lose(CLIENT_CLOSED)
 
     def _shut_down(self, deadline: Deadline) -> None:
-        self._discard(deadline)
+        runtime.shielded(partial(self._try_to_revoke, deadline))
 
     def _after_fork(self) -> None:
         self._inherited, self._ended = True, runtime.Flag()

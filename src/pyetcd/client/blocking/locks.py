@@ -11,7 +11,7 @@ is unknown, and makes the server refuse a put that arrives late.
 from __future__ import annotations
 
 import os
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import Self
 
@@ -19,28 +19,82 @@ from pyetcd.client import errors, forks, txn
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.key_space import KeySpace
-from pyetcd.client.blocking.leases import Lease, OnLost, to_callback
+from pyetcd.client.blocking.leases import REVOKE_SECONDS_MIN, Lease, OnLost, to_callback
+from pyetcd.client.blocking.observer import Observer
 from pyetcd.client.blocking.watch import Watch
+from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
+from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
+_READ = Rpc("KV/Txn", repeatable=True)
+
+
+class _Waiter:
+    """One call of `acquire`. The callers that share a lock object take turns, in the order of `queue`."""
+
+    def __init__(self, queue: list[_Waiter], owner: object) -> None:
+        self.owner = owner
+        self.claim: _Claim | None = None
+        self.error: errors.EtcdError | None = None  # why the wait was cancelled
+        self._queue = queue
+        self._woken = runtime.Flag()
+        self._undecided = [True]  # popping is atomic, and needs no lock that a signal handler could wait for
+
+    def is_cancelled(self) -> bool:
+        return self.error is not None
+
+    def wait_for_turn(self, deadline: Deadline) -> bool:
+        if self._queue[0] is not self:
+            self._woken.wait(deadline.left())
+        return self._queue[0] is self and not self.is_cancelled()
+
+    def leave(self) -> None:
+        with suppress(ValueError, IndexError):
+            self._queue.remove(self)
+            self._queue[0]._woken.set()
+
+    def decide(self) -> bool:
+        """Return True only the first time. This settles a race between winning and being cancelled."""
+        try:
+            return self._undecided.pop()
+        except IndexError:
+            return False
+
+    def cancel(self, error: errors.EtcdError) -> bool:
+        """Make the call raise `error`. Return False if it has already got the lock."""
+        if self.decide():
+            self.error = error
+            self._woken.set()
+            if self.claim is not None:
+                self.claim._ended.set()
+        return self.is_cancelled()
+
+    def _abandon(self) -> None:
+        self.cancel(errors.ClientClosed("the client is closed", CANCELED_CODE))
+
+    def _shut_down(self, deadline: Deadline) -> None:
+        """Do nothing: the client revokes the claim as it does any lease."""
+
+    def _after_fork(self) -> None:
+        """Do nothing: the child has a queue of its own."""
 
 
 class _Claim(Lease):
     """One attempt to take a lock: a lease, and a key in the queue."""
 
-    def __init__(self, client: KeySpace, prefix: bytes, ttl: int) -> None:
+    def __init__(self, client: KeySpace, prefix: bytes, ttl: int, is_cancelled: Callable[[], bool]) -> None:
+        self._is_cancelled = is_cancelled
         self._client = client
         self._prefix = prefix
         self._watch: Watch | None = None
         self.revision = 0
         self.owner: object = runtime.current_task()
         self.reporter: object = None  # the thread or task that calls `on_lost`
-        self.turn: list[runtime.Mutex] = []  # whoever pops the holder's turn releases it
+        self.turn: list[_Waiter] = []  # whoever pops the holder's turn ends it
         self.in_block = self._was_held = False
         super().__init__(client._connection, ttl)
 
@@ -70,15 +124,20 @@ class _Claim(Lease):
             self._wait_for_deletion(ahead.first.key, ahead.revision, deadline)
         return False
 
-    def hold(self, turn: runtime.Mutex, on_lost: OnLost | None) -> None:
-        self.turn.append(turn)
+    def hold(self, on_lost: OnLost | None) -> None:
         self._on_lost, self._was_held = on_lost, True
         runtime.spawn(self._monitor, "pyetcd-lock")
+
+    def _call_deadline(self) -> Deadline:
+        return CancellableDeadline(self._connection.config.timeout, self._is_cancelled)
+
+    def _read(self, transaction: txn.Txn, deadline: Deadline) -> txn.TxnResult:
+        return transaction.decode(self._connection.call(_READ, transaction.request, deadline))
 
     def _enqueue(self, value: bytes) -> None:
         read = txn.get(self.key)
         enqueue = txn.when(txn.missing(self.key)).then(txn.put(self.key, value, lease=self)).otherwise(read)
-        response = self._connection.call(ENQUEUE, enqueue.request, self._connection.deadline())
+        response = self._connection.call(ENQUEUE, enqueue.request, self._call_deadline())
         result = enqueue.decode(response)
         self.revision = result.revision if result else result[read].items[0].create_revision
 
@@ -92,7 +151,7 @@ class _Claim(Lease):
             descending=True,
             max_create_revision=self.revision - 1,
         )
-        result = self._client.txn(txn.when(self.guard).then(read).otherwise(read))
+        result = self._read(txn.when(self.guard).then(read).otherwise(read), self._call_deadline())
         if not result:
             self._lose("its key was deleted")
         return result[read]._replace(revision=result.revision)
@@ -128,8 +187,8 @@ class _Claim(Lease):
             except errors.EtcdError as error:
                 self._lose(f"its key cannot be watched: {error}")
 
-    def _verify(self) -> None:
-        if not self._client.txn(txn.when(self.guard).then(txn.get(self.key))):
+    def _verify(self, deadline: Deadline) -> None:
+        if not self._read(txn.when(self.guard).then(txn.get(self.key)), deadline):
             self._lose("its key was deleted")
 
     def _keep_alive(self) -> None:
@@ -175,7 +234,7 @@ class Lock:
         self._claim: _Claim | None = None
         self._unrevoked: _Claim | None = None  # its key may outlast an outage
         self._deposed: dict[object, _Claim] = {}  # lost claims that were not released, by their owner
-        self._turns: dict[int, runtime.Mutex] = {}  # by process, because a fork may copy a locked mutex
+        self._queues: dict[int, list[_Waiter]] = {}  # by process, because a fork copies the waiters
 
     @property
     def held(self) -> bool:
@@ -215,6 +274,7 @@ class Lock:
 
         Raise LockTimeout after `timeout` seconds, which default to those of the lock. An outage is waited out
         for as long, and then raises Unavailable. So does a cluster that this client has never reached.
+        Raise Cancelled after a call of `cancel`.
         """
         timeout = self._timeout if timeout is None else timeout
         if not self.try_acquire(timeout):
@@ -225,30 +285,44 @@ class Lock:
     def try_acquire(self, timeout: float | None = 0) -> bool:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
         forks.notice()
-        deadline, claim = Deadline(to_wait(timeout)), self._claim
+        seconds, claim = to_wait(timeout), self._claim
         owner: object = runtime.current_task()
+        lost = None
         if claim is not None and not claim._inherited:
             if claim.lost and not claim.in_block:
+                lost = claim
                 self._depose(claim)
                 if owner is claim.reporter:  # `on_lost` acts for the former holder
                     owner = claim.owner
-                self._end(claim, errors.LockLost)
             elif claim.owner is owner:
                 raise RuntimeError(f"{_shown(self._prefix)} is not reentrant: release it first")
-        turn = self._turns.setdefault(os.getpid(), runtime.Mutex())
-        if not turn.acquire(deadline.left()):
-            return False
+        waiter = _Waiter(self._queue(), owner)
+        deadline = CancellableDeadline(seconds, waiter.is_cancelled)
         claim = None
         try:
-            claim = self._contend(deadline)
+            self._queue().append(waiter)
+            if lost is not None:
+                self._end(lost, errors.LockLost)
+            self._client._connection.adopt(waiter)
+            if waiter.wait_for_turn(deadline):
+                claim = self._contend(waiter, deadline)
         finally:
             if claim is None:
-                turn.release()
-            else:
-                self._deposed.pop(owner, None)
-                claim.owner, self._claim = owner, claim
-                claim.hold(turn, self._on_lost)
-        return claim is not None
+                waiter.leave()
+        is_acquired = claim is not None and self._hold(claim, waiter)
+        if waiter.error is not None:
+            raise waiter.error
+        return is_acquired
+
+    def cancel(self) -> bool:
+        """Make the calls that are waiting to acquire this object raise Cancelled. Return whether any was.
+
+        A holder keeps the lock. This never waits, and any thread or signal handler may call it.
+        """
+        cause = f"the wait for {_shown(self._prefix)} was cancelled"
+        # The last goes first, so that none gets its turn meanwhile.
+        ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in self._queue()[::-1]]
+        return any(ended)
 
     def release(self) -> None:
         """Release the lock. Raise LockLost if it was lost before. If etcd is unreachable, it expires."""
@@ -266,6 +340,20 @@ class Lock:
         self._deposed.pop(runtime.current_task(), None)
         self._end(claim, kind)
 
+    def _queue(self) -> list[_Waiter]:
+        return self._queues.setdefault(os.getpid(), [])
+
+    def _hold(self, claim: _Claim, waiter: _Waiter) -> bool:
+        """Make a claim that has won the holder. If its wait was cancelled first, end it and return False."""
+        claim.turn.append(waiter)
+        self._deposed.pop(waiter.owner, None)
+        claim.owner, self._claim = waiter.owner, claim
+        if not waiter.decide():
+            self._end(claim, errors.Cancelled)
+            return False
+        claim.hold(self._on_lost)
+        return True
+
     def _depose(self, claim: _Claim) -> None:
         self._deposed[claim.owner] = claim
         for owner in filter(runtime.has_ended, list(self._deposed)):
@@ -282,20 +370,23 @@ class Lock:
             finally:
                 if turn is not None:
                     self._remember_if_unrevoked(claim)
-                    turn.release()
+                    turn.leave()
 
-    def _contend(self, deadline: Deadline) -> _Claim | None:
+    def _contend(self, waiter: _Waiter, deadline: Deadline) -> _Claim | None:
         """Return a claim that has won. A waiter that loses its place joins the queue again."""
         claim, won, has_warned = None, False, False
         try:
             while True:
                 try:
-                    claim = claim or _Claim(self._client, self._prefix, self._ttl)
+                    claim = claim or _Claim(self._client, self._prefix, self._ttl, waiter.is_cancelled)
+                    waiter.claim = claim
                     self._revoke_leftover()
                     won = claim.win(self._value, deadline)
                     if won or deadline.passed():
                         return claim if won else None
                 except errors.Unavailable as error:
+                    if waiter.is_cancelled():
+                        return None
                     if deadline.passed() or not self._client._connection.has_been_served:
                         raise
                     if not has_warned:
@@ -320,7 +411,7 @@ class Lock:
     def _revoke_leftover(self) -> None:
         """Remove our key from before an outage. A new leader restarts its TTL, and we would wait for it."""
         if (claim := self._unrevoked) is not None:
-            claim._discard()
+            claim._try_to_revoke(Deadline(REVOKE_SECONDS_MIN))
             if claim._is_revoked or claim._inherited:
                 self._unrevoked = None
 
@@ -345,8 +436,16 @@ class Election(Lock):
     """A lock whose holder, the leader, publishes a value. A `with` block campaigns, and then resigns."""
 
     campaign = Lock.acquire
-    resign = Lock.release
     leader = Lock.holder
+
+    def resign(self) -> None:
+        """Give up the leadership as `release` does, or else end a waiting `campaign` as `cancel` does."""
+        claim, caller = self._own_claim(), runtime.current_task()
+        leads = claim is not None and claim is self._claim
+        # A deposed leader must not end the campaign of another thread.
+        may_cancel = claim is None or any(waiter.owner is caller for waiter in self._queue().copy())
+        if leads or not may_cancel or not self.cancel():
+            self.release()
 
     def proclaim(self, value: Data) -> None:
         """Change the published value without a new election. Raise LockLost if we no longer lead."""
@@ -359,27 +458,7 @@ class Election(Lock):
     def observe(self) -> Generator[KeyValue | None]:
         """Yield the current leader and then each change. None means that nobody leads.
 
-        Changes in quick succession may be merged into the last one.
+        Changes in quick succession may be merged into the last one. Closing the generator also ends a
+        wait for the next change.
         """
-        leader = self.leader()
-        yield leader
-        while True:
-            with suppress(errors.Compacted):
-                for current in self._leaders():
-                    if current != leader:
-                        leader = current
-                        yield leader
-                return
-
-    def _leaders(self) -> Iterator[KeyValue | None]:
-        """Yield the leader now and after each batch of changes, until the client is closed."""
-        items, watch = self._client.list_and_watch(self._prefix)
-        candidates = {item.key: item for item in items}
-        with watch:
-            while not watch.closed:
-                yield min(candidates.values(), key=lambda item: item.create_revision, default=None)
-                for event in watch.batch():
-                    if event.type == "put":
-                        candidates[event.key] = event.kv
-                    else:
-                        del candidates[event.key]
+        return Observer(self._client._connection, self._prefix)

@@ -26,7 +26,6 @@ POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
 
 current_task = threading.current_thread
 at_exit = atexit.register
-Flag = threading.Event
 
 
 class _Poller:
@@ -51,7 +50,8 @@ class _Reactor:
     def __init__(self) -> None:
         self.idle_pollers: list[_Poller] = []
         self.inboxes: dict[int, queue.SimpleQueue[Reply | None]] = {}
-        self.lock = threading.Lock()  # keeps a reply from arriving before its inbox is registered
+        # Keeps a reply from arriving before its inbox is registered. A signal handler may take it again.
+        self.lock = threading.RLock()
         self._poller: _Poller | None = None
 
     def stream_calls(self) -> Calls:
@@ -189,6 +189,35 @@ class Bell:
             pass
 
 
+class Flag:
+    """Like `threading.Event`, but without a lock on which a signal handler could deadlock."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._bells: list[Bell] = []
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        self._is_set = True
+        for bell in self._bells.copy():
+            bell.ring()
+
+    def clear(self) -> None:
+        self._is_set = False
+
+    def wait(self, timeout: float | None = None) -> bool:
+        bell = Bell()
+        self._bells.append(bell)
+        try:
+            if not self._is_set:
+                bell.receive(timeout)
+        finally:
+            self._bells.remove(bell)
+        return self._is_set
+
+
 class Mutex:
     """A lock whose `acquire` has a timeout."""
 
@@ -243,6 +272,11 @@ def can_invoke(callback: object) -> bool:
 def invoke(callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application."""
     callback(argument)
+
+
+def result_of(function: Callable[[], object]) -> object:
+    """Return the result of a function of the application."""
+    return function()
 
 
 def in_thread(work: Callable[..., T], *arguments: object) -> T:
