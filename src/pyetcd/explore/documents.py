@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TypeAlias
 
 import yaml
@@ -20,6 +20,7 @@ NODES_MAX = 700_000  # in YAML
 ALIASED_MAX = 2_000_000  # characters and nodes that aliases may add
 TOO_DEEP = f"the document is nested more than {DEPTH_MAX} levels deep"
 _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"(?P<colon>\s*+:)?|[{}]|NaN|-?Infinity')
 _LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
 
 Tree: TypeAlias = "str | bool | list[Tree] | dict[str, Tree] | None"
@@ -31,12 +32,43 @@ class Bare(str):
     __slots__ = ()
 
 
-def parse_json(text: str) -> Tree:
-    """Raises Refused."""
+class Name(str):
+    """A name in a mapping that knows its line."""
+
+    line: int
+
+    @classmethod
+    def at(cls, line: int, text: str) -> Name:
+        name = cls(text)
+        name.line = line
+        return name
+
+
+class LineUnknown(Refused):
+    """An entry is refused. Parsing `with_lines`, which is slower, would tell its line."""
+
+
+def refusal(name: str, problem: str) -> Refused:
+    """Return the error for a problem with the entry `name` of a mapping."""
+    return Refused(f"line {name.line}: {problem}") if isinstance(name, Name) else LineUnknown(problem)
+
+
+def parse_json(text: str, *, with_lines: bool = False) -> Tree:
+    """Return the document. `with_lines` makes each name a Name. Raises Refused."""
     bare = lru_cache(Bare)  # shares frequent numbers
+    lines = _lines_of_names(text)
+
+    def located(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
+        numbered = zip(next(lines), pairs, strict=True)
+        return _mapping([(Name.at(line, name), value) for line, (name, value) in numbered])
+
     try:
         tree: Tree = json.loads(
-            text, parse_int=bare, parse_float=bare, parse_constant=_no_constant, object_pairs_hook=_mapping
+            text,
+            parse_int=bare,
+            parse_float=bare,
+            parse_constant=partial(_no_constant, text),
+            object_pairs_hook=located if with_lines else _mapping,
         )
     except json.JSONDecodeError as error:
         problem = error.msg + _excerpt(text, error.pos)
@@ -62,10 +94,10 @@ def to_json(tree: Tree, indent: str = "", depth: int = 0) -> str:
     return ends[0] + ",".join(line + indent + item for item in items) + line + ends[1]
 
 
-def parse_yaml(text: str, *, any_tag: bool = False) -> list[Tree]:
+def parse_yaml(text: str, *, any_tag: bool = False, with_lines: bool = False) -> list[Tree]:
     """Return the documents. Tags such as `!include` are refused, or ignored with `any_tag`."""
     events = yaml.parse(text, Loader=_LOADER)
-    builder = _Builder(events, any_tag)
+    builder = _Builder(events, any_tag, with_lines)
     try:
         return [builder.node(event, 0) for event in events if isinstance(event, yaml.NodeEvent)]
     except yaml.MarkedYAMLError as error:
@@ -74,29 +106,47 @@ def parse_yaml(text: str, *, any_tag: bool = False) -> list[Tree]:
         if ":\xa0" in text:
             problem = f"{problem} (a colon in the file is followed by a no-break space)"
         raise Refused(f"invalid YAML in line {line}: {problem}{_excerpt(text, at)}") from None
-    except yaml.YAMLError as error:
-        raise Refused(f"invalid YAML: {str(error).splitlines()[0]}") from None
+    except yaml.reader.ReaderError as error:
+        line = text.partition(chr(error.character))[0].count("\n") + 1
+        raise Refused(f"invalid YAML in line {line}: {str(error).splitlines()[0]}") from None
 
 
 def _excerpt(text: str, at: int) -> str:
     return f", at {text[at : at + 20]!r}" if at < len(text) else ", at the end"
 
 
-def _no_constant(name: str) -> None:
-    raise Refused(f"invalid JSON: {name} is not a number")
+def _lines_of_names(text: str) -> Iterator[list[int]]:
+    """Yield the lines of each JSON object's names, in the order in which the objects end."""
+    open_objects: list[list[int]] = []
+    line, counted_to = 1, 0
+    for token in _JSON_TOKEN.finditer(text):
+        if token["colon"]:
+            line += text.count("\n", counted_to, token.start())
+            counted_to = token.start()
+            open_objects[-1].append(line)
+        elif token[0] == "{":
+            open_objects.append([])
+        elif token[0] == "}":
+            yield open_objects.pop()
+
+
+def _no_constant(text: str, name: str) -> None:
+    at = next(token.start() for token in _JSON_TOKEN.finditer(text) if token[0] == name)
+    raise json.JSONDecodeError(f"{name} is not a number", text, at)
 
 
 def _mapping(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
     mapping: dict[str, Tree] = {}
     for name, value in pairs:
         if name in mapping and mapping[name] != value:
-            raise Refused(f"{name!r} appears twice, with different values")
+            raise refusal(name, f"{name!r} appears twice, with different values")
         mapping[name] = value
     return mapping
 
 
 class _Builder:
-    def __init__(self, events: Iterator[yaml.Event], any_tag: bool) -> None:
+    def __init__(self, events: Iterator[yaml.Event], any_tag: bool, with_lines: bool) -> None:
+        self._with_lines = with_lines
         self._events = events
         self._any_tag = any_tag
         self._anchors: dict[str | None, tuple[Tree, int]] = {}  # with the expanded size
@@ -142,7 +192,8 @@ class _Builder:
             self._size += len(name.value)
             value = self.node(next(children), depth)
             if name.value != "<<" or name.style:
-                pairs.append((name.value, value))
+                text = Name.at(_line(name), name.value) if self._with_lines else name.value
+                pairs.append((text, value))
                 continue
             for base in reversed(value) if isinstance(value, list) else [value]:
                 if not isinstance(base, dict):
@@ -167,5 +218,9 @@ def _plain(text: str) -> Tree:
     return Bare(text) if _JSON_LITERAL.fullmatch(text) else text
 
 
+def _line(event: yaml.Event) -> int:
+    return event.start_mark.line + 1 if event.start_mark else 1
+
+
 def _invalid(event: yaml.Event, problem: str) -> Refused:
-    return Refused(f"invalid YAML in line {event.start_mark.line + 1 if event.start_mark else 1}: {problem}")
+    return Refused(f"invalid YAML in line {_line(event)}: {problem}")

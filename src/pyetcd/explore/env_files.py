@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from pyetcd.explore.documents import Name
 from pyetcd.explore.work import Refused
 
 _BLANKS = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
@@ -29,20 +30,23 @@ def skip_comments(text: str, at: int = 0) -> int:
 
 def parse(text: str) -> Iterator[tuple[str, str]]:
     """Yield names and values. Lines must end with LF. Raises Refused."""
-    at = 0
+    at = counted_to = 0
+    number = 1
     while (at := skip_comments(text, at)) < len(text):
+        number += text.count("\n", counted_to, at)
+        counted_to = at
         name = NAME.match(text, at)
         value = _VALUE.match(text, name.end()) if name else None
         if not name or not value:
-            number = text.count("\n", 0, at) + 1
             problem = "has an unclosed quote, or text after the closing one" if name else "is not KEY=value"
             raise Refused(f"line {number} {problem}")
+        key = Name.at(number, name[1])
         if value["double"] is not None:
-            yield name[1], re.sub(r"\\(.)", lambda match: _ESCAPED.get(match[1], match[0]), value["double"])
+            yield key, re.sub(r"\\(.)", lambda match: _ESCAPED.get(match[1], match[0]), value["double"])
         elif value["single"] is not None:
-            yield name[1], value["single"]
+            yield key, value["single"]
         else:
-            yield name[1], re.split(r"[ \t]#", value["bare"])[0].strip()
+            yield key, re.split(r"[ \t]#", value["bare"])[0].strip()
         at = value.end()
 
 

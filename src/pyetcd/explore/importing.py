@@ -13,7 +13,16 @@ from dataclasses import dataclass
 
 from pyetcd.decoding.charsets import encoding_of
 from pyetcd.explore import env_files
-from pyetcd.explore.documents import DEPTH_MAX, TOO_DEEP, Tree, parse_json, parse_yaml, to_json
+from pyetcd.explore.documents import (
+    DEPTH_MAX,
+    TOO_DEEP,
+    LineUnknown,
+    Tree,
+    parse_json,
+    parse_yaml,
+    refusal,
+    to_json,
+)
 from pyetcd.explore.values import key_text, utf8
 from pyetcd.explore.work import Refused
 
@@ -23,6 +32,7 @@ IMPORT_KEYS_MAX = 100_000
 _SUFFIXES = {"json": "json", "yaml": "yaml", "yml": "yaml", "env": "env"}
 
 Pair = tuple[bytes, bytes]
+_Entry = tuple[str, Pair]  # with its name in the file, which may know its line
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +46,11 @@ def check_format(format: str) -> None:
         raise Refused(f"unknown format {format!r}; choose one of {', '.join(FORMATS)}")
 
 
+def format_of_name(name: str) -> str | None:
+    """Return the format that a file name's suffix stands for, if any."""
+    return _SUFFIXES.get(name.lower().rpartition(".")[2])
+
+
 def parse_import(
     data: bytes, *, name: str = "", format: str | None = None, prefix: bytes = b"", separator: bytes = b"/"
 ) -> Imported:
@@ -46,13 +61,23 @@ def parse_import(
     if len(data) > IMPORT_BYTES_MAX:
         raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; split it")
     text = _text(data)
-    chosen = format or _SUFFIXES.get(name.lower().rpartition(".")[2]) or _guess(text)
+    chosen = format or format_of_name(name) or _guess(text)
     check_format(chosen)
     if chosen == "env":
-        pairs = ((utf8(key), utf8(value)) for key, value in env_files.parse(text))
+        pairs = ((key, (utf8(key), utf8(value))) for key, value in env_files.parse(text))
         return Imported(chosen, _collected(pairs, prefix))
+    try:
+        return _parse_mappings(text, chosen, prefix, separator, with_lines=False)
+    except LineUnknown:
+        return _parse_mappings(text, chosen, prefix, separator, with_lines=True)
+
+
+def _parse_mappings(text: str, chosen: str, prefix: bytes, separator: bytes, *, with_lines: bool) -> Imported:
     syntax = _guess(text) if chosen == "etcd" else chosen
-    trees = [parse_json(text)] if syntax == "json" else parse_yaml(text)
+    if syntax == "json":
+        trees = [parse_json(text, with_lines=with_lines)]
+    else:
+        trees = parse_yaml(text, with_lines=with_lines)
     mappings = [tree for tree in trees if isinstance(tree, dict)]
     if len(mappings) + trees.count(None) < len(trees):
         raise Refused("the file must map keys to values, but it holds a list or plain text")
@@ -91,45 +116,58 @@ def _is_export(tree: dict[str, Tree]) -> bool:
     return only_its_fields and (has_header or isinstance(tree.get("kvs"), list))
 
 
-def _records(export: dict[str, Tree]) -> Iterator[Pair]:
+def _records(export: dict[str, Tree]) -> Iterator[_Entry]:
     records = export.get("kvs", [])
     if not _is_export(export) or not isinstance(records, list):
         raise Refused("the file is not the output of `etcdctl get -w json`")
     for number, record in enumerate(records, 1):
         fields = record if isinstance(record, dict) else {}
-        yield _base64(fields.get("key"), "key", number), _base64(fields.get("value", ""), "value", number)
+        key, value = _base64(fields.get("key")), _base64(fields.get("value", ""))
+        name = next(iter(fields), "")  # where the record begins
+        if key is None or value is None:
+            field = "key" if key is None else "value"
+            raise refusal(name, f"the {field} in record {number} of kvs is not base64")
+        yield name, (key, value)
 
 
-def _base64(field: Tree, name: str, number: int) -> bytes:
+def _base64(field: Tree) -> bytes | None:
     with suppress(ValueError):
         if isinstance(field, str):
             return b64decode(field, validate=True)
-    raise Refused(f"the {name} in record {number} of kvs is not base64")
+    return None
 
 
-def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: int) -> Iterator[Pair]:
+def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: int) -> Iterator[_Entry]:
     if depth > DEPTH_MAX:
         raise Refused(TOO_DEEP)
     for name, tree in mapping.items():
-        key = path + utf8(name)
+        key = path + _encoded(name, name)
         if isinstance(tree, dict) and tree:
             yield from _flattened(tree, key.removesuffix(separator) + separator, separator, depth + 1)
         elif tree is None:
-            yield key, b""
+            yield name, (key, b"")
         else:
-            yield key, utf8(tree if isinstance(tree, str) else to_json(tree))
+            yield name, (key, _encoded(name, tree))
 
 
-def _collected(pairs: Iterable[Pair], prefix: bytes) -> dict[bytes, bytes]:
+def _encoded(name: str, tree: Tree) -> bytes:
+    """Return the bytes for a part of the entry `name`."""
+    try:
+        return utf8(tree if isinstance(tree, str) else to_json(tree))
+    except Refused as error:
+        raise refusal(name, str(error)) from None
+
+
+def _collected(entries: Iterable[_Entry], prefix: bytes) -> dict[bytes, bytes]:
     items: dict[bytes, bytes] = {}
     size = 0
-    for name, value in pairs:
-        key = prefix + name
+    for name, (path, value) in entries:
+        key = prefix + path
         size += len(key) + len(value)
         if not key:
-            raise Refused("the file has an empty key")
+            raise refusal(name, "the file has an empty key")
         if items.setdefault(key, value) != value:
-            raise Refused(f"the key {key_text(key)} appears twice, with different values")
+            raise refusal(name, f"the key {key_text(key)} appears twice, with different values")
         if len(items) > IMPORT_KEYS_MAX or size > IMPORT_BYTES_MAX:
             limits = f"{IMPORT_KEYS_MAX} keys or {IMPORT_BYTES_MAX >> 20} MiB"
             raise Refused(f"the file holds more than {limits}; split it")
