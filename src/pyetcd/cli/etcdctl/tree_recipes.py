@@ -17,6 +17,7 @@ def snapshot_command() -> Command:
         long="""Write the database of one member, as it is now, to a file that etcdutl can restore.
 
 Name the member with --endpoints. Without --command-timeout there is no time limit.
+The name - stands for standard output, and ./- for a file of that name.
 """,
     )
     return parent("snapshot", "Make backups of a member", "maintenance", [save])

@@ -147,6 +147,20 @@ def test_an_earlier_snapshot_stays_until_the_new_one_is_complete(stage: Stage) -
     assert path.read_bytes() == DATABASE + HASH
 
 
+def test_a_dash_stands_for_standard_output(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(stage.directory)
+    ctl = Etcdctl(stage.endpoint)
+    stage.backups.blobs = [DATABASE, HASH]
+    ran = ctl("snapshot", "save", "-")
+    assert (ran.code, ran.out, os.listdir()) == (0, DATABASE + HASH, [])
+    assert ctl("snapshot", "save", "./-").code == 0
+    assert Path("-").read_bytes() == DATABASE + HASH
+    stage.backups.blobs = [DATABASE[:-1] + b"x", HASH]
+    ran = ctl("snapshot", "save", "-")
+    assert ran.code == 5
+    assert b"Error: expected sha256" in ran.err
+
+
 def test_what_is_done_is_told_in_etcdctls_log_lines(stage: Stage) -> None:
     stage.backups.blobs = [DATABASE, HASH]
     path = stage.directory / "saved"

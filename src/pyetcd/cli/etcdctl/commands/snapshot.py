@@ -1,6 +1,6 @@
-"""`snapshot save`: writes one member's current database to a file.
+"""`snapshot save`: writes one member's current database to a file, or to standard output.
 
-The data goes to `<name>.part`, which is renamed once it is durable and is removed after a failure. The stream
+A file begins as `<name>.part`, which is renamed once it is durable and is removed after a failure. The stream
 ends with the SHA-256 of the database. Go's etcdctl checks only that a hash seems to be present. We verify it,
 because otherwise a damaged backup is noticed only when it is needed.
 """
@@ -8,7 +8,10 @@ because otherwise a damaged backup is noticed only when it is needed.
 from __future__ import annotations
 
 import os
+import sys
 import time
+from collections.abc import Callable
+from contextlib import closing
 
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
@@ -33,6 +36,10 @@ def save(call: Invocation) -> None:
     settings = Settings(call)
     deadline = Deadline(settings.command_timeout if call.flags["command-timeout"].changed else None)
     path = call.args[0]
+    if path == "-" and sys.stdout.isatty():
+        raise Exit(
+            BAD_ARGS, "standard output is a terminal: redirect it, or name a file (./- for one called -)"
+        )
     if len(settings.endpoints) != 1:
         named = " ".join(settings.endpoints)
         raise Exit(INTERRUPTED, f"snapshot must be requested to one selected node, not multiple [{named}]")
@@ -40,6 +47,10 @@ def save(call: Invocation) -> None:
         client = Client(settings, logger="client")
     except Exit as unusable:
         raise Exit(INTERRUPTED, unusable.message) from None
+    if path == "-":
+        with closing(client):
+            _receive(client, settings.endpoints[0], "/dev/stdout", _write_to_stdout, deadline)
+        return
     part = f"{path}.part"
     try:
         version = _fetch(client, settings.endpoints[0], part, deadline)
@@ -54,8 +65,18 @@ def save(call: Invocation) -> None:
         emit(f"Server version {version}\n")
 
 
+def _write_to_stdout(data: bytes) -> None:
+    """Write without a buffer, so that a failure is reported once, and at once."""
+    while data:
+        written = os.write(sys.stdout.fileno(), data)
+        data = data[written:]
+
+
 def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     """Download the database to `part`. Return the server's version, or "" before 3.6. Raises Exit."""
+    from pyetcd.storage.files import OsFiles
+    from pyetcd.storage.streaming import StreamedFile
+
     try:
         fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     except OSError as error:
@@ -63,7 +84,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     try:
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
-        size, version = _receive(client, endpoint, part, fd, deadline)
+        size, version = _receive(client, endpoint, part, StreamedFile(OsFiles(), fd).write, deadline)
         try:
             os.fsync(fd)
         except OSError as error:
@@ -80,15 +101,15 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     return version
 
 
-def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadline) -> tuple[int, str]:
-    """Write the stream's blobs to `fd`. Return the byte count and the server's version. Raises Exit."""
+def _receive(
+    client: Client, endpoint: str, path: str, write: Callable[[bytes], None], deadline: Deadline
+) -> tuple[int, str]:
+    """Pass the stream's blobs to `write`. Return the byte count and the server's version. Raises Exit."""
     from pyetcd.cli.progress_bar import ProgressBar
     from pyetcd.client.snapshots import HASH_BYTES, SnapshotDigest
-    from pyetcd.storage.files import OsFiles
-    from pyetcd.storage.streaming import StreamedFile
 
     bar = ProgressBar(0, in_bytes=True)
-    digest, file = SnapshotDigest(), StreamedFile(OsFiles(), fd)
+    digest, size = SnapshotDigest(), 0
     version, first = "", True
     try:
         for message in messages(client, SNAPSHOT, lite.Message("etcdserverpb.SnapshotRequest"), deadline):
@@ -99,12 +120,13 @@ def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadli
                 notes.info("fetching snapshot", {"endpoint": endpoint}, caller=f"{SAVER}:96")
             blob = answer.data("blob")
             try:
-                file.write(blob)
+                write(blob)
             except OSError as error:
-                words = f"write {part}: {os_error(error)}"
+                words = f"write {path}: {os_error(error)}"
                 raise Exit(INTERRUPTED, f"could not write snapshot: {words}") from None
             digest.update(blob)
-            bar.expect(file.size + answer.number("remaining_bytes"))
+            size += len(blob)
+            bar.expect(size + answer.number("remaining_bytes"))
             bar.advance(len(blob))
     except CallError as error:
         note: dict[str, str | int] = {"error": error.as_grpc()}
@@ -116,11 +138,11 @@ def _receive(client: Client, endpoint: str, part: str, fd: int, deadline: Deadli
     finally:
         bar.close()
     notes.info("completed snapshot read; closing", {}, caller=f"{READER}:302", logger="client")
-    if file.size % SECTOR_BYTES != HASH_BYTES:
-        raise Exit(INTERRUPTED, f"sha256 checksum not found [bytes: {file.size}]")
+    if size % SECTOR_BYTES != HASH_BYTES:
+        raise Exit(INTERRUPTED, f"sha256 checksum not found [bytes: {size}]")
     if mismatch := digest.mismatch():
         raise Exit(INTERRUPTED, mismatch)
-    return file.size, version
+    return size, version
 
 
 def _rename(part: str, path: str) -> None:
