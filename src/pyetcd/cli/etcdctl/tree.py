@@ -7,6 +7,7 @@ from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdctl.tree_auth import auth_command, role_command, user_command
 from pyetcd.cli.etcdctl.tree_care import doctor_command, replace_command
 from pyetcd.cli.etcdctl.tree_explore import keys_command, revert_command, space_command, ui_command
+from pyetcd.cli.etcdctl.tree_files import export_command, import_command
 from pyetcd.cli.etcdctl.tree_parts import later, parent
 from pyetcd.cli.etcdctl.tree_recipes import (
     check_command,
@@ -81,6 +82,8 @@ def root() -> Command:
         keys_command(),
         space_command(),
         revert_command(),
+        export_command(),
+        import_command(),
         ui_command(),
         move_leader_command(),
         watch_command(),

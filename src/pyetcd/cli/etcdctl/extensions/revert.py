@@ -12,15 +12,14 @@ from functools import partial
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.exploring import connected, keys_counted, prefix_argument, with_bar
+from pyetcd.cli.etcdctl.extensions.planned_changes import show_changes, write_changes
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
-from pyetcd.cli.etcdctl.interrupts import Interrupts
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import EtcdError
 from pyetcd.client.results import KeyValue
-from pyetcd.explore import Change, Refused, RevertPlan, RevisionGone, Span, Written, key_text
+from pyetcd.explore import Change, RevertPlan, RevisionGone, Span, Written, key_text
 
 
 def revert(call: Invocation) -> None:
@@ -107,28 +106,14 @@ def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision:
 
 
 def _show(changes: list[Change], expired: list[Change], with_diff: bool) -> None:
-    for change in changes:
-        emit(f"{change.action} {key_text(change.key)}\n")
-        if with_diff:
-            emit("".join(f"    {line}\n" for line in explore.diff(change.old, change.new)))
+    show_changes(changes, with_diff=with_diff)
     for change in expired:
         emit(f"skip   {key_text(change.key)} (its lease has ended; see --restore-expired)\n")
     flush()
 
 
 def _write(client: Client, plan: RevertPlan) -> Written:
-    """A signal takes effect between two transactions, so that the reported count is exact."""
-    interrupts = Interrupts()
-    written = Written(0, [], 0)
-    try:
-        for step in with_bar(explore.write_revert(client, plan)):
-            written = step.result
-            if interrupts.came and step.done < step.total:
-                raise Refused("interrupted")
-    except (EtcdError, Refused) as error:
-        state = f"Stopped after {written.count} of {keys_counted(len(plan.changes))}"
-        raise Exit(ERROR, f"{error}\n{state}. Run it again to finish. {_undo(plan.revision)}") from None
-    return written
+    return write_changes(explore.write_revert(client, plan), len(plan.changes), _undo(plan.revision))
 
 
 def _undo(from_revision: int) -> str:
