@@ -293,7 +293,7 @@ def archive_command() -> Command:
         "List what changed and when, and mark large deletions",
         later("extensions.archive_log", "log"),
         flags=[
-            text("since", "", "begin at this time, as '2h ago' (default: a day before the archive's end)"),
+            text("since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"),
             switch("deletions", "list only the revisions that delete keys"),
             text("from", "", "the archive's place (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
@@ -366,7 +366,7 @@ all keys, to which the server sends all changes; --prefixes=false turns it off.
 """,
         group="maintenance",
         flags=[
-            span("interval", 2, "time between updates"),
+            span("interval", 2, "time between updates", with_days=True),
             switch("once", "print one view after one interval, and end"),
             switch("prefixes", "watch all keys for the prefixes that change most", on=True),
             number("depth", "parts of a key, as / separates them, that make up its prefix", 2),
