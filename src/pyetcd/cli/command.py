@@ -47,7 +47,8 @@ class Command:
     `use` begins with the name. `flags` apply to this command, and `persistent` flags to its subcommands too.
     Suggestions follow the order of `commands`, whereas help sorts them. `check` raises ArgumentError for
     invalid arguments. `flags_in_use` adds `[flags]` to the usage line. A command with `whole_name` cannot be
-    abbreviated and is never suggested.
+    abbreviated and is never suggested. One that `needs_subcommand` fails without one, where cobra would print
+    its help and succeed.
     """
 
     def __init__(
@@ -66,6 +67,7 @@ class Command:
         check: Callable[[Command, list[str]], None] | None = None,
         flags_in_use: bool = True,
         whole_name: bool = False,
+        needs_subcommand: bool = False,
     ) -> None:
         self.use = use
         self.name = use.split(" ", 1)[0]
@@ -80,6 +82,7 @@ class Command:
         self.check = check
         self.flags_in_use = flags_in_use
         self.whole_name = whole_name
+        self.needs_subcommand = needs_subcommand
         self.parent: Command | None = None
         for command in self.commands:
             command.parent = self
@@ -154,9 +157,19 @@ def resolve(root: Command, argv: list[str]) -> tuple[Command, list[str]]:
         at = words[0][0]
         rest = rest[:at] + rest[at + 1 :]
         command = found
-    if command is root and words:
-        raise UnknownCommand(_unknown_command(root, words[0][1]))
+    if words and (command is root or command.needs_subcommand):
+        raise UnknownCommand(_unknown_command(command, words[0][1]))
     return command, rest
+
+
+def named_in_full(root: Command, argv: list[str]) -> Command | None:
+    """Return the runnable command whose unabbreviated path is in `argv`, or None."""
+    try:
+        command, _ = resolve(root, argv)
+    except UnknownCommand:
+        return None
+    is_named = all(name in argv for name in command.path.split()[1:])
+    return command if command.run and is_named else None
 
 
 def exactly(count: int) -> Callable[[Command, list[str]], None]:
@@ -261,6 +274,8 @@ def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
             plain.append(word)
     if by_name["help"].value:
         raise CommandHelpWanted(command)
+    if command.needs_subcommand:
+        raise ArgumentError(f"{gotext.quote(command.path)} needs a subcommand")
     if command.check is not None:
         command.check(command, plain)
     missing = [f'"{flag.name}"' for flag in command.flags if flag.required and not flag.changed]

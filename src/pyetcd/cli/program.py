@@ -15,6 +15,8 @@ from pyetcd.cli import command
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.logs.gotext import os_error
 
+_OTHER_PROGRAM = {"etcdctl": "etcdutl", "etcdutl": "etcdctl"}
+
 
 def later(package: str, module: str, function: str) -> Callable[[command.Invocation], None]:
     """Return a function that imports a command's implementation and runs it."""
@@ -70,7 +72,34 @@ def _run(
         chosen, rest = command.resolve(tree, argv)
     except command.UnknownCommand as error:
         again = f"\nError: {error}" if twice else ""
-        return _fail(f"Error: {error}\nRun '{tree.path} --help' for usage.{again}")
+        _fail(f"Error: {error}\nRun '{tree.path} --help' for usage.{again}")
+        _name_other_program(tree, argv)
+        return ERROR
+    code = _run_command(chosen, rest, argv, help_of, twice=twice)
+    if chosen.run is None and rest:
+        _name_other_program(tree, argv)
+    return code
+
+
+def _name_other_program(tree: command.Command, argv: list[str]) -> None:
+    """Say so if etcdctl was given a command of etcdutl, or the other way round."""
+    if tree.name not in _OTHER_PROGRAM:
+        return
+    other = import_module(f"pyetcd.cli.{_OTHER_PROGRAM[tree.name]}.tree").root()
+    meant = command.named_in_full(other, argv)
+    if meant is not None:
+        sys.stdout.flush()
+        print(f"Nothing was done. {other.name} has this command: run '{meant.path}'.", file=sys.stderr)
+
+
+def _run_command(
+    chosen: command.Command,
+    rest: list[str],
+    argv: list[str],
+    help_of: Callable[[command.Command], str],
+    *,
+    twice: bool,
+) -> int:
     try:
         call = command.parse(chosen, rest, argv)
         if chosen.run is None:

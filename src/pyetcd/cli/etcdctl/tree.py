@@ -293,7 +293,9 @@ def archive_command() -> Command:
         "List what changed and when, and mark large deletions",
         later("extensions.archive_log", "log"),
         flags=[
-            text("since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"),
+            text(
+                "since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"
+            ),
             switch("deletions", "list only the revisions that delete keys"),
             text("from", "", "the archive's place (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
@@ -302,6 +304,7 @@ def archive_command() -> Command:
     )
     archive = parent("archive", "Look after the continuous archive", "maintenance", [status, base, log])
     archive.whole_name = True
+    archive.needs_subcommand = True
     return archive
 
 

@@ -94,6 +94,7 @@ def _archive() -> Command:
     return Command(
         "archive <subcommand>",
         "Inspect and maintain the archive that etcd --archive writes",
+        needs_subcommand=True,
         commands=[
             command(
                 "info",
