@@ -213,3 +213,11 @@ def test_a_slow_upload_gets_signs_of_life(harness: Harness) -> None:
     time.sleep(1.1)  # `RETURN_INTERVAL` in session.rs
     raw.send(frame(DATA, 0, 1, message(bytes(9000))[:5000]))
     assert raw.until(WINDOW_UPDATE, 0).payload == struct.pack(">I", 5000)
+
+
+def test_a_proxy_may_cancel_a_request_that_it_has_not_sent(harness):
+    raw = Raw(harness.port)
+    raw.request(1)
+    raw.send(frame(RST_STREAM, 0, 3, struct.pack(">I", 8)))
+    raw.request(5, payload=b"later")
+    assert harness.wait("UNARY", 2)[1].payload == b"later"

@@ -628,7 +628,10 @@ impl Session {
 
     fn reset_by_client<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         frame.number()?;
-        self.is_known(frame.stream)?;
+        // A busy proxy may cancel a request whose headers it has not sent yet. grpc-go overlooks that too.
+        if frame.stream == 0 || self.last_stream == 0 {
+            self.is_known(frame.stream)?;
+        }
         if self.forget(frame.stream).is_none() {
             return self.idle();
         }
