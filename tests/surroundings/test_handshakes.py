@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from pyetcd._native import ClientTls, Tls
+from pyetcd._native import Channel, ClientTls, RpcError, Tls
 from pyetcd.explore.metrics import fetch
 from pyetcd.net import dialing
 from tests.clusters.programs import OUR_ETCD
@@ -67,6 +67,22 @@ def test_the_tools_use_a_client_certificate_without_a_temporary_directory(pair, 
     monkeypatch.setattr("tempfile.tempdir", "/nonexistent")
     tls = dialing.Tls(None, pair[0].read_bytes(), pair[1].read_bytes(), skip_verify=True)
     assert fetch(f"https://127.0.0.1:{port}/metrics", tls, 60) == "GET /metrics 0"
+
+
+@pytest.mark.parametrize("other", ["etcd.2", "", "a b"])
+def test_a_name_that_the_tls_library_refuses_is_dialled_and_verified(tmp_path, other):
+    authority = Authority(tmp_path)
+    pair = authority.issue("member", ["etcd.1", "0.0.0.0"])
+    with serving() as harness:
+        port = listen_tcp(harness.server, 0, Tls(*(file.read_bytes() for file in pair)))
+
+        def say(name):
+            channel = Channel(f"127.0.0.1:{port}", tls=True, ca=authority.ca.read_bytes(), server_name=name)
+            return channel.unary("/test.Echo/Say", b"hi", [], 60)
+
+        assert say("etcd.1") == b"hi"
+        with pytest.raises(RpcError, match="certificate is valid for"):
+            say(other)
 
 
 def counted(data, digits=2):

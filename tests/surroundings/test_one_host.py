@@ -86,6 +86,12 @@ def the_unspecified_ipv6_address_is_dialled_on_a_host_without_ipv6(_):
         assert Channel("[::]:2379").unary("/test.Echo/Say", b"hi", [], 60) == b"hi"
 
 
+def an_abstract_socket_is_dialled(_):
+    with serving() as harness:
+        harness.server.listen(socket.create_server("\0etcd", family=socket.AF_UNIX).detach())
+        assert Channel("unix:@etcd").unary("/test.Echo/Say", b"hi", [], 60) == b"hi"
+
+
 def discovery_knows_a_host_of_both_families_by_its_ipv4_address(_):
     make_lan((4, 6))
     name_host("both", [address(6, 1), address(4, 1)])
@@ -104,6 +110,7 @@ def discovery_knows_a_host_of_both_families_by_its_ipv4_address(_):
         a_dial_fails_if_no_address_accepts,
         a_socket_is_not_left_connected_to_itself,
         the_unspecified_ipv6_address_is_dialled_on_a_host_without_ipv6,
+        an_abstract_socket_is_dialled,
         discovery_knows_a_host_of_both_families_by_its_ipv4_address,
     ],
 )

@@ -157,9 +157,6 @@ impl Channel {
             allowed: Allowed::default(),
         };
         let tls = if tls { Some(options.build().map_err(PyValueError::new_err)?) } else { None };
-        if let Some(tls) = &tls {
-            tls.name(&target).map_err(PyValueError::new_err)?;
-        }
         let connect_timeout = duration("connect_timeout", Some(connect_timeout))?.unwrap_or(Duration::MAX);
         let every = duration("keepalive_time", Some(keepalive_time))?.filter(|every| !every.is_zero());
         let patience = duration("keepalive_timeout", Some(keepalive_timeout))?.unwrap_or(Duration::MAX);

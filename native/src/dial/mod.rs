@@ -67,7 +67,11 @@ impl Target {
     async fn connect_directly(&self, local: Option<IpAddr>) -> Result<Socket, String> {
         match self {
             Self::Unix(path) => {
-                let socket = UnixStream::connect(path).await;
+                let mut socket = UnixStream::connect(path).await;
+                // In Go, this sign stands for Linux's abstract namespace.
+                if let (Err(_), Some(name)) = (&socket, path.strip_prefix('@')) {
+                    socket = UnixStream::connect(format!("\0{name}")).await;
+                }
                 socket.map(Socket::Unix).map_err(|error| self.failure(&format!("connect: {}", words(&error))))
             }
             Self::Tcp { host, port } => {

@@ -1,11 +1,13 @@
 //! Configures TLS for outgoing connections and verifies their servers.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::client::Resumption;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
@@ -21,8 +23,7 @@ use crate::x509::{authorities, handshake_checks, Allowed, Trusted, Usage};
 
 pub struct DialTls {
     config: Arc<ClientConfig>,
-    /// For names with a final dot. rustls drops it, but a certificate that has it is valid only for such a name.
-    dotted_config: Arc<ClientConfig>,
+    verifier: ServerVerifier,
     /// The name to verify instead of the target's host.
     server_name: Option<String>,
 }
@@ -51,9 +52,8 @@ impl TlsOptions<'_> {
             true => None,
             false => Some(Arc::new(Trusted::new(authorities(self.ca)?, algorithms))),
         };
-        let verifier = ServerVerifier { trusted, algorithms, allowed: self.allowed.clone(), name_end: "" };
-        let dotted_verifier = ServerVerifier { name_end: ".", ..verifier.clone() };
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let verifier = ServerVerifier { trusted, algorithms, allowed: self.allowed.clone(), host: None };
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier.clone()));
         let mut config = match (self.cert, self.key) {
             (Some(cert), Some(key)) => {
                 let identity = SingleCertAndKey::from(identity(cert, key, &provider)?);
@@ -63,32 +63,37 @@ impl TlsOptions<'_> {
             _ => return Err("cert and key belong together".into()),
         };
         config.alpn_protocols = self.protocols.iter().map(|protocol| protocol.to_vec()).collect();
-        let mut dotted = config.clone();
-        dotted.dangerous().set_certificate_verifier(Arc::new(dotted_verifier));
         let server_name = self.server_name.map(str::to_owned);
-        Ok(DialTls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
+        Ok(DialTls { config: Arc::new(config), verifier, server_name })
     }
 }
 
 impl DialTls {
-    fn host<'a>(&'a self, target: &'a Target) -> &'a str {
-        self.server_name.as_deref().unwrap_or_else(|| target.host())
-    }
-
-    /// The name the server's certificate must bear.
-    pub fn name(&self, target: &Target) -> Result<ServerName<'static>, String> {
-        let host = self.host(target);
-        let name = host.split_once('%').map_or(host, |(address, _zone)| address);
-        ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is not a server name"))
+    /// The settings and the server name for a handshake with this target.
+    ///
+    /// rustls drops a name's final dot, and refuses names that Go takes, such as `etcd.1`. Then the verifier gets the
+    /// name from us, and rustls gets an address as a stand-in, for which it sends no name.
+    fn toward(&self, target: &Target) -> (Arc<ClientConfig>, ServerName<'static>) {
+        let host = self.server_name.as_deref().unwrap_or_else(|| target.host());
+        let host = host.split_once('%').map_or(host, |(address, _zone)| address);
+        let name = match ServerName::try_from(host.to_owned()) {
+            Ok(name) if !host.ends_with('.') => return (self.config.clone(), name),
+            Ok(name) => name,
+            Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let verifier = ServerVerifier { host: Some(host.to_owned()), ..self.verifier.clone() };
+        let mut config = ClientConfig::clone(&self.config);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        config.resumption = Resumption::disabled(); // sessions are kept by the name that rustls knows
+        (Arc::new(config), name)
     }
 
     pub async fn shake_hands<S>(&self, target: &Target, stream: S) -> Result<TlsStream<S>, String>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = if self.host(target).ends_with('.') { &self.dotted_config } else { &self.config };
-        let connector = TlsConnector::from(config.clone());
-        connector.connect(self.name(target)?, stream).await.map_err(|error| match error.kind() {
+        let (config, name) = self.toward(target);
+        TlsConnector::from(config).connect(name, stream).await.map_err(|error| match error.kind() {
             // Go reports a plain "EOF" during the handshake.
             io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
             _ => words(&error),
@@ -137,8 +142,8 @@ struct ServerVerifier {
     trusted: Option<Arc<Trusted>>,
     algorithms: WebPkiSupportedAlgorithms,
     allowed: Allowed,
-    /// What rustls has dropped from the server's name.
-    name_end: &'static str,
+    /// The name to verify, if rustls knows another.
+    host: Option<String>,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -151,7 +156,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trusted) = &self.trusted {
-            let host = format!("{}{}", name.to_str(), self.name_end);
+            let host = self.host.clone().unwrap_or_else(|| name.to_str().into_owned());
             let leaf = trusted.verify(leaf, rest, Usage::Server, Some(&host), now)?;
             self.allowed.check(&leaf)?;
         }

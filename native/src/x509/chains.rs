@@ -9,6 +9,7 @@
 //! * A certificate that is itself in the trusted set needs no signature.
 
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use asn1::{oid, ObjectIdentifier};
@@ -106,8 +107,8 @@ impl Trusted {
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         check_itself(&leaf, 0, now)?;
         if let Some(host) = host {
-            let expected = ServerName::try_from(host.to_owned()).map_err(|error| refusal(error.to_string()))?;
-            // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
+            let expected = ServerName::from(Ipv4Addr::UNSPECIFIED); // nothing shows it
+                                                                    // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
             let carrying = |words| CertificateError::NotValidForNameContext { expected, presented: vec![words] };
             check_host(&leaf, host).map_err(carrying)?;
         }

@@ -125,7 +125,7 @@ def _addresses(url: Url, neighbours: set[str]) -> list[tuple[int, Any]]:
         port = port_number(url.port)
     except UrlError as error:
         raise CannotListen(f"listen tcp: {error}") from None
-    if host == "0.0.0.0" and neighbours:
+    if host == "0.0.0.0" and any(":" in each or each == "localhost" for each in neighbours):
         return [(socket.AF_INET, (host, port))]
     if host in _WILDCARDS:
         return [(socket.AF_INET6, ("::", port)), (socket.AF_INET, ("0.0.0.0", port))]

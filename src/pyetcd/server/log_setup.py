@@ -76,7 +76,7 @@ def _path(output: str) -> str:
     for prefix in ("file://localhost/", "file:///"):
         if output.startswith(prefix):
             return "/" + unquote(output.removeprefix(prefix))
-    return output.removeprefix("file://")
+    return output.removeprefix("file:").removeprefix("//") if output.startswith("file:/") else output
 
 
 def _reason(error: OSError) -> str:
