@@ -1,12 +1,16 @@
 """Files and child processes work in the forms that Go's `os` and `os/exec` accept."""
 
+import errno
 import os
+import stat
 import subprocess
 import threading
+from contextlib import closing
 
 import pytest
 
 from pyetcd.cli.etcdctl import programs
+from pyetcd.client.snapshots import SnapshotFile
 from pyetcd.cluster.datadir import make_directory
 from pyetcd.logs.files import File, Rotation
 from pyetcd.storage.files import OsFiles
@@ -72,6 +76,24 @@ def test_a_rotated_log_creates_its_folder_and_returns_after_that_is_removed(tmp_
     assert log.write_all(b"line\n")
     log.close()
     assert path.read_bytes() == b"line\n"
+
+
+def test_a_snapshot_is_saved_where_directories_cannot_be_synced_but_not_on_a_failing_disk(
+    tmp_path, monkeypatch
+):
+    def save(code):
+        def fsync(fd):
+            if stat.S_ISDIR(os.fstat(fd).st_mode):
+                raise OSError(code, os.strerror(code))
+
+        monkeypatch.setattr(os, "fsync", fsync)
+        with closing(SnapshotFile(tmp_path / "backup")) as snapshot:
+            snapshot.commit()
+
+    save(errno.EINVAL)
+    assert (tmp_path / "backup").exists()
+    with pytest.raises(OSError, match="Input/output error"):
+        save(errno.EIO)
 
 
 def test_a_child_inherits_the_descriptors_that_the_caller_left_open(tmp_path):

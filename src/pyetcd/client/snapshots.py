@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from hashlib import sha256
 
+from pyetcd.runtime._directories import sync_parent
+
 HASH_BYTES = 32
 
 
@@ -39,11 +41,7 @@ class SnapshotFile:
         self.file.flush()
         os.fsync(self.file.fileno())
         os.replace(self._part, self._path)
-        directory = os.open(os.path.dirname(self._path), os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync_parent(self._path)
 
     def close(self) -> None:
         if os.path.lexists(self._part):

@@ -23,6 +23,7 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
 from pyetcd.logs.gotext import os_error
 from pyetcd.proto import lite
+from pyetcd.runtime._directories import sync_parent
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 SECTOR_BYTES = 512  # a database's size is a multiple of this, so an appended hash shows in the length
@@ -153,8 +154,4 @@ def _rename(part: str, path: str) -> None:
         words = "file exists" if isinstance(error, IsADirectoryError) else os_error(error)
         reason = f"rename {part} {path}: {words}"
         raise Exit(INTERRUPTED, f"could not rename {part} to {path} ({reason})") from None
-    directory = os.open(os.path.dirname(path) or ".", os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    sync_parent(path)
