@@ -29,7 +29,7 @@ from pyetcd.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.proxy.upstream import status_text
 from pyetcd.proxy.watch_news import NO_WATCH_ID, News, filters_of, header_at, message
 
-UNSENT_BYTES_MAX: Final = 8 << 20  # a stream with more is full, until its client has read nearly all
+UNSENT_BYTES_MAX: Final = 16 << 20  # a stream with more is full, until its client has read nearly all
 WAITING_MAX: Final = 10_000  # queued requests per stream
 _UNREAD_REPLIES_MAX: Final = 100_000  # to create and cancel requests, on a full stream
 EMPTY_HEADER: Final = b"\x0a\x00"
