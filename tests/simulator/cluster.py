@@ -199,6 +199,7 @@ class Cluster:
         self.lost, self.lost_image = machine, image
         self.expendable.add(machine.member_id)
         self._losses[machine.name] += 1
+        self.announce("loss", machine)
 
     def roll_back(self, machine: Machine, image: dict[str, bytes | None]) -> None:
         """Kill a member, and put an earlier `Disk.image` in the place of its disk."""
@@ -290,7 +291,7 @@ class Cluster:
         self.announce("snapshot", machine)
 
     def announce(self, moment: str, machine: Machine | None) -> None:
-        """Call, once each, those that wait for a "change", a "join" or a "snapshot" at any machine."""
+        """Call, once each, those that wait for a "change", a "join", a "snapshot" or a "loss" of data."""
         for call in self.awaited.pop(moment, ()):
             call(machine)
 

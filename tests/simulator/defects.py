@@ -334,6 +334,10 @@ ONCE_THERE = (  # faults that pyetcd has had
         ("member/replication/pause_guard.py", "self._listen_seconds /= 4", "pass"),
     ),
     _defect(
+        "a watcher that was stalled skips compacted history",
+        ("mvcc/watch/catchup.py", "if watcher.next_revision < self._history.kept_revision:", "if False:"),
+    ),
+    _defect(
         "a compaction overtakes a watcher that was up to date",
         ("mvcc/watch/hub.py", "        history.keep_history_for(self)\n", ""),
     ),
@@ -608,6 +612,20 @@ IMAGINED = (
         "the autopilot clears the alarm CORRUPT while members differ",
         ("autopilot/alarms.py", "if why := await _disagreement(member):", 'if why := "":'),
         schedule="the_alarm_corrupt_stays_while_no_majority_agrees",
+    ),
+    _defect(
+        "the autopilot heals without disk space",
+        ("autopilot/rejoining.py", "            if missing:", "            if False:"),
+        schedule="healing_waits_for_disk_space",
+    ),
+    _defect(
+        "the autopilot defragments without disk space",
+        ("autopilot/space.py", "return not missing", "return True"),
+        schedule="defragmentation_waits_for_disk_space",
+    ),
+    _defect(
+        "the autopilot heals beside a voter that differs",
+        ("autopilot/replacing.py", "if hashes.get(id) == hashes[self._node.id]}", "if id in hashes}"),
     ),
     _defect(
         "the autopilot promotes a shadow",

@@ -41,6 +41,7 @@ from tests.simulator.membership import PATH as MEMBER
 from tests.simulator.membership import Reconfiguring
 from tests.simulator.stranding import Stranding
 from tests.simulator.surroundings import Surroundings
+from tests.simulator.unsound_quorum import ask_without_a_sound_quorum
 
 KV = "/etcdserverpb.KV/"
 LEDGER, LEDGER_END = b"ledger/", b"ledger0"
@@ -206,6 +207,7 @@ class Disaster:
     async def _restore(self, revision: int, snapshot: bytes) -> None:
         cluster = self._cluster
         await asyncio.sleep(self._random.random())
+        await ask_without_a_sound_quorum(cluster, self._random)
         self._lose_all_but(None)
         await asyncio.sleep(1.0)
         machines = self._random.sample(cluster.pool, self._random.choice((1, 3)))

@@ -95,9 +95,11 @@ class Disk:
         """Set its size so that this much is free now."""
         self.size_bytes = self._used_bytes() + free_bytes
 
+    def refuses(self, growth_bytes: int) -> bool:
+        """`is_full` does not show in the free space, like a user's quota."""
+        return growth_bytes > (0 if self.is_full else self.free_bytes())
+
     def free_bytes(self) -> int:
-        if self.is_full:
-            return 0
         return max(self.size_bytes - self._used_bytes(), 0) if self.is_small else PLENTY_BYTES
 
     def _used_bytes(self) -> int:
@@ -290,7 +292,7 @@ class SimulatedFiles(OsFiles):
         if self._overwrite(fd, data, offset, end):
             return
         fits = len(data)
-        if end - self.size(fd) > self._disk.free_bytes():
+        if self._disk.refuses(end - self.size(fd)):
             fits = self._disk.part(max(self.size(fd) - offset, 0), fits)
         if fits:
             self._keep(fd, offset, offset + fits)
@@ -317,7 +319,7 @@ class SimulatedFiles(OsFiles):
     def truncate(self, fd: int, length: int) -> None:
         self._step()
         size = self.size(fd)
-        if self._disk.is_small and length - size > self._disk.free_bytes():
+        if length - size > self._disk.free_bytes():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         if length < size:
             self._keep(fd, length, size)
@@ -330,7 +332,7 @@ class SimulatedFiles(OsFiles):
         size = self.size(fd)
         if length <= size:
             return
-        if length - size > self._disk.free_bytes():
+        if self._disk.refuses(length - size):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._keep_length(fd, size)
         os.ftruncate(fd, length)

@@ -73,6 +73,7 @@ async def a_nearly_full_database_waits_for_disk_space(stage: Stage) -> None:
         with suppress(CallFailed):
             await stage.put(machine, b"key/%d" % (at % 50), bytes(10_000))
     await stage.until(lambda: warnings_of(stage, machine) > 0, "it does not say what it waits for")
+    await asyncio.sleep(5.0)
     assert backend.database is before
     machine.disk.leave_free(2 * SEGMENT_BYTES)
     await stage.until(lambda: backend.database is not before, "it does not defragment")

@@ -16,6 +16,7 @@ from itertools import permutations
 from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
 from tests.simulator.client import Stream
 from tests.simulator.cluster import CLIENTS, MACHINES, Cluster
+from tests.simulator.disk import PLENTY_BYTES
 from tests.simulator.machine import Machine
 from tests.simulator.surroundings import Surroundings
 
@@ -352,17 +353,26 @@ class Faults:
     def full_disk(self, fault: Fault) -> None:
         self._until_mended(fault, "is_full")
 
+    def small_disk(self, fault: Fault) -> None:
+        """Leave up to four log segments free, so that the autopilot's work may or may not fit."""
+        machine = self._victim(fault)
+        machine.disk.leave_free(int(4 * fault.amount**2 * machine.segment_bytes))
+        self._mend_later(fault, "size_bytes", PLENTY_BYTES)
+
     def broken_disk(self, fault: Fault) -> None:
         """Whatever is written fails."""
         self._until_mended(fault, "is_broken")
 
     def _until_mended(self, fault: Fault, what: str) -> None:
+        setattr(self._victim(fault).disk, what, True)
+        self._mend_later(fault, what, False)
+
+    def _mend_later(self, fault: Fault, what: str, sound: object) -> None:
         machine = self._victim(fault)
-        setattr(machine.disk, what, True)
         machine.disk_fails_until = max(machine.disk_fails_until, self._cluster.world.now + fault.seconds)
 
         def undo() -> None:
-            setattr(machine.disk, what, False)
+            setattr(machine.disk, what, sound)
             self._start(machine)
 
         self._undo(fault, undo)
@@ -385,6 +395,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "disk emptied": (3, Faults.lose_disk),
     "disk rolled back": (3, Faults.roll_disk_back),
     "disk damaged": (0, Faults.damage_disk),  # only `plan` adds it, for the autopilot
+    "small disk": (0, Faults.small_disk),  # likewise
     "stutters": (4, Faults.stutter),
     "starved": (8, Faults.starve),
     "applying stalls": (6, Faults.stall),

@@ -21,6 +21,7 @@ OF_LOST_DATA = (
     b"has lost what it had acknowledged",
     b"may have lost entries",
     b"has already been bootstrapped",
+    b"has founded a cluster while no peer answered, but theirs was restored",
     b"is corrupt at offset 0",
     b"not a bbolt database",
 )

@@ -104,10 +104,25 @@ TINY: Sequence[Limits] = (
 )
 
 
+def tiny(*names: str) -> Limits:
+    """Return the tiny values of these limits, and of the others in their groups."""
+    groups = [group for group in TINY if group.keys() & set(names)]
+    return {name: value for group in groups for name, value in group.items()}
+
+
+def of_small_disks(segment_bytes: int) -> Limits:
+    """Scale what a member reserves on its disk to the simulated log's segments."""
+    return {
+        "cluster.datadir.SEGMENT_BYTES": segment_bytes,
+        "storage._free_space.SEGMENT_BYTES": segment_bytes,
+        "storage.bolt.database.GROW_BYTES": segment_bytes // 4,
+    }
+
+
 @cache
 def real() -> Limits:
     """The values that ship. The first call must come before any `apply`."""
-    names = (name.rpartition(".") for group in TINY for name in group)
+    names = (name.rpartition(".") for group in (*TINY, of_small_disks(0)) for name in group)
     return {f"{module}.{name}": getattr(import_module(f"pyetcd.{module}"), name) for module, _, name in names}
 
 

@@ -40,7 +40,7 @@ from pyetcd.peer import wire as peer_wire
 from pyetcd.server import run
 from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
-from tests.simulator import limits
+from tests.simulator import limits, space_rules
 from tests.simulator.cluster import Watched
 from tests.simulator.surroundings import RUNNING, current
 from tests.simulator.threads import Appender, Threads
@@ -96,6 +96,7 @@ def install(level: str = "warn") -> None:
     HealingHost.failed = _failed  # type: ignore[method-assign]
     run.open_member = _open_member  # type: ignore[attr-defined]
     space.compact_at = _compact_once_seen  # type: ignore[attr-defined]
+    space_rules.install()
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
     run.Member = _member  # type: ignore[attr-defined, assignment, misc]
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)

@@ -119,6 +119,8 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _growing(plan, choice, seconds)
     elif choice.random() < 0.08:
         plan = _throttled(plan, choice, seconds)
+    if "model" in plan.loads and choice.random() < 0.3:
+        plan = _with_late_watchers(plan)
     return _piloted(plan, choice, seconds) if is_piloted else plan
 
 
@@ -163,26 +165,51 @@ def _throttled(plan: Plan, choice: random.Random, seconds: float) -> Plan:
     return replace(plan, schedule=[*plan.schedule[::8], bursts])
 
 
+def _with_late_watchers(plan: Plan) -> Plan:
+    """The same world, in which compactions meet watchers that catch up slowly, and whose streams fill."""
+    slow = limits.tiny(
+        "api.server.STREAM_BACKLOG_BYTES",
+        "member.memory_shares.RESPONSE_SHARE",  # or the hub would send ahead all that they need
+        "mvcc.watch.catchup.SLICE_CHANGES",
+        "mvcc.watch.catchup.ADMIT_PER_TURN",
+    )
+    return replace(
+        plan,
+        limits={**plan.limits, **slow},
+        loads=plan.loads | {"late watchers"},
+        own_settings=[{**own, "memory_budget_bytes": MEMORY_BUDGET_BYTES_MIN} for own in plan.own_settings],
+        turns_seconds=[max(seconds, 2e-4) for seconds in plan.turns_seconds],
+    )
+
+
 def _order(choice: random.Random) -> tuple[int, ...]:
     return tuple(choice.sample(range(MACHINES), MACHINES))
 
 
 def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
-    """The same world, in which members lose their data more often, and quotas are reached more often."""
+    """The same world, in which members lose their data more often, and quotas and disks fill up."""
     kinds = choice.choices(("disk emptied", "disk rolled back", "disk damaged"), k=8)
     losses = [
         faults.Fault(choice.random() * seconds, kind, _order(choice), 2.0, choice.random()) for kind in kinds
     ]
     has_quotas = plan.value_bytes_max <= 500 and choice.random() < 0.6
+    shortages = [
+        faults.Fault(
+            choice.random() * seconds / 2, "small disk", _order(choice), 15.0, choice.random(), moment
+        )
+        for moment in ("", "loss")
+        if choice.random() < 0.5
+    ]
     return replace(
         plan,
+        limits={**plan.limits, **limits.of_small_disks(plan.segment_bytes)},
         size=max(plan.size, 3),
         settings={**plan.settings, "autopilot": True},
         own_settings=[
             {**own, "quota_backend_bytes": choice.randrange(*QUOTAS_BYTES) if has_quotas else 0}
             for own in plan.own_settings
         ],
-        schedule=[*plan.schedule, *losses],
+        schedule=[*plan.schedule, *losses, *shortages],
     )
 
 

@@ -160,7 +160,15 @@ class Run:
             self.holders += [Holder(around, machines, number) for number in range(3)]
         if "model" in loads:
             bytes_max = self.plan.value_bytes_max
-            self.modelled = Modelled(around, machines, self._choice, self.first, bytes_max, self._watched)
+            self.modelled = Modelled(
+                around,
+                machines,
+                self._choice,
+                self.first,
+                bytes_max,
+                self._watched,
+                overtakes="late watchers" in loads,
+            )
             busy.append(self.modelled)
         busy += [*self.clients, *self.holders]
         busy += [Echo(around, cluster)] if "echo" in loads else []

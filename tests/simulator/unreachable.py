@@ -184,9 +184,9 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true(
         "member/client_requests/writes.py",
         EMBEDDED,
-        "if answer is not None and unheard is not None:",
+        "elif unheard is not None:",
         "if unheard is not None:",
-        "if unheard is not None and not future.cancelled() and future.exception() is None:",
+        "if unheard is not None and outcome.results:",
     ),
 )
 

@@ -41,6 +41,7 @@ class Modelled:
 
     `compactable` returns the revision up to which all other oracles allow a compaction. With it, the clients
     compact right behind their large changes, which is when a member is most likely to fail its watchers.
+    With `overtakes`, one client also compacts while its own watchers catch up.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class Modelled:
         first_revision: int,
         value_bytes_max: int,
         compactable: Callable[[], int] | None = None,
+        overtakes: bool = False,
     ) -> None:
         self.is_stopped = False
         self.compactable = compactable
@@ -80,6 +82,8 @@ class Modelled:
         ]
         groups = [writers.pop(choice.randrange(len(writers)))]
         groups += [group for group in writers + others if choice.random() < SHARE]
+        if overtakes:
+            groups.append([(partial(watching.overtaken, self._compact_now), 1.0), (loads.anything, 0.2)])
         self._clients = [
             (work, pause * choice.choice((0.5, 1, 2))) for group in groups for work, pause in group
         ]
@@ -156,11 +160,17 @@ class Modelled:
         if self.compactable is None or not self._compacts:
             return
         wanted, pause_seconds = self._judge.chronicle.newest + 2, 0.0005
-        while (revision := min(self.seen, self.compactable())) < wanted:
+        while min(self.seen, self.compactable()) < wanted:
             if pause_seconds > LOOK_SECONDS:
                 return
             await asyncio.sleep(pause_seconds)
             pause_seconds *= 1.3
+        await self._compact_now()
+
+    async def _compact_now(self) -> None:
+        if self.compactable is None:
+            return
+        revision = min(self.seen, self.compactable())
         request = CompactionRequest(revision=revision, physical=self._choice.random() < 0.2)
         address = self._judge.any_machine().client_address
         await unary(self._around, address, KV + "Compact", request, CompactionResponse, 1.0)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
+from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
 from pyetcd.api.services.watch import OVERRUN
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
@@ -17,11 +18,13 @@ from tests.clusters.history import Violation
 from tests.simulator.client import UNAVAILABLE, CallFailed
 from tests.simulator.machine import Machine
 from tests.simulator.modelled.calls import WATCH, Call, is_circumstantial, together
+from tests.simulator.modelled.causes import PREFIX
 from tests.simulator.modelled.drawing import LARGE, MANY, Drawing, end_of
 from tests.simulator.modelled.judge import Judge
 from tests.simulator.modelled.watch_judge import WatchJudge
 
 WATCHERS_MAX = 8  # on a stream whose watchers come and go
+OVERTAKEN_WATCHERS = 16
 REFUSALS = 100
 HITCH_EVENTS = 10  # a response with more takes a prompt client a moment
 HITCH_SECONDS = 0.1
@@ -95,6 +98,9 @@ class Watching:
         while world.now < end and stream.is_served and not self.is_stopped:
             act()
             await asyncio.sleep(2 * pause_seconds * self._choice.random())
+        self._leave(stream)
+
+    def _leave(self, stream: WatchStream) -> None:
         if not self.is_stopped:
             stream.close()
             self._open.pop(stream).cancel()
@@ -163,6 +169,33 @@ class Watching:
         if draw.chance(0.5):
             stream.on_events = hitch
         await self.keep(stream, lambda: None, 1.0)
+
+    async def overtaken(self, compact: Callable[[], Awaitable[None]]) -> None:
+        """Keep starting watchers of the history while a compaction is on its way.
+
+        It finds them waiting for a round, in one, or stalled, and the last ones come too late.
+        """
+        stream, draw = self.open(), self._draw
+        await asyncio.sleep(LOOK_SECONDS)
+        unread_seconds = self._choice.choice((0.0, 0.0, 0.5, PATIENCE_SECONDS + 1))
+        if unread_seconds:
+            stream.call.dawdle(unread_seconds)
+
+        async def create() -> None:
+            pause_seconds = self._choice.choice((0.0005, 0.002, 0.005))
+            for _ in range(OVERTAKEN_WATCHERS):
+                if stream.is_served:
+                    request = WatchCreateRequest(key=PREFIX, range_end=end_of(PREFIX))
+                    request.start_revision, request.prev_kv = (
+                        min(draw.revision(), draw.revision()),
+                        draw.chance(0.5),
+                    )
+                    stream.create(request)
+                await asyncio.sleep(pause_seconds * self._choice.random())
+
+        await together(create(), compact())
+        await asyncio.sleep(unread_seconds + 0.5)
+        self._leave(stream)
 
     async def large(self) -> None:
         """Watch the large values, mostly in fragments."""
