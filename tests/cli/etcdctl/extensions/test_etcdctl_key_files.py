@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -72,3 +73,16 @@ def test_a_failed_export_keeps_the_earlier_file(ctl: Etcdctl, client: pyetcd.Cli
         assert ran.code == 1
         assert cause in ran.err
     assert [each.read_text() for each in tmp_path.iterdir()] == ["earlier"]
+
+
+def test_a_password_prompt_stays_out_of_piped_data(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    client.put("a", "b")
+    assert ctl("export", "--format=yaml", "--user=root", stdin=b"secret\n").text == "a: b\n"
+    snapshot = ctl("snapshot", "save", "-", "--user=root", stdin=b"secret\n").out
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+
+
+def test_an_import_from_a_pipe_says_where_the_password_goes(ctl: Etcdctl) -> None:
+    ran = ctl("import", "--user=root", stdin=b"a=1\n")
+    assert ran.code == 128
+    assert b"ETCDCTL_PASSWORD" in ran.err

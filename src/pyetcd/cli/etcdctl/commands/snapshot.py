@@ -11,7 +11,7 @@ import os
 import sys
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, redirect_stdout
 
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
@@ -34,9 +34,11 @@ READER = "v3/maintenance.go"
 def save(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "snapshot save expects one argument <filename>")
-    settings = Settings(call)
-    deadline = Deadline(settings.command_timeout if call.flags["command-timeout"].changed else None)
     path = call.args[0]
+    # A password prompt must not become part of the data.
+    with redirect_stdout(sys.stderr if path == "-" else sys.stdout):
+        settings = Settings(call)
+    deadline = Deadline(settings.command_timeout if call.flags["command-timeout"].changed else None)
     if path == "-" and sys.stdout.isatty():
         raise Exit(
             BAD_ARGS, "standard output is a terminal: redirect it, or name a file (./- for one called -)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, redirect_stdout
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
@@ -20,6 +20,7 @@ from pyetcd.cli.etcdctl.extensions.planned_changes import show_changes, write_ch
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, emit_bytes
 from pyetcd.cli.etcdctl.session import raw
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INVALID_INPUT, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.snapshots import SnapshotFile
@@ -37,9 +38,10 @@ def export_keys(call: Invocation) -> None:
     prefix = raw(call.args[0]) if call.args else b""
     path = call.args[1] if len(call.args) == 2 else "-"
     format = _format_flag(call) or format_of_name(path)
+    settings = _settings(call)
     if format is None:
-        format = "yaml" if call.text("write-out") == "yaml" else "etcd"
-    with connected(call) as (client, _):
+        format = "yaml" if settings.format == "yaml" else "etcd"
+    with connected(call, settings=settings) as (client, _):
         cursor = Cursor(client, prefix)
         if cursor.restricted:
             warn_restricted()
@@ -89,8 +91,11 @@ def _save(export: Work[bytes], path: str) -> int:
 
 def import_keys(call: Invocation) -> None:
     items = _read(call)
+    settings = _settings(call)
+    if settings.username and not settings.password and call.args in ([], ["-"]):
+        raise Exit(BAD_ARGS, "standard input holds the keys, so give the password in ETCDCTL_PASSWORD")
     written = Written(0, [], 0)
-    with connected(call) as (client, printer):
+    with connected(call, settings=settings) as (client, printer):
         changes = _plan(client, items)
         if not isinstance(printer, JsonPrinter):
             show_changes(changes, with_diff=call.on("diff"))
@@ -146,6 +151,12 @@ def _plan(client: Client, items: dict[bytes, bytes]) -> list[Change]:
 
 def _excess_bytes(change: Change) -> int:
     return max(0, len(change.key) + len(change.new or b"") - WRITE_BYTES)
+
+
+def _settings(call: Invocation) -> Settings:
+    """Read the settings. A password prompt goes to standard error, or it would become part of the data."""
+    with redirect_stdout(sys.stderr):
+        return Settings(call)
 
 
 def _format_flag(call: Invocation) -> str | None:
