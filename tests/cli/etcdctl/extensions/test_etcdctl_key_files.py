@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -86,3 +87,14 @@ def test_an_import_from_a_pipe_says_where_the_password_goes(ctl: Etcdctl) -> Non
     ran = ctl("import", "--user=root", stdin=b"a=1\n")
     assert ran.code == 128
     assert b"ETCDCTL_PASSWORD" in ran.err
+
+
+def test_an_export_to_a_descriptor_keeps_what_its_file_holds(
+    ctl: Etcdctl, client: pyetcd.Client, tmp_path: Path
+) -> None:
+    client.put("a", "b")
+    path = tmp_path / "collected"
+    path.write_text("earlier: kept\n")
+    with path.open("a") as file:
+        ctl("export", "a", f"/proc/{os.getpid()}/fd/{file.fileno()}", "--format=yaml")
+    assert path.read_text() == "earlier: kept\na: b\n"

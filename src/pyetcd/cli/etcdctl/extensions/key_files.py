@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable
 from contextlib import closing, redirect_stdout
@@ -30,6 +31,8 @@ from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.editing import refuse_kubernetes
 from pyetcd.explore.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, format_of_name
 from pyetcd.logs.gotext import os_error
+
+_DESCRIPTOR = re.compile(r"/dev/(stdout|stderr)|/(dev|proc/\w+)/fd/\d+")
 
 
 def export_keys(call: Invocation) -> None:
@@ -77,9 +80,11 @@ def _copy(export: Work[bytes], write: Callable[[bytes], object]) -> int:
 
 def _save(export: Work[bytes], path: str) -> int:
     """Write an export to a path, and return the number of its keys. A failure leaves a file unchanged."""
+    is_special = os.path.exists(path) and not os.path.isfile(path)
     try:
-        if os.path.exists(path) and not os.path.isfile(path):  # a pipe or a device must not be replaced
-            with open(path, "wb") as stream:
+        # Never replace a pipe, a device, or a file to which the shell has redirected a descriptor.
+        if is_special or _DESCRIPTOR.fullmatch(path):
+            with open(path, "ab") as stream:
                 return _copy(export, stream.write)
         with closing(SnapshotFile(os.path.realpath(path))) as target:
             count = _copy(export, target.file.write)
