@@ -1,7 +1,9 @@
 """Keys, transactions and administration on a healthy server."""
 
+import copy
 import hashlib
 import itertools
+import pickle
 import time
 import tomllib
 from pathlib import Path
@@ -272,3 +274,10 @@ def test_a_transaction_whose_operations_were_discarded_warns(other):
     assert other.txn(kept)
     del kept
     assert not other.txn(check)
+
+
+def test_a_transaction_can_be_pickled_and_copied(other):
+    read = get("k")
+    transaction = when(version("k") == 0).then(when().then(put("k", "v"))).otherwise(read)
+    assert other.txn(pickle.loads(pickle.dumps(transaction)))
+    assert other.txn(copy.deepcopy(transaction))[read].first.text == "v"

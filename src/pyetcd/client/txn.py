@@ -244,6 +244,13 @@ class Txn(Operation[TxnResult]):
         writes = any(operation.writes for operation in success + failure)
         super().__init__(_TXN, request, lambda data: _txn_result(data, success, failure), writes)
 
+    def __reduce__(self) -> tuple[type[Txn], tuple[bytes, _Branch, _Branch]]:
+        return type(self), (self._conditions, self._success, self._failure)
+
+    def __deepcopy__(self, memo: object) -> Txn:
+        """Keep the operations' identities, by which their results are looked up."""
+        return self
+
     def then(self, *operations: Operation[object]) -> Txn:
         """Return a copy that also runs `operations` if all conditions hold."""
         return self._extended(cast(_Branch, operations), ())
