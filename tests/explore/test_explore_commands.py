@@ -130,3 +130,9 @@ def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> N
         assert b"outside the archive's window" in ctl("revert", "b", "--to-time=1h").err
         assert b"Z.\nThat is revision 2 in timeline " in ctl("revert", "b", when).err
         assert contents(client) == {b"a/1": b"old", b"b": b"old"}
+
+
+def test_revert_warns_about_a_prefix_that_has_no_keys(client: Client, ctl: Etcdctl) -> None:
+    revision = f"--to-revision={client.put('app/a', '1').revision}"
+    assert ctl("revert", "app/", revision).err == b""
+    assert ctl("revert", "/app/", revision).err == b'Warning: no key starts with "/app/", now or then.\n'

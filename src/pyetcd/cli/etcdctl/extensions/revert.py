@@ -20,6 +20,7 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import KeyValue
 from pyetcd.explore import Change, RevertPlan, RevisionGone, Span, Written, key_text
+from pyetcd.explore.cursor import Cursor
 
 
 def revert(call: Invocation) -> None:
@@ -36,6 +37,8 @@ def revert(call: Invocation) -> None:
         if call.on("restore-expired"):
             plan = explore.with_expired(plan)
         changes, expired = plan.changes, plan.expired
+        if not (changes or expired or Cursor(client, prefix).total):
+            print(f'Warning: no key starts with "{key_text(prefix)}", now or then.', file=sys.stderr)
         if not isinstance(printer, JsonPrinter):
             _show(changes, expired, call.on("diff"))
         written = Written(0, [], 0) if call.on("dry-run") else _write(client, plan)
