@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import random
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
+from pyetcd._native import sums_of
 from pyetcd.storage.bolt import Database, DatabaseCorrupt, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.storage.bolt import page as pages
 from pyetcd.storage.files import OsFiles
@@ -100,6 +102,28 @@ def test_a_page_that_changes_while_it_is_pinned_is_not_read_into_an_image(
     assert free
     assert pin.read(0, pin.size) == whole
     pin.close()
+    database.close()
+
+
+def test_a_read_that_outlasts_its_pin_does_not_count_as_damage(
+    good: tuple[dict[str, bytes], list[Content]], tmp_path: Path
+) -> None:
+    """A backup is cancelled while its thread waits for the disk, and commits reuse its pages."""
+    files, _ = good
+    database = Database.open(OsFiles(), str(place(tmp_path, files)), grow_bytes=GROW)
+    pin = database.pin()
+
+    def overtaken(data: bytes, size: int) -> object:
+        if database.free.readers:
+            pin.close()
+            for value in (b"a", b"b", b"c"):
+                change(database, {b"key": {b"%06d_key" % n: value * 200 for n in range(900)}})
+        return sums_of(data, size)
+
+    slow_thread = mock.patch("pyetcd.storage.bolt.database.sums_of", overtaken)
+    with slow_thread, pytest.raises(ValueError, match="closed during the read"):
+        pin.read(0, pin.size)
+    assert database.pages.damage is None
     database.close()
 
 

@@ -490,6 +490,8 @@ class Pin:
         assert sums is not None
         for page_id, found in enumerate(sums_of(data, size)[: len(data) // size], begin // size):
             if not self._unreached[page_id] and sums[page_id] != found:
+                if self._closed:  # by a cancelled caller, so a commit may have reused the page
+                    raise ValueError("the pin was closed during the read")
                 raise pages.corrupt(page_id, CHANGED)
 
     def buckets(self) -> list[bytes]:
