@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,9 +14,12 @@ from pyetcd.cluster.datadir import DataDir, Forgotten
 from pyetcd.cluster.identity import Identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.cluster.side_files import condemn_database, why_barred
+from pyetcd.peer.calls import INCARNATION
+from pyetcd.storage.bolt import Database
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import configured, put, serving
+from tests.storage.bolt_disk import change
 
 FILES = UnsyncedFiles()
 STALE = Incarnation(ADOPTED)
@@ -100,3 +104,24 @@ def test_a_database_that_differed_is_refused_until_it_is_replaced(place: DataDir
     Path(place.database).write_bytes(sound)
     serve(place)
     assert not Path(place.forgotten).exists()
+
+
+def test_a_member_that_gave_way_starts_once_another_program_has_written_its_database(tmp_path: Path) -> None:
+    """Go etcd ignores the marker, continues the same log, and may take writes."""
+    place = DataDir(str(tmp_path))
+
+    async def give_way() -> None:
+        async with serving(configured(tmp_path), FILES, InPlace(), failures=[]) as member:
+            await member.publish()
+            member.incarnation_guard.record()
+            headers = [("x-server-from", "7"), (INCARNATION.lower(), STALE.text)]
+            member.incarnation_guard.refusal(SimpleNamespace(headers=headers))
+
+    run(give_way())
+    for _ in range(2):
+        with pytest.raises(Forgotten, match="gives way"):
+            serve(place)
+    database = Database.open(FILES, place.database)
+    change(database, {b"other": {b"key": b"value"}})
+    database.close()
+    serve(place)

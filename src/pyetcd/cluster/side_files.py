@@ -4,6 +4,7 @@ A restore may replace `snap` and `wal`, and leave the rest of `member`. So:
 
 * `identity` names the log beside which it was written. Beside another log, no side file counts.
 * A `forgotten` that blames the database has a checksum of its meta pages, and counts only for that database.
+  So has that of an empty member that gave way, because Go etcd may take writes there afterwards.
 """
 
 from __future__ import annotations
@@ -63,8 +64,11 @@ def why_doubted(files: Files, place: DataDir) -> str | None:
 
 
 def condemn_database(files: Files, place: DataDir, why: str) -> None:
-    """Refuse later starts until the database, which must be closed, has been replaced."""
-    if not files.exists(place.forgotten):
+    """Refuse later starts until the database, which must be closed, has been replaced.
+
+    A marker with another reason stays as it is.
+    """
+    if datadir.why_forgotten(files, place) in (None, why):
         datadir.note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
 
 

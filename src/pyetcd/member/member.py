@@ -19,7 +19,7 @@ from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.heirs import is_meant_to_vote
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
-from pyetcd.cluster.side_files import condemn_database
+from pyetcd.cluster.side_files import GaveWay, condemn_database
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_promote import finish_healing
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
@@ -358,7 +358,7 @@ class Member:
             self.store,
             self.calls,
             self.corruption,
-            leave=self._differs,
+            leave=self._end_at_once,
             raise_alarm=self.writes.raise_corrupt,
         )
         self.trial = Trial(
@@ -571,11 +571,9 @@ class Member:
     def _end_at_once(self, error: BaseException) -> None:
         """End the member, and acknowledge nothing in the turns until it has stopped."""
         self.consensus.stop()
+        if isinstance(error, (Inconsistent, GaveWay)):
+            self._difference = str(error)
         self._on_failure(error)
-
-    def _differs(self, error: Inconsistent) -> None:
-        self._difference = str(error)
-        self._end_at_once(error)
 
     def _segment_named(self) -> None:
         """Called in a worker thread. Appends to a new log segment count as durable once it has its name."""
