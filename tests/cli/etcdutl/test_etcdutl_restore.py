@@ -14,7 +14,7 @@ import pytest
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.cluster.bootstrap import read_metadata
-from pyetcd.cluster.datadir import DataDir, DataDirError, note_seen_cluster, prepare
+from pyetcd.cluster.datadir import DataDir, DataDirError, move_aside, note_seen_cluster, prepare
 from pyetcd.proto.rpc_pb2 import (
     MemberListRequest,
     MemberListResponse,
@@ -173,6 +173,16 @@ def test_it_restores_where_a_member_has_waited_without_data(utl: Utl, made: Made
     note_seen_cluster(OsFiles(), DataDir(str(tmp_path / "data")))
     assert utl("snapshot", "restore", str(made.path), "--data-dir=data").code == 0
     assert utl("check", "--data-dir=data").code == 0
+
+
+def test_it_restores_beside_the_files_that_a_healing_has_kept(utl: Utl, made: Made, tmp_path: Path) -> None:
+    flags = "--data-dir=data", "--wal-dir=log"
+    assert utl("snapshot", "restore", str(made.path), *flags).code == 0
+    move_aside(OsFiles(), DataDir(str(tmp_path / "data"), str(tmp_path / "log")), 7)
+    kept = set(tree(tmp_path))
+    assert utl("snapshot", "restore", str(made.path), *flags).code == 0
+    assert utl("check", *flags).code == 0
+    assert kept < set(tree(tmp_path))
 
 
 def test_without_a_data_dir_the_name_gives_one(utl: Utl, made: Made, tmp_path: Path) -> None:

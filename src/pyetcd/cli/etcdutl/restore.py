@@ -41,7 +41,7 @@ from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.streaming import StreamedFile
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
-from pyetcd.storage.wal.segments import OF_THE_FILE_SYSTEM
+from pyetcd.storage.wal.segments import ASIDE, OF_THE_FILE_SYSTEM
 
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
@@ -173,11 +173,12 @@ class Restoration:
         return CannotRestore(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
-        """Whether it holds no more than a newly mounted volume does, beside a waiting member's mark."""
+        """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
         try:
-            return set(self._files.listdir(directory)) <= {*OF_THE_FILE_SYSTEM, SEEN_CLUSTER}
+            names = self._files.listdir(directory)
         except OSError:
             return False
+        return all(name in (*OF_THE_FILE_SYSTEM, SEEN_CLUSTER) or ASIDE in name for name in names)
 
     def _make_directory(self, path: str) -> None:
         """Create the directory and its missing parents, and sync their entries."""
