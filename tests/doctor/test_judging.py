@@ -112,6 +112,7 @@ def beside_an_unstarted_founder(metrics: str) -> dict[str, Finding]:
 
 def test_no_command_runs_that_would_discard_another_copy() -> None:
     found = beside_an_unstarted_founder('pyetcd_other_copy{Remote="3"} 1')
+    assert "start" not in str(found["quorum"]).lower()
     assert found["copies"].summary.startswith("m3 holds another copy")
     assert found["copies"].cure[-1] == "# To discard its data: etcdctl member replace m3 --old-id 3"
     assert all(line.startswith("#") for finding in found.values() for line in finding.cure)

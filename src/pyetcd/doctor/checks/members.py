@@ -28,14 +28,17 @@ _LOST = (
 def quorum(observed: Observed) -> Iterator[Finding]:
     voters = observed.voters
     absent = [seen for seen in voters if not observed.takes_part(seen)]
-    evidence = tuple(map(absence, absent))
+    evidence = tuple(_why_absent(observed, seen) for seen in absent)
     needed = len(voters) // 2 + 1
     margin = len(voters) - len(absent) - needed
     has_unknown = any(observed.presence(seen) == "unknown" for seen in absent)
     # If a majority responds here, then the silence of another member is hardly due to a tunnel.
     sees_too_few = has_unknown and sum(seen.serves for seen in voters) < needed
     if not any(seen.status for seen in observed.members):
-        cure = ("# Check --endpoints and the TLS flags, and whether the members run.",)
+        cure = (
+            "# Check --endpoints and the TLS flags, and whether the members run.",
+            "# A member that has started without a quorum does not respond. Its log says what it waits for.",
+        )
         yield Finding("quorum", "critical", "No member responds.", evidence, cure)
     elif not any(seen.serves or (seen.member.is_learner and seen.knows_leader) for seen in observed.members):
         summary = "The cluster has no quorum, so it serves no writes."
@@ -53,6 +56,8 @@ def quorum(observed: Observed) -> Iterator[Finding]:
         lost = [seen for seen in lost if not _witnesses_of_copy(observed, seen)]  # see `copies`
         cures = [*_possible_copies(lost), *replacing(observed, lost)]
         advice = "# Start the member, or mend its network." + " If its data is lost or damaged:" * bool(lost)
+        if all(_witnesses_of_copy(observed, seen) for seen in absent):
+            advice = "# Decide which copy of the data to keep."
         yield Finding("quorum", "warning" if margin else "critical", summary, evidence, (advice, *cures))
     elif not margin:
         severity: Severity = "note" if len(voters) == 1 else "warning"
@@ -75,6 +80,12 @@ def copies(observed: Observed) -> Iterator[Finding]:
                 f"# To discard its data: {replacement(seen)}",
             )
             yield Finding("copies", "critical", summary, evidence, cure)
+
+
+def _why_absent(observed: Observed, seen: Seen) -> str:
+    if _witnesses_of_copy(observed, seen):
+        return f"{seen.name} was refused, because it holds another copy of the data"
+    return absence(seen)
 
 
 def _witnesses_of_copy(observed: Observed, holder: Seen) -> list[Seen]:
