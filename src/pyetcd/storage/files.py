@@ -21,8 +21,7 @@ import os
 import stat
 import struct
 import sys
-from collections.abc import Sequence
-from functools import cached_property
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from pyetcd._native import Map, fallocate, write_back
@@ -152,6 +151,9 @@ def named(error: OSError, path: str) -> OSError:
 class OsFiles:
     """The operating system's `Files`. Without open file description locks, the WAL uses flock."""
 
+    # What each pipe has held. A second read would find nothing, or wait for another writer.
+    _pipes: Mapping[str, bytes] = {}
+
     def open(
         self,
         path: str,
@@ -271,13 +273,8 @@ class OsFiles:
         finally:
             self.close(fd)
         if stat.S_ISFIFO(status.st_mode):
-            self._pipes[path] = data
+            self._pipes = {**self._pipes, path: data}
         return data
-
-    @cached_property
-    def _pipes(self) -> dict[str, bytes]:
-        """What each pipe has held. A second read would find nothing, or wait for another writer."""
-        return {}
 
     def exists(self, path: str) -> bool:
         return os.path.lexists(path)
