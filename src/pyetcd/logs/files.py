@@ -57,7 +57,7 @@ class File:
         self._rotation = rotation
         self._limit_bytes = rotation.max_megabytes << 20 if rotation is not None else 0
         self._gzip: subprocess.Popen[bytes] | None = None
-        if rotation is not None:
+        if rotation is not None and not private:  # an audit log must not miss its volume unnoticed
             _make_folder(path)
         self._fd = _open(path, _FOR_ALL if rotation is None and not private else _FOR_ITS_OWNER)
         self._size_bytes = os.fstat(self._fd).st_size
