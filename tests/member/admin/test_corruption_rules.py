@@ -302,6 +302,15 @@ def test_the_minority_is_blamed_for_a_compaction(answers: list[Told], blamed: li
     assert set(compared.asked) == {8}, "older ones need not be looked at"
 
 
+@pytest.mark.parametrize("check", [Corruption.check_for_ever, Corruption.check_compactions_for_ever])
+def test_a_check_that_was_asked_for_raises_its_alarm_after_one_interval_as_etcd_does(check) -> None:
+    compared = Compared(told(7), told(8))
+    compared.of_compactions = {8: [told(6, 4), told(9, 4)]}
+    with pytest.raises(TimeoutError):
+        run(asyncio.wait_for(check(compared.corruption, 1.0), 1.1))  # in virtual time
+    assert compared.alarms == [3]
+
+
 def test_an_older_compaction_is_looked_at_when_not_all_tell_of_the_latest() -> None:
     compared = Compared(told(7), told(7))
     compared.of_compactions = {8: [told(6, 4), CallFailed("refused")], 4: [told(5, 1), told(9, 1)]}

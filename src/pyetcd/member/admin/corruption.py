@@ -21,6 +21,7 @@ check turns the initial one off, as in etcd, unless that is configured too (`Ser
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -277,15 +278,15 @@ class Corruption:
             if not self._is_leader() or not self._others():
                 continue
             try:
-                await self.check()
+                await self.check(every_seconds)
             except (EtcdError, *UNREADABLE) as error:  # tried again
                 _log.warn("failed to check hash KV", {"error": _text_of(error)})
 
-    async def check(self) -> None:
+    async def check(self, every_seconds: float = math.inf) -> None:
         """Compare all members with this one, the leader. At most one alarm is raised."""
         blamed = await self._blamed()
         if blamed and blamed[0] != self._cluster.local_id:  # our own mismatch already took two hashes
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(_pause_within(every_seconds))
             again = await self._blamed()
             blamed = [id for id in blamed if id in again]
         if blamed:
@@ -353,9 +354,9 @@ class Corruption:
         while True:
             await asyncio.sleep(every_seconds)
             if self._is_leader() and self._others():
-                await self.check_compactions()
+                await self.check_compactions(every_seconds)
 
-    async def check_compactions(self) -> None:
+    async def check_compactions(self, every_seconds: float = math.inf) -> None:
         """Compare the hashes of compactions, the latest first, until all members have answered for one."""
         fields = {"local-member-id": self._id, "timeout": duration(self._timeout_seconds)}
         _log.info("starting compact hash check", fields)
@@ -365,7 +366,7 @@ class Corruption:
         for number, own in enumerate(unchecked, 1):
             holders = await self._holders(own)
             if len(holders) > 1 and own.certain:
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(_pause_within(every_seconds))
                 holders = await self._holders(own)
             if self._is_settled(own, holders):
                 count = number
@@ -545,6 +546,11 @@ class Corruption:
             "local-member-compact-revision": own.compact_revision,
             "local-member-hash": own.hash,
         }
+
+
+def _pause_within(every_seconds: float) -> float:
+    """Return the delay before a repeated check confirms a mismatch. etcd alarms within one interval."""
+    return min(AGAIN_SECONDS, every_seconds / 60)
 
 
 def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
