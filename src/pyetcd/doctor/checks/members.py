@@ -35,7 +35,7 @@ def quorum(observed: Observed) -> Iterator[Finding]:
     # If a majority responds here, then the silence of another member is hardly due to a tunnel.
     sees_too_few = has_unknown and sum(seen.serves for seen in voters) < needed
     if not any(seen.status for seen in observed.members):
-        cure = (
+        cure: tuple[str, ...] = (
             "# Check --endpoints and the TLS flags, and whether the members run.",
             "# A member that has started without a quorum does not respond. Its log says what it waits for.",
         )
