@@ -44,7 +44,8 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     pod = site.kubelet.pods["store-0"]
     site.until(lambda: "round_trip_time" in (pod.get("metrics", "/metrics") or ""), "its first probe")
     exported = pod.get("metrics", "/metrics") or ""
-    later = {"up", "pyetcd_wire_refusals_total"}  # from Prometheus, and after the first refusal
+    # The first comes from Prometheus, and the others with a refusal.
+    later = {"up", "pyetcd_wire_refusals_total", "pyetcd_writes_refused_since_timestamp_seconds"}
     for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text()).values():
         for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - later:
             assert f"# TYPE {metric.removesuffix('_bucket')} " in exported
