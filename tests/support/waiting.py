@@ -1,0 +1,37 @@
+"""Polls for a condition that no event announces.
+
+The default limit only ends a test that hangs. A test whose condition would also come true for a wrong reason,
+such as a later timeout of the product, passes a shorter limit.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+HANG_SECONDS = 60.0
+
+Result = TypeVar("Result")
+
+
+def until(
+    condition: Callable[[], Result],
+    what: str = "the condition holds",
+    seconds: float = HANG_SECONDS,
+    *,
+    pause_seconds: float = 0.01,
+    details: Callable[[], object] = str,
+) -> Result:
+    """Call `condition` until its result is true, and return that result.
+
+    After `seconds`, raise an AssertionError that shows `what` was expected, and `details()`, such as a log.
+    """
+    deadline = time.monotonic() + seconds
+    while True:
+        result = condition()
+        if result:
+            return result
+        if time.monotonic() >= deadline:
+            raise AssertionError(f"not within {seconds} s: {what}\n{details()}".rstrip())
+        time.sleep(pause_seconds)
