@@ -34,8 +34,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from tests.direct_storage import close_now
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd
+from tests.support.direct_storage import close_now
 
 KEYS = 1_000_000
 OVERWRITTEN = 500_000

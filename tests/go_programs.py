@@ -12,7 +12,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from tests.missing import is_waived, missing
+from tests.support.missing import is_waived, missing
 
 REPOSITORY = Path(__file__).parents[1]
 BUILT = REPOSITORY / "build" / "go"

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.missing import missing
+from tests.support.missing import missing
 
 ROOT = Path(__file__).parents[1]
 compiled = runpy.run_path(str(ROOT / "scripts" / "compile.py"))

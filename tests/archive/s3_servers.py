@@ -23,8 +23,8 @@ from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.stores import open_store
 from tests.archive.archive_tools import SECONDS
 from tests.clusters.cluster import until
-from tests.conda_programs import conda_program
-from tests.ports import free_port
+from tests.support.conda_programs import conda_program
+from tests.support.ports import free_port
 
 BUCKET = "backups"
 

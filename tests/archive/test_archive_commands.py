@@ -23,7 +23,7 @@ from tests.archive.made_timelines import Made, put
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import GO, OURS
 from tests.interop.servers import Etcd
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 QUICK = {"archive_interval": "100ms", "unsafe_no_fsync": "true"}
 

@@ -16,7 +16,7 @@ from pyetcd.archive.s3_errors import cause_of
 from pyetcd.archive.stores import open_store
 from tests.archive.s3_servers import Scripted, use_only
 from tests.interop.authority import Authority
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def refusal(status: int, code: str) -> tuple[int, bytes]:

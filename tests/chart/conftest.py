@@ -12,7 +12,7 @@ import pytest
 from tests.chart.control_plane import control_plane
 from tests.chart.stage import CLAIM, PASSWORD, Site
 from tests.clusters.kube_apiserver import ApiServer
-from tests.missing import missing
+from tests.support.missing import missing
 
 
 @pytest.fixture(scope="session")

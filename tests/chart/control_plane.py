@@ -14,7 +14,7 @@ from pathlib import Path
 from pyetcd.testing import Server
 from tests.chart.helm import Object
 from tests.clusters.kube_apiserver import TOKEN, ApiServer
-from tests.conda_programs import conda_program
+from tests.support.conda_programs import conda_program
 
 GROUPS = {"statefulsets": "apps/v1", "jobs": "batch/v1", "cronjobs": "batch/v1"}
 # The operators' own definitions are not in this repository, so these accept any fields.

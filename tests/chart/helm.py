@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from tests.conda_programs import conda_program
+from tests.support.conda_programs import conda_program
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
 SECONDS = 400

@@ -11,7 +11,7 @@ import pytest
 from tests.chart.helm import CHART, EVERYTHING, Refused
 from tests.chart.stage import BAD, ROOT, Site
 from tests.chart.witness import witnessed
-from tests.missing import missing
+from tests.support.missing import missing
 
 WAITS = "the quorum needs it, so it waits for store-0"
 

@@ -14,8 +14,8 @@ import yaml
 
 from pyetcd.config.flag_table import FLAGS
 from tests.chart.helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
-from tests.missing import need_program
-from tests.ports import free_port
+from tests.support.missing import need_program
+from tests.support.ports import free_port
 
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from tests.chart.helm import CHART
-from tests.missing import missing
+from tests.support.missing import missing
 
 ALONE = ("unshare", "--net", "--pid", "--kill-child")
 

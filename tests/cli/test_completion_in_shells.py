@@ -16,7 +16,7 @@ import pytest
 from pyetcd.cli.completion_scripts import script
 from pyetcd.cli.etcdctl import tree as ctl_tree
 from pyetcd.cli.etcdutl import tree as utl_tree
-from tests.missing import need_program
+from tests.support.missing import need_program
 
 SECONDS = 30.0
 # Prints what it is given; an end that no line can have, since shells echo lines.

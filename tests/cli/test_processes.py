@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.interop.servers import ETCD, Etcd
-from tests.missing import missing
-from tests.ports import free_port
+from tests.support.missing import missing
+from tests.support.ports import free_port
 
 NOT_LISTENED_FOR = ("USR1", "USR2", "ALRM", "VTALRM", "XCPU", "IO", "PWR", "RTMIN", "RTMAX")
 

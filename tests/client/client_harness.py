@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 import pytest
 
 import pyetcd
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 PATIENCE = 60.0
 

@@ -17,7 +17,7 @@ from pyetcd.client.snapshots import SnapshotDigest
 from pyetcd.client.txn import delete, get, put, value, version, when
 from pyetcd.proto import rpc_pb2
 from tests.client.client_harness import only_pyetcd
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def keys(items):

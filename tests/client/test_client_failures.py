@@ -19,7 +19,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.programs import GO, OURS
 from tests.clusters.proxies import State
 from tests.go_programs import go_program
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 LONG = 600
 

@@ -13,7 +13,7 @@ from pyetcd.client.blocking import watch_stream
 from tests.client.client_harness import PATIENCE, only_pyetcd, until
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 LONG = 600
 

@@ -14,7 +14,7 @@ import pytest
 import pyetcd
 from pyetcd.testing import cluster
 from tests.client.client_harness import PATIENCE, Relay, only_pyetcd, prefer, until, until_unavailable_says
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 @contextmanager

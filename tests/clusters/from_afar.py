@@ -10,7 +10,7 @@ from tests.client.client_harness import Relay
 from tests.clusters.cluster import Cluster
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def hidden_cluster(directory: Path, *, separate_http: bool = False, **flags: object) -> Cluster:

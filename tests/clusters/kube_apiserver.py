@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.clusters.cluster import until
 from tests.clusters.members import STOP_SECONDS
-from tests.conda_programs import conda_program
-from tests.ports import free_port
+from tests.support.conda_programs import conda_program
+from tests.support.ports import free_port
 
 READY_SECONDS = 120.0
 TOKEN = "secret"

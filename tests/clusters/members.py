@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.clusters.programs import executable
 from tests.clusters.rpc import Client
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 READY = "ready to serve client requests"
 READY_SECONDS = 30.0

@@ -14,7 +14,7 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.cluster_leases import grant, keep_alive, leases, time_to_live
 from tests.clusters.programs import GO
 from tests.clusters.rpc import Client
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 
 @again_if_late

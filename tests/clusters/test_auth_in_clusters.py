@@ -44,7 +44,7 @@ from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
 from tests.interop.auth_twins import MORE_PATHS
 from tests.interop.random_auth import USERS, AuthRequests
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 SECONDS = 15
 DENIED = "etcdserver: permission denied"

@@ -12,7 +12,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 # By strict reconfiguration a change waits until all members have been connected for five seconds; where it
 # is not what is tested it is off.

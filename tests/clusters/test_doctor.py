@@ -33,8 +33,8 @@ from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
-from tests.missing import missing, need_program
-from tests.ports import free_port
+from tests.support.missing import missing, need_program
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 

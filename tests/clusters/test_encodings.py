@@ -14,7 +14,7 @@ from pyetcd.proto.raft_internal_pb2 import EmptyResponse
 from tests.clusters.conftest import ROUNDS, SEED, Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, GO36, OURS
-from tests.random_encodings import KEYS, LOGGED, NAMES, Encoded, random_encoding, random_request
+from tests.support.random_encodings import KEYS, LOGGED, NAMES, Encoded, random_encoding, random_request
 
 WEIGHTS = {"KV/Put": 15, "KV/DeleteRange": 6, "KV/Txn": 15, "Auth/RoleGrantPermission": 4}
 LAST = {"Auth/AuthEnable", "Maintenance/Alarm"}  # these would make most of the other requests fail

@@ -22,8 +22,8 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.missing import need_program
-from tests.ports import free_port
+from tests.support.missing import need_program
+from tests.support.ports import free_port
 
 TOKEN = "a-token"
 PREFIX = f"/_etcd/registry/{TOKEN}"

@@ -26,7 +26,7 @@ from tests.clusters.hostile_requests import no_request_cases, path_cases, snapsh
 from tests.clusters.hostile_streams import ANSWERS, LIES, MESSAGE, MSGAPP
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 CASES = (*raft_cases(), *snapshot_cases(), *stream_cases(), *path_cases(), *no_request_cases())
 GROWTH_BYTES_MAX = 256 << 20  # beyond what a member has before: three bodies of the largest size allowed

@@ -10,7 +10,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, environment, found, shell
 from tests.clusters.programs import GO, OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def interrupted(cluster: Cluster, at: str, *arguments: str) -> str:

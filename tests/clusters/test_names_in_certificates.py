@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.programs import GO, OURS, executable
-from tests.missing import missing, need_program
+from tests.support.missing import missing, need_program
 
 WORLD = Path(__file__).parent / "named_world.py"
 SECONDS = 120

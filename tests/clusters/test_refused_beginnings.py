@@ -14,7 +14,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 Refusal = Callable[..., str]
 MEMBER = re.compile(r"&\{ID:.*?Attributes:.*?Attributes:.*?\}\}")  # Go tells them in any order

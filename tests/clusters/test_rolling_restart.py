@@ -10,7 +10,7 @@ import pytest
 from tests.clusters.cluster import until
 from tests.clusters.conftest import ROUNDS, Start
 from tests.clusters.kube_apiserver import ApiServer, Creator
-from tests.conda_programs import conda_program
+from tests.support.conda_programs import conda_program
 
 CREATORS = 10
 CREATED = 200  # objects, before the next restart

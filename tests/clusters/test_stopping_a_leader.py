@@ -11,7 +11,7 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.cluster_leases import grant
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import ROUNDS, Start
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 
 def test_a_leader_that_is_stopped_hands_over_at_once(mixture: str, start: Start) -> None:

@@ -19,7 +19,7 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.from_afar import hidden_cluster, route_to
 from tests.clusters.programs import GO, OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 

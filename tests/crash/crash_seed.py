@@ -29,7 +29,7 @@ from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import HardState, LogEntry, Wal, read_only
 from tests.crash.crash_member import Crashable
-from tests.direct_storage import DirectAppender, close_now
+from tests.support.direct_storage import DirectAppender, close_now
 
 KEYS = 1500
 LATE_KEYS = 40

@@ -19,7 +19,7 @@ from pyetcd.storage.wal import LogEntry, Replay, read_only
 from pyetcd.storage.wal.tail import SECTOR_BYTES
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
-from tests.direct_storage import close_now
+from tests.support.direct_storage import close_now
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest, Txn
 from tests.crash.crash_member import Crashable
 from tests.crash.crash_seed import Seed, keys_of
 from tests.interop.servers import READY_SECONDS
-from tests.missing import missing
+from tests.support.missing import missing
 
 ROOM = 32 << 20  # of the small disk
 VALUE = b"v" * 100_000

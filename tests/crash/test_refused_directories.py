@@ -13,7 +13,7 @@ import pytest
 
 from tests.crash.crash_member import Crashable, contents
 from tests.crash.crash_seed import Seed, copy, edit, keys_of
-from tests.missing import missing
+from tests.support.missing import missing
 
 NOBODY = 65534
 

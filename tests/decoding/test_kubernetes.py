@@ -18,8 +18,8 @@ from pyetcd.decoding import kubernetes
 from pyetcd.decoding.kubernetes import NoObject, decode
 from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.decoding.yaml_text import document
-from tests.counted_work import Work
 from tests.decoding.envelopes import METADATA, entry, enveloped, message, varint
+from tests.support.counted_work import Work
 
 SHOWN_METADATA = {
     "name": "web",

@@ -15,7 +15,7 @@ import pytest
 
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
-from tests.missing import need_program
+from tests.support.missing import need_program
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent

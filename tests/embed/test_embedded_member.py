@@ -20,7 +20,7 @@ import pytest
 from pyetcd import OutcomeUnknown, embed, logs, testing
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 SECONDS = 20
 

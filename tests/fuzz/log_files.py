@@ -26,9 +26,9 @@ from pyetcd.storage.wal.frames import (
 )
 from pyetcd.storage.wal.segments import segment_name
 from pyetcd.storage.wal.tail import SECTOR_BYTES
-from tests.direct_storage import DirectAppender
 from tests.fuzz.target import Target
 from tests.storage.wal_disk import MemoryFiles
+from tests.support.direct_storage import DirectAppender
 
 SEPARATOR = b"\xfe\xfe"
 NEXT_SEGMENT, AS_IT_IS, LOST_SECTOR, OVERWRITE, SNAP_FILE, STEPS = range(6, 12)  # below: a kind of record

@@ -13,7 +13,7 @@ import pytest
 from tests.fuzz import target as bounds
 from tests.fuzz.target import FOUND, Target, failed_once, stretched, traced, within_bounds, within_memory
 from tests.fuzz.targets import TARGETS
-from tests.missing import missing
+from tests.support.missing import missing
 
 
 @pytest.mark.parametrize("name", TARGETS)

@@ -22,7 +22,7 @@ from typing import Any
 import yaml
 
 from tests.interop.servers import free_port
-from tests.missing import missing
+from tests.support.missing import missing
 
 DEBIAN = Path("/usr/lib/postgresql")
 OWNER = "postgres"

@@ -28,7 +28,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 ETCD = Path(sys.executable).parent / "etcd"
 READY = "ready to serve client requests"

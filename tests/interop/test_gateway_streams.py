@@ -20,7 +20,7 @@ from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 from tests.interop.gateway_streams import ACCEPT, Lines, Socket
 from tests.interop.gateway_twins import comparable
 from tests.interop.servers import Etcd, GoEtcd, Server
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 WAIT_SECONDS = 10
 REVISION = re.compile(r'("(?:(?:|create_|mod_)revision|rev)":)"([0-9]+)"')

@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 
 from tests.interop.tls_servers import TlsServer
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def test_a_generated_certificate_names_hosts_with_and_without_a_port(

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.interop.servers import Etcd
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 REPORT_SECONDS = 60
 STEPS = 20

@@ -57,7 +57,7 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import OsFiles
 from tests.interop.servers import ETCD, Etcd, GoEtcd, Server
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 SEGMENT_BYTES = 64 << 10
 LIMITS = {"snapshot_count": 50, "snapshot_catchup_entries": 100}

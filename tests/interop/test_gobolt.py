@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from tests.direct_storage import close_now
+from tests.support.direct_storage import close_now
 
 Content = dict[bytes, dict[bytes, bytes]]
 FREE_LISTS = ("none", "array", "map")  # how Go writes down what is free; etcd does not

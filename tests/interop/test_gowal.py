@@ -18,7 +18,7 @@ from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Marker, Wal, WalCorrupt
-from tests.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender
 
 CONF_STATE = ConfState(voters=[7]).SerializeToString()
 

@@ -36,9 +36,9 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from tests.direct_storage import close_now
 from tests.interop.servers import Etcd, GoEtcd, Server
-from tests.real_time import again_if_late, within
+from tests.support.direct_storage import close_now
+from tests.support.real_time import again_if_late, within
 
 DEADLINE_SECONDS = 20.0
 MIN_TTL = 2

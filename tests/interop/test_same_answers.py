@@ -41,7 +41,7 @@ from pyetcd.proto.splice import field_bytes
 from tests.interop.random_kv import Requests, ends_go
 from tests.interop.servers import Server
 from tests.interop.twins import CALL_SECONDS, PATHS, Pool, Twins, outcome_of
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 FIRST_SEED = int(os.environ.get("INTEROP_SEED", "1"))
 SEQUENCES = int(os.environ.get("INTEROP_SEQUENCES", "12"))

@@ -36,7 +36,7 @@ from tests.interop.gateway_streams import Lines
 from tests.interop.gateway_twins import Asked, GatewayTwins
 from tests.interop.servers import Etcd, Server
 from tests.interop.twins import CALL_SECONDS, Pool, Twins, mask
-from tests.real_time import TooLate, again_if_late, within
+from tests.support.real_time import TooLate, again_if_late, within
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 METHODS: dict[type[Message], tuple[str, type[Message]]] = {

@@ -48,7 +48,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
 from tests.interop.twins import Metadata, mask
-from tests.real_time import TooLate, again_if_late, within
+from tests.support.real_time import TooLate, again_if_late, within
 
 SECONDS = 20
 PATHS: dict[type[Message], tuple[str, type[Message]]] = {

@@ -21,7 +21,7 @@ from tests.interop.authority import Authority
 from tests.interop.servers import Etcd, RealEtcd
 from tests.interop.tls_servers import TlsServer, context, knock
 from tests.interop.two_users import TWO_USERS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 SECONDS = 30
 LEVEL = "/config/local/log"

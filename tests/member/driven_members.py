@@ -29,9 +29,9 @@ from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.proto.splice import field_bytes, field_varint, varint
 from pyetcd.raft import Entry, InvalidMessage, Message, MessageType, Snapshot
 from pyetcd.raft.codec import conf_change_of
-from tests.direct_storage import close_now
 from tests.member.member_seams import Network, UnsyncedFiles
 from tests.member.whole_members import KINDS, configured, opened, running
+from tests.support.direct_storage import close_now
 
 NAMES = ("m1", "m2", "m3")
 URLS = tuple(f"http://127.0.0.1:{port}" for port in (3380, 3381, 3382))

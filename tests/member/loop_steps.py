@@ -15,8 +15,8 @@ from pyetcd.proto.splice import varint
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from tests.counted_work import Work
-from tests.direct_storage import close_now
+from tests.support.counted_work import Work
+from tests.support.direct_storage import close_now
 
 LEASE = 7
 COMMIT_KEYS = 100_000

@@ -37,9 +37,9 @@ from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
 from pyetcd.storage.files import Files, OsFiles
-from tests.direct_storage import DirectAppender
 from tests.simulator.surroundings import idle_process
 from tests.simulator.wire import GrpcCall, Server, Wake
+from tests.support.direct_storage import DirectAppender
 
 CHUNK_BYTES = 16 << 10
 

@@ -21,10 +21,10 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.replication import snapshot_out
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
-from tests.counted_work import TickingLoop
 from tests.member.loop_steps import LEASE, Steps, fill, key
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
 from tests.member.whole_members import ask, configured, leading, learner_of, level, put, running, serving
+from tests.support.counted_work import TickingLoop
 
 KEYS = int(os.environ.get("STEPS_KEYS", "40000"))
 BACKLOG = 4500  # entries; beyond 5,000 a snapshot goes out instead

@@ -39,7 +39,6 @@ from pyetcd.proto.rpc_pb2 import (
     RangeResponse,
 )
 from pyetcd.storage.files import Files
-from tests.direct_storage import DirectAppender
 from tests.member.member_seams import (
     Clients,
     InPlace,
@@ -52,6 +51,7 @@ from tests.member.member_seams import (
     silent_wire,
 )
 from tests.simulator.loop import Loop
+from tests.support.direct_storage import DirectAppender
 
 SEGMENT_BYTES = 4 << 10
 HEARTBEAT_MS = 100

@@ -22,7 +22,7 @@ from typing import TypedDict
 import pytest
 from hypothesis import Phase, settings
 
-from tests.tracing import Tracer
+from tests.support.tracing import Tracer
 
 MEMORY_BYTES = 2 << 30  # an endless loop may also allocate
 START = "start"  # the step before the first: imports, and the collection of tests

@@ -25,7 +25,7 @@ from tests.mutation.probe import START, Order, Reach
 
 COPIED = ("src", "tests", "scripts")
 LINKED = ("pyproject.toml", "bench", "build/go", ".venv")
-PROBE = ("tests/mutation/probe.py", "tests/tracing.py")
+PROBE = ("tests/mutation/probe.py", "tests/support/tracing.py")
 LIMIT_SECONDS = 4.0  # for each step, and in addition
 LIMIT_FACTOR = 3  # times as long as it took while it was recorded
 

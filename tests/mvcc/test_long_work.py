@@ -11,8 +11,8 @@ from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
-from tests.counted_work import Work
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
+from tests.support.counted_work import Work
 
 KEYS = 30_000
 SLICE_CALLS_MAX = KEYS // 2

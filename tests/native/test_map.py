@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Map
-from tests.missing import missing
+from tests.support.missing import missing
 
 PAGE = 4096
 

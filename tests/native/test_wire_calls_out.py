@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd._native import Calls, Channel, Limits, RpcError, Wake
 from tests.native.wire_harness import HOUR, serving
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 SECONDS = 20.0
 

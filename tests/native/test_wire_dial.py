@@ -16,7 +16,7 @@ from tests.native.wire_harness import (
     pem,
     serving,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 
 @pytest.fixture

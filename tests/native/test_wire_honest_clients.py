@@ -27,7 +27,7 @@ from tests.native.wire_harness import (
     message,
     serving,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 HALF_CLOSED_SECONDS = 2  # `HALF_CLOSED_MAX` in http1.rs
 

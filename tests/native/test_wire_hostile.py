@@ -41,7 +41,7 @@ from tests.native.wire_harness import (
     message,
     serving,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 HEADER_SECONDS = 0.4
 

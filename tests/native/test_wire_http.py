@@ -21,7 +21,7 @@ from tests.native.wire_harness import (
     listen_unix,
     serving,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 
 @pytest.fixture

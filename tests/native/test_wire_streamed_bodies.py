@@ -20,7 +20,7 @@ from tests.native.wire_harness import (
     pouring,
     serving,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 AHEAD = 1 << 20
 EVENT = 512 << 10  # more than one event carries

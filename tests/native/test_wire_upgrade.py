@@ -16,7 +16,7 @@ from tests.native.wire_harness import (
     pem,
     pouring,
 )
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 HEAD = b"GET /raw HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"
 AHEAD_BYTES = 1 << 20  # what the wire reads ahead of Python

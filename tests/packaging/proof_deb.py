@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from release import deb, project, tarball
 
-from tests.missing import need_program
 from tests.packaging.chroots import ENVIRONMENT, PACKAGE, SECONDS, TARBALL, Machine, booted, debian
+from tests.support.missing import need_program
 
 OURS = "apt-get install --yes --no-install-recommends /srv/pyetcd.deb 2>&1"
 DEBIANS = "cp /srv/etcd-*.deb /var/cache/apt/archives; apt-get install --yes etcd-server etcd-client"

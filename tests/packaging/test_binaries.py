@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from release import elf
 
-from tests.missing import missing
+from tests.support.missing import missing
 
 
 def headers(folder: Path, source: str, page_bytes: int) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.dockerfile_steps import CONTAINER, instructions, of_the_image
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 BIN = Path(sys.executable).parent
 KNOWN = {

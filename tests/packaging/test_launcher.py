@@ -19,9 +19,9 @@ import pytest
 import yaml
 from release import launcher, project, tarball
 
-from tests.missing import missing
 from tests.packaging.dockerfile_steps import instructions
-from tests.ports import free_port
+from tests.support.missing import missing
+from tests.support.ports import free_port
 
 LIBPYTHON = Path(*sysconfig.get_config_vars("LIBDIR", "INSTSONAME"))
 SECONDS = 90

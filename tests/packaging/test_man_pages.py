@@ -12,7 +12,7 @@ from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
 from pyetcd.config.flag_table import FLAGS
-from tests.missing import need_program
+from tests.support.missing import need_program
 
 NAMES = ("etcd.1", "etcdctl.1", "etcdutl.1")
 

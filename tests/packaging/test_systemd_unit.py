@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.missing import missing, need_program
+from tests.support.missing import missing, need_program
 
 ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "packaging/systemd/etcd.service"

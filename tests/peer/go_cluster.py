@@ -13,7 +13,7 @@ import grpc
 from google.protobuf.message import Message
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 READY_SECONDS = 60.0
 Answer = TypeVar("Answer", bound=Message)

@@ -15,7 +15,7 @@ from pyetcd.proxy.http import GET_SECONDS
 from tests.cli.etcdctl.ctl_runner import Etcdctl, real_program
 from tests.clusters.members import Output
 from tests.interop.servers import free_port
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 OURS = Path(sys.executable).parent / "etcd"
 READY = "successfully notified init daemon"

@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd.server.memory_lock import lock_memory
 from tests.interop.servers import Etcd
-from tests.missing import missing
+from tests.support.missing import missing
 
 
 def test_a_limit_refuses_the_start_and_locks_nothing() -> None:

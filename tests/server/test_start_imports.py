@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 import pyetcd
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 # Runs a member, and prints its modules: once when it is ready, and again after SIGTERM has stopped it.
 PROGRAM = """

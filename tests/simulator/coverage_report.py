@@ -31,7 +31,7 @@ from queue import SimpleQueue
 from coverage import Coverage
 
 from tests.simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
-from tests.tracing import Arc, Arcs, Tracer
+from tests.support.tracing import Arc, Arcs, Tracer
 
 TESTS = Path(__file__).resolve().parents[1]
 

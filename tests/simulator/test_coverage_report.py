@@ -14,7 +14,7 @@ import pytest
 
 from tests.simulator.coverage_report import SOURCE, TESTS, Module, analyse, excuse, load, report, save
 from tests.simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
-from tests.tracing import Tracer
+from tests.support.tracing import Tracer
 
 GATE = "member/gate.py"
 TEXT = """\

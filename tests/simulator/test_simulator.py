@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import CANCEL, UNARY
-from tests.missing import missing
 from tests.simulator import limits
 from tests.simulator.defects import DEFECTS, Defect
 from tests.simulator.disk import SECTOR, Disk, SimulatedFiles
@@ -23,6 +22,7 @@ from tests.simulator.story import LINES_MAX, story
 from tests.simulator.surroundings import idle_process
 from tests.simulator.wire import Server, Wake
 from tests.simulator.world import World
+from tests.support.missing import missing
 
 HERE = Path(__file__).parent
 SOURCE = HERE.parents[1] / "src" / "pyetcd"

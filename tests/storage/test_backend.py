@@ -14,11 +14,11 @@ import pytest
 
 from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, CommitTimes
 from pyetcd.storage.files import OsFiles
-from tests.counted_work import TickingLoop, Work
-from tests.direct_storage import close_now
 from tests.fuzz.target import traced
 from tests.member.member_seams import InPlace
 from tests.storage.bolt_disk import Image, RecordingFiles, place
+from tests.support.counted_work import TickingLoop, Work
+from tests.support.direct_storage import close_now
 
 KEY = b"key"
 

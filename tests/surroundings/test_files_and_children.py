@@ -19,7 +19,7 @@ from tests.clusters.members import Member
 from tests.clusters.programs import OUR_ETCD, OURS
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import context, knock
-from tests.ports import free_port
+from tests.support.ports import free_port
 from tests.surroundings.balancers import listens
 
 

@@ -13,8 +13,8 @@ from pyetcd.net import dialing
 from tests.clusters.programs import OUR_ETCD
 from tests.go_programs import go_program
 from tests.interop.authority import Authority
-from tests.missing import need_program
 from tests.native.wire_harness import listen_tcp, serving
+from tests.support.missing import need_program
 
 HYBRID, X25519, ANY = 4588, 29, 0
 AGREED = [(ANY, "X25519MLKEM768"), (HYBRID, "X25519MLKEM768"), (X25519, "X25519")]

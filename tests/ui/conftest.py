@@ -11,7 +11,7 @@ import pyetcd
 from tests.clusters.programs import GO, OURS, executable
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
-from tests.missing import missing
+from tests.support.missing import missing
 from tests.ui.ui_harness import SECONDS, Ui
 
 

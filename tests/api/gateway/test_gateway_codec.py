@@ -25,7 +25,7 @@ from pyetcd.api.telemetry.grpc_metrics import kinds
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, RangeResponse, TxnRequest, WatchResponse
-from tests.counted_work import Work
+from tests.support.counted_work import Work
 
 MESSAGES = sorted(
     name

@@ -24,7 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
 )
 from tests.interop.servers import Etcd
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 SMALL_KEYS = 3000

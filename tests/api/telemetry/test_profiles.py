@@ -12,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from tests.interop.servers import Etcd
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ import pyetcd
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd, real_program
 from tests.go_programs import go_program
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 BUILD_SECONDS = 900
 

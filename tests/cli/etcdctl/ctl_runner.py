@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from importlib.resources import files
 from pathlib import Path
 
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 RUN_ETCDCTL = "import sys; from pyetcd.cli.executables import etcdctl; sys.exit(etcdctl())"
 NOTE = re.compile(rb'^\{"level":"warn".*\n', re.MULTILINE)

@@ -14,7 +14,7 @@ from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import KEY, META, revision_key
 from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
 from tests.cli.etcdutl.utl_runner import Utl, content, make_database
-from tests.direct_storage import close_now
+from tests.support.direct_storage import close_now
 
 
 @pytest.fixture

@@ -19,8 +19,8 @@ from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
-from tests.direct_storage import close_now
 from tests.interop.servers import READY, free_port
+from tests.support.direct_storage import close_now
 
 STAMP = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d)\t", re.MULTILINE)
 Content = dict[bytes, dict[bytes, bytes]]

@@ -20,7 +20,7 @@ from pyetcd.proto.splice import field_bytes, fields
 from tests.member.member_seams import Clients
 from tests.member.virtual_time import run
 from tests.member.whole_members import voting
-from tests.random_encodings import LOGGED, Encoded, random_encoding, random_request
+from tests.support.random_encodings import LOGGED, Encoded, random_encoding, random_request
 
 ROUNDS = {"KV/Txn": 600, "KV/Put": 400}
 

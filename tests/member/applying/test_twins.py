@@ -20,7 +20,7 @@ import pyetcd
 from pyetcd.mvcc import store
 from tests.member import twin_members, virtual_time
 from tests.member.twin_members import WAYS, Way, apply, difference, read_record, write
-from tests.missing import missing
+from tests.support.missing import missing
 
 SEED = int(os.environ.get("TWINS_SEED", "1"))
 ROUNDS = int(os.environ.get("TWINS_ROUNDS", "3"))

@@ -28,11 +28,11 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, Marker, Wal
-from tests.direct_storage import DirectAppender, close_now
 from tests.member.bootstrap.test_opening import everything
 from tests.member.driven_members import bare
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, put, serving
+from tests.support.direct_storage import DirectAppender, close_now
 
 FILES = UnsyncedFiles()
 OWN, OTHER, THIRD, FORMER = (Member(id, (f"http://m{id}:2380",)) for id in (1, 2, 3, 9))

@@ -15,9 +15,9 @@ from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import WalCorrupt
-from tests.direct_storage import close_now
 from tests.member.driven_members import BareMember, bare, elect, settle
 from tests.member.whole_members import configured
+from tests.support.direct_storage import close_now
 
 NAMES = ("a", "b", "c")
 URLS = {name: f"http://127.0.0.1:{2380 + number}" for number, name in enumerate(NAMES)}

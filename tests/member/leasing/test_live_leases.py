@@ -40,10 +40,10 @@ from pyetcd.proto.splice import key_value
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from tests.direct_storage import close_now
 from tests.member import virtual_time, whole_members
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import ask, serving
+from tests.support.direct_storage import close_now
 
 DATABASE = "data/member/snap/db"
 MANY = 20_000

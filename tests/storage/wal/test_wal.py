@@ -27,8 +27,8 @@ from pyetcd.storage.wal import (
     read_only,
 )
 from pyetcd.storage.wal.frames import Encoder
-from tests.direct_storage import DirectAppender
 from tests.storage.wal_disk import HeldAppender, MemoryFiles
+from tests.support.direct_storage import DirectAppender
 
 METADATA = b"\x08\x01\x10\x02"
 CONF_STATE = b"\x08\x01"

@@ -8,8 +8,8 @@ import pytest
 
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
 from pyetcd.storage.wal.tail import _lengths_agree
-from tests.direct_storage import DirectAppender
 from tests.storage.wal_disk import SECTOR, MemoryFiles
+from tests.support.direct_storage import DirectAppender
 
 PATH = "/wal/0000000000000000-0000000000000000.wal"
 SIZE = 16384

@@ -16,7 +16,7 @@ from tests.cli.etcdctl.ctl_runner import Ran, beside_a_dead_endpoint
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import OURS
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 DEAD = "127.0.0.1:1"
 FORMATS = [["-w", format] for format in ("simple", "table", "json", "fields", "protobuf")]

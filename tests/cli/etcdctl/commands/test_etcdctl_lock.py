@@ -20,7 +20,7 @@ from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
 from tests.clusters.cluster_leases import leases, revoke
 from tests.clusters.rpc import Client
-from tests.real_time import again_if_late, within
+from tests.support.real_time import again_if_late, within
 
 PAIRS = [("real", "ours"), ("ours", "real"), ("ours", "ours")]
 STARTS = pytest.mark.parametrize("names", PAIRS, ids="-".join)

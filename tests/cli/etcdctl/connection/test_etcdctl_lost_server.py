@@ -8,7 +8,7 @@ from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.cli.etcdctl.held import Held, end, lines_of
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import OURS
-from tests.real_time import ahead_of_timer
+from tests.support.real_time import ahead_of_timer
 
 
 @pytest.fixture

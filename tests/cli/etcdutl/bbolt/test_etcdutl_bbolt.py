@@ -14,8 +14,8 @@ import pytest
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from tests.cli.etcdutl.utl_runner import Made, Utl, content
-from tests.direct_storage import close_now
 from tests.go_programs import go_program
+from tests.support.direct_storage import close_now
 
 LINES = """
 check x.db

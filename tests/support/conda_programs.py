@@ -10,7 +10,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from tests.missing import missing
+from tests.support.missing import missing
 
 PACKAGES = {
     "helm": "kubernetes-helm=4.2.0",

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests import real_time
+from tests.support import real_time
 
 
 def fail_once(monkeypatch, took, ticks):
