@@ -1,0 +1,1 @@
+"""Real container runtimes for `make test-packages` and `make test-chart`, kept apart from the host."""
