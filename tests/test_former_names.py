@@ -10,7 +10,7 @@ import pytest
 from pyetcd.api.interceptors import permissions
 from pyetcd.cli.etcdctl.connection import balancer, client
 from pyetcd.cli.fast_start import write_cache
-from pyetcd.former_names import MODULES
+from pyetcd.former_names.modules import MODULES
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, serving
@@ -39,7 +39,7 @@ def test_a_setting_changed_through_a_former_name_takes_effect(monkeypatch: pytes
 def test_bytecode_can_still_be_written_ahead_of_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "pycache_prefix", str(tmp_path))
     write_cache()
-    assert any(tmp_path.rglob("former_names.*.pyc"))
+    assert any(tmp_path.rglob("fast_start.*.pyc"))
 
 
 def test_a_module_that_never_existed_is_not_found() -> None:

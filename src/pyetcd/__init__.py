@@ -10,9 +10,9 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from importlib.machinery import ModuleSpec
+from pyetcd import former_names
 
+if TYPE_CHECKING:
     from pyetcd.client.admin_results import Alarm as Alarm
     from pyetcd.client.admin_results import KvHash as KvHash
     from pyetcd.client.admin_results import LeaseInfo as LeaseInfo
@@ -119,15 +119,4 @@ def __dir__() -> list[str]:
     return sorted(set(globals()).union(*_EXPORTS.values()))
 
 
-class _FormerModules:
-    """Finds renamed modules by their former names. Python asks it only after every other finder."""
-
-    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
-        if not name.startswith("pyetcd."):
-            return None
-        from pyetcd.former_names import find_spec
-
-        return find_spec(name)
-
-
-sys.meta_path.append(_FormerModules())
+former_names._install(sys.modules[__name__])

@@ -61,6 +61,3 @@ def batch_of(
 
 def fingerprint_of(entry: bytes) -> str:
     return hashlib.sha256(entry).hexdigest()[:32]
-
-
-Batch = AppliedEntries  # its former name

@@ -19,7 +19,6 @@ from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline, segment
 from pyetcd.archive.logins import has_writes
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
-from pyetcd.former_names import renamed
 
 
 class Run(NamedTuple):
@@ -374,6 +373,3 @@ def _listed(windows: Sequence[Window]) -> str:
         f"\n  {each.catalog.timeline.name}: from {described(each.start)} to {described(each.end)}"
         for each in windows
     )
-
-
-__getattr__ = renamed(globals(), Target="RestorePoint")

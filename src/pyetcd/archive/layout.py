@@ -22,7 +22,6 @@ from pyetcd.archive.errors import Missing, Unreadable
 from pyetcd.archive.logins import without_logins
 from pyetcd.archive.objects import Objects
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation
-from pyetcd.former_names import renamed
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
@@ -216,6 +215,3 @@ def _fields(name: str, header: bytes, kind: type[SegmentHeader | Base]) -> dict[
         return {field: found[field] for field in kind._fields}
     except (ValueError, TypeError, KeyError) as error:
         raise Unreadable(f"{name} has a header that this release cannot read: {error!r}") from None
-
-
-__getattr__ = renamed(globals(), Segment="SegmentHeader")

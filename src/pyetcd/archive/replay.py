@@ -26,7 +26,6 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.former_names import renamed
 from pyetcd.member.applying.position import Position
 from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
@@ -287,6 +286,3 @@ def read_range(
     require_one_at_a_time(catalogs)
     with scratch_database() as path:
         return rebuild(catalogs, Wish(revision), path, read, advance)
-
-
-__getattr__ = renamed(globals(), Replay="ArchiveReplay")

@@ -20,7 +20,6 @@ from obstore.store import S3Store
 
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
 from pyetcd.archive.s3_errors import cause_of
-from pyetcd.former_names import renamed
 
 if TYPE_CHECKING:
     from obstore.store import ClientConfig, S3Config, S3Credential, S3CredentialProvider
@@ -188,6 +187,3 @@ class S3Bucket:
     def delete(self, name: str) -> None:
         with suppress(Missing), self._access("remove", name):
             self._store.delete(name)
-
-
-__getattr__ = renamed(globals(), Bucket="S3Bucket")

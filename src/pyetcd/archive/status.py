@@ -12,7 +12,6 @@ from pyetcd.archive.batches import Moment
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.times import shown
 from pyetcd.archive.tips import Tip
-from pyetcd.former_names import renamed
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 
@@ -146,6 +145,3 @@ class ArchiveStatus:
         if not self._base_ms:
             return int(self._unix() * 1000)
         return self._base_ms + int(self._config.base_interval_seconds * 1000)
-
-
-__getattr__ = renamed(globals(), Status="ArchiveStatus")

@@ -13,7 +13,6 @@ from contextlib import contextmanager, suppress
 from typing import Final, Protocol
 
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
-from pyetcd.former_names import renamed
 from pyetcd.storage.files import OsFiles
 
 _NO_HARD_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
@@ -145,6 +144,3 @@ class Directory:
     def delete(self, name: str) -> None:
         with self._access("remove", name) as path, suppress(FileNotFoundError):
             os.unlink(path)
-
-
-__getattr__ = renamed(globals(), Store="ObjectStore")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from pyetcd.former_names import renamed
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.errors import INVALID_ARGUMENT, EtcdError
 from pyetcd.storage.schema import AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, uint64
@@ -81,6 +80,3 @@ def check_name(name: str) -> bytes:
     if len(encoded) > NAME_BYTES_MAX:
         raise EtcdError(INVALID_ARGUMENT, "etcdserver: name is too long")
     return encoded
-
-
-__getattr__ = renamed(globals(), Backend="AuthBackend")

@@ -16,7 +16,6 @@ from collections.abc import Callable, Sequence
 
 from pyetcd.cli import gotext
 from pyetcd.cli.flag import Flag
-from pyetcd.former_names import renamed
 
 SUGGESTION_DISTANCE = 2
 
@@ -333,6 +332,3 @@ def _set(flag: Flag, text: str) -> None:
     except gotext.GoValueError as error:
         shown = f"-{flag.shorthand}, --{flag.name}" if flag.shorthand else f"--{flag.name}"
         raise BadCommandFlag(f'invalid argument {gotext.quote(text)} for "{shown}" flag: {error}') from None
-
-
-__getattr__ = renamed(globals(), HelpWanted="CommandHelpWanted", FlagError="BadCommandFlag")

@@ -16,7 +16,6 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd import logs
 from pyetcd.cluster.versions import STORAGE_FIRST, STORAGE_LAST, Version
-from pyetcd.former_names import renamed
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.version_marks import VERSIONS
 from pyetcd.storage.schema import META, STORAGE_VERSION
@@ -141,6 +140,3 @@ def _versions_in(message: Message) -> list[Version]:
 def _begun(name: str) -> Version | None:
     """Return the version that introduced a message or field, if the `.proto` files give one."""
     return Version.parse(f"{VERSIONS[name]}.0") if name in VERSIONS else None
-
-
-__getattr__ = renamed(globals(), Target="MigratedBackend")

@@ -11,7 +11,6 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from pyetcd.config.server_config import DEFAULT_AUDIT_ROTATION
-from pyetcd.former_names import renamed
 
 
 class ValueKind(Enum):
@@ -866,6 +865,3 @@ def _build() -> tuple[Flag, ...]:
 
 FLAGS: Final[tuple[Flag, ...]] = _build()
 BY_NAME: Final[dict[str, Flag]] = {flag.name: flag for flag in FLAGS}
-
-
-__getattr__ = renamed(globals(), Kind="ValueKind")

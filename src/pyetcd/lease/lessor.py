@@ -514,6 +514,3 @@ class Lessor:
         self._checkpoint_times.discard(lease.checkpoint_tick, lease.id)
         lease.checkpoint_tick = self._checkpoint_times.add(when, lease.id)
         self.on_checkpoint(lease.checkpoint_tick * TICK_SECONDS)
-
-
-Backend = LeaseBackend  # its former name

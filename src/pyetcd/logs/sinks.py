@@ -102,6 +102,3 @@ class Outlet:
         """Reset after a fork. The child has no writer thread, and the parent writes the pending lines."""
         self._lock = RLock()
         self._thread = None
-
-
-Writer = DescriptorSink  # its former name

@@ -26,7 +26,6 @@ from typing import Any, TypeVar
 from pyetcd._native import FAILURES, Meta
 from pyetcd.config.server_config import DEFAULT_MEMORY_BUDGET_BYTES
 from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, Turns, sender_of
-from pyetcd.former_names import renamed
 from pyetcd.member.response_budget import TURN_BYTES, ResponseBudget
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto import errors
@@ -355,6 +354,3 @@ class Jobs:
 
 def _nothing() -> Job[None]:
     yield from ()
-
-
-__getattr__ = renamed(globals(), Handle="JobHandle")

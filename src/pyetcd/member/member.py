@@ -409,11 +409,6 @@ class Member:
         self.jobs.awaited = paging.awaited
         self.installer.paging = paging
 
-    def __getattr__(self, name: str) -> object:
-        from pyetcd.former_names import MEMBER, moved_attribute
-
-        return moved_attribute(self, name, MEMBER)
-
     # Status
 
     @property

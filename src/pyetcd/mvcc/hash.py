@@ -188,6 +188,3 @@ def hash_database(
         if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT):
             revision = max(revision, main_of(parse_bucket_key(value)))
     return crc, revision
-
-
-Database = HashSource  # its former name

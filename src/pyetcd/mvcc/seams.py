@@ -86,6 +86,3 @@ class NoLeases:
 
 Background: TypeAlias = Callable[[Generator[None, None, None]], None]
 """Submits a job to the job runner (`member.jobs`), which runs one slice per turn until the job ends."""
-
-
-Backend = StoreBackend  # its former name

@@ -12,7 +12,6 @@ import socket
 import time
 from typing import Final
 
-from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 
 RESOLV_CONF: Final = "/etc/resolv.conf"
@@ -180,6 +179,3 @@ def client_endpoints(
     if len(failures) == 2:
         raise LookupFailed(f"dns lookup errors: {failures[0]} and {failures[1]}")
     return found
-
-
-__getattr__ = renamed(globals(), Record="SrvRecord")

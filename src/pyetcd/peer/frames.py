@@ -124,6 +124,3 @@ class MessageEncoder:
         """Return the encoded message and its size."""
         parts, size = encode_framed(message)
         return joined(parts, size), size
-
-
-Pieces = Chunks  # its former name

@@ -136,6 +136,3 @@ def sends_streams(version: str) -> bool:
 
 
 _WITH_STREAMS: Final = {(2, 1), (2, 2), (2, 3), *((3, minor) for minor in range(_LOCAL[1] + 1))}
-
-
-Identity = Introduction  # its former name

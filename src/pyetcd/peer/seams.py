@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from pyetcd.former_names import renamed
 from pyetcd.raft import Message
 
 
@@ -70,6 +69,3 @@ class SnapshotSource(Protocol):
 
     async def read(self, offset: int, count: int) -> bytes: ...
     def close(self) -> None: ...
-
-
-__getattr__ = renamed(globals(), Raft="RaftReceiver", Database="SnapshotSource", Refused="PeerRefusal")

@@ -20,7 +20,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from pyetcd.former_names import renamed
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import Span
 from pyetcd.proxy.namespace import prefixed_span
@@ -219,6 +218,3 @@ class BroadcastsByRange:
             broadcasts.remove(broadcast)
         if not broadcasts:
             self._broadcasts.pop(broadcast.span, None)
-
-
-__getattr__ = renamed(globals(), Ranges="BroadcastsByRange")

@@ -13,7 +13,6 @@ from typing import Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from pyetcd.former_names import renamed
 from pyetcd.proto.errors import EtcdError
 
 Done = Callable[[bytes | None, int, str], None]
@@ -82,6 +81,3 @@ async def ask(
         return answer.FromString(await future)
     finally:
         handle.cancel()
-
-
-__getattr__ = renamed(globals(), Caller="CallContext", Stream="StreamOwner")

@@ -30,7 +30,6 @@ from pyetcd._native import (
     Server,
 )
 from pyetcd.api.dispatch import BAD_MESSAGE, BAD_REQUEST, Outbox, Stream
-from pyetcd.former_names import renamed
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto.errors import INTERNAL
 from pyetcd.proxy.calls import CallContext, Done, Handle
@@ -188,6 +187,3 @@ class Front:
             self._outbox.finish(call, INTERNAL, BAD_REQUEST + text)
         else:
             self._outbox.finish(call, INTERNAL, BAD_MESSAGE + text)
-
-
-__getattr__ = renamed(globals(), Watcher="CallListener")

@@ -20,7 +20,6 @@ from pyetcd.api.failures import Failures
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.pprof import PREFIX, Profiles
 from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, Reply
-from pyetcd.former_names import renamed
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.errors import PERMISSION_DENIED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse
@@ -213,6 +212,3 @@ class Routes:
 
     def _send(self, server: Server, call: int, reply: Reply) -> None:
         server.http_reply(call, reply.status, reply.headers, reply.body)
-
-
-__getattr__ = renamed(globals(), Health="ReadCheck")

@@ -10,7 +10,6 @@ import asyncio
 from typing import Final, Protocol
 
 from pyetcd._native import Meta
-from pyetcd.former_names import renamed
 from pyetcd.proto.errors import NO_LEADER
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proxy.watch_line import WatchLine
@@ -56,6 +55,3 @@ class LeaderWatch:
             for stream in streams:
                 stream.end(NO_LEADER.code, NO_LEADER.message)
         self._loop.call_later(RETRY_SECONDS, self._line.add, self)
-
-
-__getattr__ = renamed(globals(), Leadership="LeaderWatch")

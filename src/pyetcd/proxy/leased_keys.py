@@ -12,7 +12,6 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.former_names import renamed
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, ResponseHeader
 from pyetcd.proxy.watch_news import News
@@ -180,6 +179,3 @@ class LeasedKeys:
         elif event.kv.value == REVOKE and event.kv.lease == self._lease:
             self.drop(key, revision)
             self._asked(key, revision)
-
-
-__getattr__ = renamed(globals(), Waiter="DeletionWaiter", Held="HeldKey")

@@ -13,7 +13,6 @@ import socket
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.former_names import renamed
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.kv_pb2 import Event, KeyValue
@@ -183,6 +182,3 @@ class Registration:
         await ask(lambda done: self._kv.begin(PUT, put, NOBODY, done), PutResponse, self._loop)
         _log.info("registered session with lease", {"addr": self._address, "lease-ttl": self._ttl})
         return granted.ID
-
-
-__getattr__ = renamed(globals(), Registered="RegisteredProxies", Members="MemberListing")

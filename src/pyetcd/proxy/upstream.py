@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Calls, Wake
-from pyetcd.former_names import renamed
 from pyetcd.proto import retries
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle, StreamOwner
@@ -267,6 +266,3 @@ _ANSWERS: Final = frozenset(
 def status_text(code: int, text: str) -> str:
     """Format a status as clientv3 does. A cancellation appears without its code."""
     return text if text == "context canceled" else retries.error_text(code, text)
-
-
-__getattr__ = renamed(globals(), Sizes="SizeLimits")

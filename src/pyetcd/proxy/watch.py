@@ -19,7 +19,6 @@ from typing import Final
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
-from pyetcd.former_names import renamed
 from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, UNAVAILABLE, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest
 from pyetcd.proxy.broadcasts import BroadcastsByRange
@@ -295,6 +294,3 @@ class WatchService:
 
     def closed(self, stream: WatchStream) -> None:
         self._leadership.streams.discard(stream)
-
-
-__getattr__ = renamed(globals(), Watcher="ProxyWatcher")

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 from pyetcd import logs
 from pyetcd.cluster.datadir import SEEN_CLUSTER
-from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.segments import ASIDE
@@ -44,6 +43,3 @@ def look_at_data_dir(files: Files, path: str) -> bool:
         return True
     _log.info("Initialize and start etcd server", {"data-dir": path, "dir-type": "empty"})
     return False
-
-
-__getattr__ = renamed(globals(), DataDirError="DataDirLayoutError")

@@ -10,8 +10,6 @@ from __future__ import annotations
 import resource
 from typing import Final, NamedTuple
 
-from pyetcd.former_names import renamed
-
 RESERVED: Final = 150  # files, sockets to other members, the port for metrics
 PEERS: Final = 64  # the peers' share of RESERVED
 
@@ -52,6 +50,3 @@ def connections(limit: int) -> ConnectionLimits:
     if free < 1:
         raise TooFewDescriptors(limit)
     return ConnectionLimits(clients=free - free // 16, peers=PEERS + free // 16)
-
-
-__getattr__ = renamed(globals(), Connections="ConnectionLimits")

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from pyetcd.former_names import renamed
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.database import PAGE_SIZE
@@ -195,6 +194,3 @@ class _Tree:
         if len(branch.keys) > 2 and branch.size + page.ELEMENT_SIZE + len(key) > PAGE_SIZE:
             self._write_branch(level, branch.split())
         branch.add(key, child)
-
-
-__getattr__ = renamed(globals(), TooDeep="BucketsTooDeep")

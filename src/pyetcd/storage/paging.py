@@ -19,7 +19,6 @@ from concurrent.futures import Executor, Future
 from typing import Final, Protocol
 
 from pyetcd._native import Map
-from pyetcd.former_names import renamed
 from pyetcd.storage.bolt.absence import absent, absent_after
 from pyetcd.storage.bolt.database import Database, Pin
 from pyetcd.storage.bolt.page import HEADER_SIZE, header
@@ -158,6 +157,3 @@ class PagingOf:
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool:
         pages, found = self._source.pages, self._source.state.buckets.get(bucket)
         return found is None or self._are_read(pages, absent_after(pages, found, start, rows))
-
-
-__getattr__ = renamed(globals(), Backend="PagedBackend")

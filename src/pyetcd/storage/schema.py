@@ -117,9 +117,3 @@ def storage_version(backend: BucketReader) -> tuple[int, int] | None:
     if match is not None:
         return int(match[1]), int(match[2])
     return _BEFORE_STORED if uint64(backend.get(META, TERM)) else None
-
-
-Reader = BucketReader  # its former name
-
-
-Writer = BucketWriter  # its former name

@@ -15,8 +15,6 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Final
 
-from pyetcd.former_names import renamed
-
 LOOPBACK: Final = "127.0.0.1"
 HTTP_PORT: Final = 80
 FILE_METHODS: Final = ("GET", "HEAD")
@@ -77,6 +75,3 @@ class Guard:
 
 def _bears(headers: Mapping[str, str], secret: str) -> bool:
     return secrets.compare_digest(headers.get("authorization", "").encode(), f"Bearer {secret}".encode())
-
-
-__getattr__ = renamed(globals(), Refused="NotServed")

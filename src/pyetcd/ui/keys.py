@@ -8,8 +8,6 @@ from typing import Final
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
-from pyetcd.former_names import renamed
-from pyetcd.ui import editor, following
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Steps, fields, paced
 from pyetcd.ui.values import described, preview
@@ -86,7 +84,3 @@ def delete_prefix(context: Context, *, prefix: bytes, revision: int, typed: str)
 def phrase_for(prefix: bytes) -> str:
     """Return what the user must type before the keys under a prefix are deleted or replaced."""
     return explore.key_text(prefix) or EVERYTHING
-
-
-_MOVED = {"editor.save": editor.save, "following.changes": following.changes}
-__getattr__ = renamed(globals() | _MOVED, save="editor.save", changes="following.changes")

@@ -26,7 +26,6 @@ from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
 from pyetcd.containers.turns import LIGHT_BYTES
-from pyetcd.former_names import renamed
 from pyetcd.member.jobs import JobHandle, Jobs
 from pyetcd.proto.errors import (
     CANCELED_CODE,
@@ -228,6 +227,3 @@ def too_large(size: int, limit: int) -> EtcdError:
 
 def joined(body: Body) -> bytes:
     return body if isinstance(body, bytes) else b"".join(body)
-
-
-__getattr__ = renamed(globals(), Parts="ExchangeParts")

@@ -12,8 +12,6 @@ from codecs import getincrementaldecoder
 from collections.abc import Generator
 from typing import Final
 
-from pyetcd.former_names import renamed
-
 NULL: Final = 0
 BOOL: Final = 1
 NUMBER: Final = 2
@@ -183,6 +181,3 @@ def _go_quoted(text: bytes) -> str:
         else:
             shown.append(char)
     return '"' + "".join(shown) + '"'
-
-
-__getattr__ = renamed(globals(), Tokens="JsonReader", Refused="UnfitValue")

@@ -9,7 +9,6 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from pyetcd.api.gateway.fields import Table, table_of
 from pyetcd.api.routes import TABLE
-from pyetcd.former_names import renamed
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 
 PATHS: Final = {f"/v3/{path}": rpc.path for rpc in TABLE for path in rpc.json_paths}
@@ -50,6 +49,3 @@ def _rpc(name: str, method: MethodDescriptor, known: dict[str, Table]) -> Gatewa
         takes_several=method.client_streaming,
         gives_several=method.server_streaming,
     )
-
-
-__getattr__ = renamed(globals(), Rpc="GatewayMethod")

@@ -34,7 +34,6 @@ from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
-from pyetcd.former_names import renamed
 from pyetcd.proto.errors import OK, EtcdError
 
 MESSAGES_PER_SLICE: Final = 16
@@ -270,6 +269,3 @@ class StreamOfMany(ResponseHalf):
                 at = len(text)
         self._text = text[at:]
         self._looks = 0 if at else self._looks + 1
-
-
-__getattr__ = renamed(globals(), Answers="ResponseHalf")

@@ -125,6 +125,3 @@ class Leadership:
             streams, self._streams = self._streams, {}
             for end in streams.values():
                 end(errors.NO_LEADER())
-
-
-Raft = RaftState  # its former name

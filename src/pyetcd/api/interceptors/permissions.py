@@ -12,7 +12,6 @@ from pyetcd.api.gateway.handshake import header
 from pyetcd.api.plain_http.reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
-from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.peer.calls import CLUSTER_ID
 from pyetcd.proto import errors
@@ -127,6 +126,3 @@ class PermissionInterceptor:
             return opener(call, meta)
 
         return checked
-
-
-__getattr__ = renamed(globals(), Doors="PermissionInterceptor")

@@ -18,7 +18,6 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
-from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
@@ -151,6 +150,3 @@ class _Limited(StreamInterceptor):
             self._limits.end(self._call, error)
             return
         self.stream.on_message(payload)
-
-
-__getattr__ = renamed(globals(), Buckets="TokenBuckets")

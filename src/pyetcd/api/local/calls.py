@@ -216,9 +216,3 @@ class CallRouter:
             return self._server.send_fanout(remote, body)
         backlogs = iter(self._server.send_fanout(remote, body) if remote else ())
         return [next(backlogs) if call >= 0 else local.send(call, body) for call in calls]
-
-
-Caller = LocalReceiver  # its former name
-
-
-Wire = CallRouter  # its former name

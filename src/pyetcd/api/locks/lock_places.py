@@ -24,7 +24,6 @@ from typing import Final, NamedTuple
 
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.locks import lock_queue
-from pyetcd.former_names import renamed
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proto.kv_pb2 import KeyValue
@@ -197,6 +196,3 @@ async def _wait(wish: _Wish, created: int) -> int | None:
     await lock_queue.until_first(wish.client, wish.prefix, created)
     now = await wish.client.get(RangeRequest(key=wish.key))
     return now.header.revision if now.kvs and now.kvs[0].create_revision == created else None
-
-
-__getattr__ = renamed(globals(), Turn="WaitResult")

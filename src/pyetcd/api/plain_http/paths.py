@@ -29,7 +29,6 @@ from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
 from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS
-from pyetcd.former_names import renamed
 from pyetcd.logs import quote
 from pyetcd.proto.errors import EtcdError
 from pyetcd.runtime.version import SERVER_VERSION
@@ -358,6 +357,3 @@ def _wrong_host(host: str) -> str:
         "Serve TLS, or add the name to the whitelist:\n"
         f"  etcd --host-whitelist {quote(host)}\n"
     )
-
-
-__getattr__ = renamed(globals(), Access="AllowedHosts")

@@ -27,7 +27,6 @@ from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
 from pyetcd.api.telemetry.audit_fields import Fields, fields_of, range_fields
-from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
@@ -229,6 +228,3 @@ def _lease_of(payload: bytes) -> int:
         return LeaseKeepAliveRequest.FromString(payload).ID
     except DecodeError:
         return 0
-
-
-__getattr__ = renamed(globals(), Lines="AuditLines")

@@ -16,7 +16,6 @@ from dataclasses import replace
 from pyetcd import logs
 from pyetcd.cluster.datadir import make_directory
 from pyetcd.config.server_config import ServerConfig, TlsConfig
-from pyetcd.former_names import renamed
 from pyetcd.net.urls import Url
 from pyetcd.storage.files import Files
 
@@ -90,6 +89,3 @@ def generated(
         auto_tls=True,
         self_signed=True,
     )
-
-
-__getattr__ = renamed(globals(), CannotSign="CannotGenerate")

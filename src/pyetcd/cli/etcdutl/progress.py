@@ -9,7 +9,6 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.cli.progress_bar import ProgressBar
-from pyetcd.former_names import renamed
 
 EVERY_SECONDS: Final = 10.0
 LONG_BYTES = 64 << 20
@@ -81,6 +80,3 @@ def reading(what: str) -> Iterator[Callable[[int, int], None]]:
     with advancing(what) as advance:
         yield advance_if_long
         advance_if_long(whole, whole)
-
-
-__getattr__ = renamed(globals(), Progress="ByteProgress")

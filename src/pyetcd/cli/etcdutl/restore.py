@@ -32,7 +32,6 @@ from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
 from pyetcd.cluster.datadir import SEEN_CLUSTER, DataDir, note
 from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
 from pyetcd.cluster.v2store import membership_json
-from pyetcd.former_names import renamed
 from pyetcd.proto.raft_pb2 import ConfChange, ConfState, EntryType
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
@@ -333,6 +332,3 @@ class Immediate:
 def _numbers(data: bytes) -> str:
     """Bytes as Go prints a slice of them."""
     return "[" + " ".join(map(str, data)) + "]"
-
-
-__getattr__ = renamed(globals(), Refused="CannotRestore")

@@ -17,7 +17,6 @@ from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.versions import Version
-from pyetcd.former_names import renamed
 from pyetcd.mvcc.record import key_of
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import DatabaseCorrupt, Pin
@@ -108,6 +107,3 @@ def _version_of(pin: Pin) -> str:
         return str(Version.parse(stored))
     except ValueError:
         return ""
-
-
-__getattr__ = renamed(globals(), Status="SnapshotSummary")

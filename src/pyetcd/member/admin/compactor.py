@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
 
 from pyetcd import logs
-from pyetcd.former_names import renamed
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 
@@ -166,6 +165,3 @@ class Size(_Compactor):
                 }
                 _log.warn("current values and recent history exceed the auto compaction size", fields)
                 least_bytes, retry_at = used, loop.time() + SIZE_RETRY_SECONDS
-
-
-__getattr__ = renamed(globals(), Revision="ByRevision")

@@ -30,7 +30,6 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import duration
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
@@ -587,6 +586,3 @@ def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
 
 def _told_of(member: Member) -> Fields:
     return {"remote-peer-id": member.hex_id, "remote-peer-endpoints": list(member.peer_urls or ())}
-
-
-__getattr__ = renamed(globals(), Answer="PeerAnswer")

@@ -21,7 +21,6 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.former_names import renamed
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -281,6 +280,3 @@ def connected_since(connections: PeerActivity, since: float, local_id: int, memb
 def _rejected(why: str, fields: Mapping[str, object], error: type[errors.KnownError]) -> errors.KnownError:
     _log.warn(why, {**fields, "error": error.message})
     return error()
-
-
-__getattr__ = renamed(globals(), Connections="PeerActivity")

@@ -402,6 +402,3 @@ class ReplicatedState:
         if entry.term > BOOTSTRAP_TERM:  # raft counts all founders before their entries are applied
             configuration.check(counted, self.cluster, entry.index)
         return MembershipChanged(change.id, result)
-
-
-Database = LoadedDatabase  # its former name

@@ -18,7 +18,6 @@ from typing import Final, NamedTuple, Protocol
 
 from pyetcd import logs
 from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.former_names import renamed
 from pyetcd.net.urls import UrlError, parse_cluster
 
 PREFIX: Final = "/_etcd/registry"
@@ -219,6 +218,3 @@ class Discovery:
 
     def _warn(self, text: str, fields: Mapping[str, object]) -> None:
         _log.warn(text, {**self._about, **fields})
-
-
-__getattr__ = renamed(globals(), Registry="DiscoveryClient")

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from pyetcd import logs
-from pyetcd.former_names import renamed
 from pyetcd.net import dns
 from pyetcd.net.dns import LookupFailed, SrvRecord
 from pyetcd.net.same_urls import address_text
@@ -93,6 +92,3 @@ def _pairs(
 
 def _address(host: str, port: str) -> str:
     return address_text(dns.address_preferring_ipv4(host, int(port or 0)), port)
-
-
-__getattr__ = renamed(globals(), Found="DnsMembers")

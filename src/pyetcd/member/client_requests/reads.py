@@ -251,6 +251,3 @@ def _split(readers: list[WaitingRead], now: float) -> tuple[list[WaitingRead], l
         return [], readers
     count = bisect_right(readers, now, key=lambda reader: reader.deadline)
     return readers[:count], readers[count:]
-
-
-Reader = WaitingRead  # its former name

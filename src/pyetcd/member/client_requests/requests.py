@@ -216,6 +216,3 @@ def _header_of(data: bytes) -> bytes:
         return data[3 : 3 + data[2]]
     behind = varint_end(data, 2, len(data))  # a long user name needs a multi-byte length
     return data[behind : behind + varint_of(data, 2, behind)] if behind else b""
-
-
-Command = LoggedRequest  # its former name

@@ -259,9 +259,3 @@ def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
 def min_ttl_seconds(config: ServerConfig) -> int:
     """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
     return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)
-
-
-Backend = CommittingBackend  # its former name
-
-
-Log = LogIndexes  # its former name

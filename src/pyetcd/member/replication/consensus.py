@@ -485,6 +485,3 @@ class Consensus:
     def _fail(self, error: Exception) -> None:
         self._ended = True
         self._on_failure(error)
-
-
-Snapshots = SnapshotInstaller  # its former name

@@ -12,7 +12,6 @@ from typing import Final
 from pyetcd.containers import turns
 
 ENTRY_BYTES: Final = 512  # what a proposal costs besides its data, so that small ones are bounded too
-LIGHT_BYTES = turns.LIGHT_BYTES  # its former place
 
 
 def cost_of(batch: list[bytes]) -> int:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pyetcd import logs
-from pyetcd.former_names import renamed
 
 # Several appends are under way at once, so two often acknowledge the same entry. etcd makes one at a time.
 REPEATED_ACKNOWLEDGEMENT = "missing from unstable log; ignoring"
@@ -41,6 +40,3 @@ def leader_line(id: int, before: int, now: int, term: int) -> None:
     else:
         what = f"changed leader from {before:x} to {now:x}"
     _log.info(f"raft.node: {id:x} {what} at term {term}")
-
-
-__getattr__ = renamed(globals(), RaftLog="RaftLogger")

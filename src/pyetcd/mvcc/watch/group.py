@@ -388,6 +388,3 @@ def _overlap(shape: Shape, span: Span) -> bool:
     if shape.end is None:
         return span.first <= shape.key <= span.last
     return shape.key <= span.last and (not shape.end or span.first < shape.end)
-
-
-Batch = EventBatch  # its former name

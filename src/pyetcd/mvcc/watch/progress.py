@@ -98,6 +98,3 @@ class ProgressNotices:
 def _has_all(watcher: Watcher, revision: int) -> bool:
     """Return whether the watcher has all events up to the current `revision`, and has started by then."""
     return watcher.place == LIVE and watcher.start_revision <= revision
-
-
-Progress = ProgressNotices  # its former name

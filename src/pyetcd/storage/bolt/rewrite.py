@@ -362,6 +362,3 @@ def _write(sink: PageSink, draft: Draft, first: int, stop: int, size: int) -> in
     assert len(data) == size, "a page is as long as was reserved for it"
     sink.write(page_id, data.ljust(pages * page_size, b"\0"))
     return page_id
-
-
-Sink = PageSink  # its former name

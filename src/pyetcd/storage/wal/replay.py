@@ -18,7 +18,6 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple
 
 from pyetcd import logs
-from pyetcd.former_names import renamed
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.storage.wal.frames import HardState, Marker, read_state
@@ -267,6 +266,3 @@ def read_only(
     finally:
         for segment in segments:
             close(files, segment)
-
-
-__getattr__ = renamed(globals(), Log="LogContent")

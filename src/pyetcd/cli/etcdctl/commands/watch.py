@@ -16,7 +16,6 @@ from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
-from pyetcd.former_names import renamed
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
@@ -199,6 +198,3 @@ def _follow_in_background(session: Session, watcher: WatchRunner, program: list[
 
 def _complain(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
-
-
-__getattr__ = renamed(globals(), Wanted="WatchCommand")

@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer
-from pyetcd.former_names import renamed
-from pyetcd.net.dialing import PING_SECONDS_MIN
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import may_reopen
@@ -18,7 +16,6 @@ WATCH = "/etcdserverpb.Watch/Watch"
 NO_LEADER = "etcdserver: no leader"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 RECONNECT_SECONDS = (0.001, 0.1)  # the first pause and the longest
-KEEPALIVE_SECONDS_MIN = PING_SECONDS_MIN  # its name in earlier releases
 
 
 class WatchRunner:
@@ -114,6 +111,3 @@ def _cancellation(answer: Message) -> Iterator[WatchAnswer]:
             error=COMPACTED,
             reason=reason,
         )
-
-
-__getattr__ = renamed(globals(), Watcher="WatchRunner")

@@ -19,7 +19,6 @@ from pyetcd.explore.connections import heavy_connections
 from pyetcd.explore.facts import Observed, Seen
 from pyetcd.explore.metrics import PUTS
 from pyetcd.explore.overview import overview_of
-from pyetcd.former_names import renamed
 
 Cells = dict[str, str]  # by the title of their column
 Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total
@@ -257,6 +256,3 @@ def _milliseconds(seconds: float | None) -> str:
 
 def _percent(part: float, whole: float) -> str:
     return f"{part / whole:.0%}" if whole else UNKNOWN
-
-
-__getattr__ = renamed(globals(), View="ClusterView")

@@ -9,7 +9,6 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
-from pyetcd.former_names import renamed
 from pyetcd.proto.lite import Message
 
 
@@ -154,6 +153,3 @@ class Printer:
 
     def endpoint_hash_kv(self, hashes: list[tuple[str, Message]]) -> None:
         raise self.unsupported()
-
-
-__getattr__ = renamed(globals(), Health="EndpointHealth")

@@ -12,7 +12,6 @@ from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.history import ADVICE
 from pyetcd.cluster.membership import BadMembership, Membership
-from pyetcd.former_names import renamed
 from pyetcd.member.bootstrap.old_members import is_old, stored_conf_state
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.lease_pb2 import Lease
@@ -178,6 +177,3 @@ class _ForReading:
 
     def delete(self, bucket: bytes, key: bytes) -> None:
         raise AssertionError("a check does not write")
-
-
-__getattr__ = renamed(globals(), Contents="DatabaseContents")

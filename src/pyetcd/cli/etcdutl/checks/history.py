@@ -14,7 +14,6 @@ from google.protobuf.message import DecodeError
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.scans import scan_bucket
-from pyetcd.former_names import renamed
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Pin
@@ -153,6 +152,3 @@ def _compaction(report: Report, pin: Pin, key: bytes) -> int:
     except ValueError as error:
         report.damage("bucket meta", f"{key.decode()}: {error}", ADVICE)
         return 0
-
-
-__getattr__ = renamed(globals(), History="HistoryCheck")

@@ -1,17 +1,12 @@
-"""Keeps the names of earlier releases working.
-
-A name that this module serves emits a DeprecationWarning with the new name. Some other former names are plain
-aliases beside their successors, and do not warn.
-"""
+"""Lists the modules that have moved, and imports them by their former names."""
 
 from __future__ import annotations
 
 import sys
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from operator import attrgetter
 from types import ModuleType
 from typing import Final
 
@@ -251,48 +246,6 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.version": ("pyetcd.runtime.version", {}),
 }
 """For each former module: the module that replaces it, and the names that changed or went elsewhere."""
-
-MEMBER: Final[Mapping[str, str]] = {
-    "after_compaction": "upkeep.after_compaction",
-    "begin_turn": "transport.begin_turn",
-    "defragment": "upkeep.defragment",
-    "defragmentation": "upkeep.defragmentation",
-    "elsewhere": "leader_leases",
-    "end_of_turn": "turn.run",
-    "hash": "upkeep.hash",
-    "hash_kv": "upkeep.hash_kv",
-    "hash_revision_seconds": "upkeep.hash_revision_seconds",
-    "hash_seconds": "upkeep.hash_seconds",
-    "is_nearly_full": "quota.is_nearly_full",
-    "late_heartbeats": "ticker.late_heartbeats",
-    "late_tokens": "token_waits",
-    "on_wake": "turn.run",
-    "open_database": "upkeep.open_database",
-    "propose": "writes.propose",
-    "request": "writes.request",
-    "snapshot_seconds": "upkeep.snapshot_seconds",
-}
-"""Attributes of `member.member.Member` that have moved into its parts."""
-
-
-def moved_attribute(owner: object, name: str, moved: Mapping[str, str]) -> object:
-    """Serve `owner.__getattr__` from a table of former names."""
-    if name not in moved:
-        raise AttributeError(f"{type(owner).__name__!r} object has no attribute {name!r}")
-    warnings.warn(f"{name} is now {moved[name]}", DeprecationWarning, stacklevel=3)
-    return attrgetter(moved[name])(owner)
-
-
-def renamed(module: Mapping[str, object], **now: str) -> Callable[[str], object]:
-    """Return the `__getattr__` of a module, given its globals and the present name for each former one."""
-
-    def find(name: str) -> object:
-        if name not in now:
-            raise AttributeError(f"module {module['__name__']!r} has no attribute {name!r}")
-        warnings.warn(f"{name} is now {now[name]}", DeprecationWarning, stacklevel=2)
-        return module[now[name]]
-
-    return find
 
 
 class _AliasLoader:

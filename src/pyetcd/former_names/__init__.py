@@ -1,0 +1,140 @@
+"""Keeps the names of all releases working, so that no other module needs to mention them.
+
+* `modules.py` lists the modules that have moved.
+* `names.py` lists the functions, classes, constants and attributes that were renamed or have moved.
+* `retired/` has the code that only programs of former releases still call.
+
+Using a former name emits a DeprecationWarning with the present one.
+
+An import ends by making the module an attribute of its package. `_Package` gives the module its former names
+at that moment. An import hook could not, because compiled modules import each other without asking one.
+Every program loads this file and `names.py`, so they import nothing else until a former name is used.
+"""
+
+from __future__ import annotations
+
+import sys
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from pyetcd.former_names.names import NAMES
+from pyetcd.former_names.retired.former_names import renamed as renamed
+
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+
+
+def _install(root: ModuleType) -> None:
+    """Serve the former names in the package `root`, before it has imported any other module."""
+    root.__class__ = _Package
+    _add_former_names(sys.modules[__name__])
+    sys.meta_path.append(_MovedModules())
+
+
+class _MovedModules:
+    """Finds moved modules by their former names. Python asks it only after every other finder."""
+
+    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
+        if not name.startswith("pyetcd."):
+            return None
+        from pyetcd.former_names.modules import find_spec
+
+        return find_spec(name)
+
+
+class _Package(ModuleType):
+    """A package that adds the former names to each of its modules, once that is imported."""
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if isinstance(value, ModuleType) and value.__name__ == f"{self.__name__}.{name}":
+            _add_former_names(value)
+            if "__path__" in vars(value):
+                _adopt(value)
+        super().__setattr__(name, value)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle by name, as cloudpickle does with a plain module."""
+        from importlib import import_module
+
+        return import_module, (self.__name__,)
+
+
+def _adopt(package: ModuleType) -> None:
+    """Make `package` a `_Package`, and catch up on the modules that its `__init__.py` has imported."""
+    package.__class__ = _Package
+    for name, value in list(vars(package).items()):
+        setattr(package, name, value)
+
+
+def _add_former_names(module: ModuleType) -> None:
+    of_module: dict[str, str] = {}
+    for former, present in NAMES.get(module.__name__, {}).items():
+        class_name, _, name = former.rpartition(".")
+        if class_name:
+            setattr(getattr(module, class_name), name, _FormerAttribute(former, present))
+        else:
+            of_module[name] = present
+    if of_module:
+        vars(module)["__getattr__"] = _FormerGlobals(module, of_module)
+
+
+class _FormerGlobals:
+    """The `__getattr__` of a module, given the present name for each former one."""
+
+    def __init__(self, module: ModuleType, present: dict[str, str]) -> None:
+        self._module = module
+        self._present = present
+        self._own_getattr = vars(module).get("__getattr__")
+
+    def __call__(self, name: str) -> object:
+        if name in self._present:
+            _warn(name, self._present[name])
+            return _resolve(self._present[name], self._module)
+        if self._own_getattr is not None:
+            return self._own_getattr(name)
+        if name == "__all__":  # `import *` asks for it
+            return [each for each in (*vars(self._module), *self._present) if not each.startswith("_")]
+        raise AttributeError(f"module {self._module.__name__!r} has no attribute {name!r}")
+
+
+class _FormerAttribute:
+    """A descriptor that forwards a former attribute or method of a class."""
+
+    def __init__(self, former: str, present: str) -> None:
+        self.former = former
+        self.present = present
+
+    def __get__(self, instance: object, owner: type) -> object:
+        if ":" in self.present:  # a function or property outside the class
+            found = _resolve(self.present, None).__get__(instance, owner)
+        elif instance is not None:
+            found = _resolve(self.present, instance)
+        else:
+            found = getattr(owner, self.present, self)
+        _warn(self.former, self.present)
+        return found
+
+    def __set__(self, instance: object, value: object) -> None:
+        if ":" in self.present:
+            raise AttributeError(f"{self.former} can no longer be assigned")
+        _warn(self.former, self.present)
+        path, _, name = self.present.rpartition(".")
+        holder = _resolve(path, instance) if path else instance
+        setattr(holder, name, value)
+
+
+def _resolve(path: str, start: object) -> Any:
+    """Follow `a.b` from `start`, or `module:a.b` from that module."""
+    from importlib import import_module
+    from operator import attrgetter
+
+    module, _, attributes = path.rpartition(":")
+    if module:
+        start = import_module(module)
+    return attrgetter(attributes)(start)
+
+
+def _warn(former: str, present: str) -> None:
+    import warnings
+
+    warnings.warn(f"{former} is now {present}", DeprecationWarning, stacklevel=3)
