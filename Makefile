@@ -83,7 +83,7 @@ test-native: $(STAMP)  ## run the unit tests of the Rust crate
 test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or on the Pythons in ARGS
 	scripts/test-pythons $(ARGS)
 
-test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see docs/testing.md)
+test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see tests/README.md)
 	scripts/test-arm64 $(ARGS)
 
 test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
@@ -92,7 +92,7 @@ test-packages: deb current  ## test the tarball, the package and the image in ch
 test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
 	$(PY) -m pytest tests/chart/proof_*.py --timeout=900 $(ARGS)
 
-raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see docs/testing.md)
+raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see tests/README.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)
 
 ## Search for faults

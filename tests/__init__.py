@@ -1,1 +1,1 @@
-"""All tests and their helpers. The folders mirror pyetcd's packages; docs/testing.md names the others."""
+"""All tests and their helpers. The folders mirror pyetcd's packages; tests/README.md names the others."""

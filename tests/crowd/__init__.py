@@ -1,1 +1,1 @@
-"""Runs a crowd of random clients against Go etcd and pyetcd, and compares. See docs/testing.md."""
+"""Runs a crowd of random clients against Go etcd and pyetcd, and compares. See tests/README.md."""

@@ -1,4 +1,4 @@
-"""`make crowd`: does pyetcd serve all the random clients that Go etcd serves? See docs/testing.md."""
+"""`make crowd`: does pyetcd serve all the random clients that Go etcd serves? See tests/README.md."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""`make mutate`: which small changes do the tests and the simulator let pass? See docs/testing.md.
+"""`make mutate`: which small changes do the tests and the simulator let pass? See tests/README.md.
 
 python -m tests.mutation                                   50 mutants of each package
 python -m tests.mutation --count 80 --sample 7 lease       80 of this one, from another sample

@@ -16,7 +16,7 @@ from tests.raft.raft_cluster import Cluster, Failure, parse_changes
 def vectors(kind: str) -> list[object]:
     files = sorted((folder() / kind).glob("*.txt"))
     if not files:
-        reason = "etcd-raft's transcripts are missing: see docs/testing.md, and github.com/etcd-io/raft"
+        reason = "etcd-raft's transcripts are missing: see tests/README.md, and github.com/etcd-io/raft"
         return [pytest.param(Path(), id="absent", marks=pytest.mark.skip(reason=reason))]
     return [pytest.param(path, id=path.stem) for path in files]
 

@@ -1,4 +1,4 @@
-"""`make simulate`: clusters in virtual time, seed after seed, on all cores. See docs/testing.md.
+"""`make simulate`: clusters in virtual time, seed after seed, on all cores. See tests/README.md.
 
 python -m tests.simulator SECONDS            new seeds for so long
 python -m tests.simulator --seed 17          one seed again, with its story

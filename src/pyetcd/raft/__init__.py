@@ -4,7 +4,7 @@ This package uses no clock, disk, network or thread. The caller owns them: it ca
 `step` with incoming messages and `propose` with client requests, and it carries out the work that `ready`
 returns. The production code therefore also runs in a simulator, and the same calls with the same
 `random.Random` always have the same outcome. It behaves like etcd-raft 3.7, down to the log lines.
-`make raft-vectors` replays that library's transcripts, which are not in this repository (docs/testing.md).
+`make raft-vectors` replays that library's transcripts, which are not in this repository (tests/README.md).
 
 Theory of operation
 -------------------
