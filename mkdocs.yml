@@ -84,6 +84,7 @@ nav:
       - From aetcd: python/from-aetcd.md
       - From etcd3gw: python/from-etcd3gw.md
   - Reference:
+      - reference/index.md
       - etcd: reference/etcd.md
       - etcdctl: reference/etcdctl.md
       - etcdutl: reference/etcdutl.md
