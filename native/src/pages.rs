@@ -238,7 +238,7 @@ impl<'a> Tree<'a> {
     pub fn page(&self, id: u64) -> Option<Page<'a>> {
         let number = usize::try_from(id).ok()?;
         let start = number.checked_mul(self.page_bytes)?;
-        let head = self.proved(number)?;
+        let head = self.verified(number)?;
         let overflow = overflow_of(head)?;
         let kind = half(head, 8)?;
         let count = usize::from(half(head, 10)?);
@@ -248,14 +248,14 @@ impl<'a> Tree<'a> {
             return None;
         }
         for more in 1..=overflow {
-            self.proved(number.checked_add(more)?)?;
+            self.verified(number.checked_add(more)?)?;
         }
         let bytes = self.map.get(start..start.checked_add(overflow.checked_add(1)?.checked_mul(self.page_bytes)?)?)?;
         Some(Page { kind, count, bytes })
     }
 
     /// The bytes of one page, or None if its checksum does not match.
-    fn proved(&self, number: usize) -> Option<&'a [u8]> {
+    fn verified(&self, number: usize) -> Option<&'a [u8]> {
         let start = number.checked_mul(self.page_bytes)?;
         let bytes = self.map.get(start..start.checked_add(self.page_bytes)?)?;
         match self.sums {

@@ -46,7 +46,7 @@ use accounting::counts::{self, Counts};
 use accounting::limits;
 use accounting::refusals::Refusals;
 use accounting::seats::Seats;
-use accounting::usage::{Row, SMALL_BYTES};
+use accounting::usage::SMALL_BYTES;
 use calls::methods::Methods;
 use handover::backlog::Backlog;
 use handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
@@ -177,9 +177,8 @@ impl Server {
     }
 
     /// The calls of each method; the stub names the fields.
-    #[allow(clippy::type_complexity)]
-    fn call_counts(&self) -> Vec<(u64, u64, u64, u64, Vec<u64>, Vec<u64>, f64)> {
-        counts::rows(&self.lanes.counts())
+    fn call_counts<'py>(&self, py: Python<'py>) -> PyResult<Vec<Bound<'py, PyTuple>>> {
+        counts::methods(&self.lanes.counts()).into_iter().map(|totals| totals.into_tuple(py)).collect()
     }
 
     /// The unary calls and streams started, by the value of the caller header.
@@ -218,8 +217,8 @@ impl Server {
     }
 
     /// The connections that hold most; the stub names the fields.
-    fn heaviest(&self, most: usize) -> Vec<Row> {
-        self.seats.heaviest(most)
+    fn heaviest<'py>(&self, py: Python<'py>, most: usize) -> PyResult<Vec<Bound<'py, PyTuple>>> {
+        self.seats.heaviest(most).into_iter().map(|stats| stats.into_tuple(py)).collect()
     }
 
     /// The names in the certificates of open connections, each with its earliest end.

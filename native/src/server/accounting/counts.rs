@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
 use crate::grpc;
 
@@ -56,9 +57,27 @@ pub struct Caller {
     streams: Count,
 }
 
-/// One method's row for Python; the stub names the fields.
-type Row = (u64, u64, u64, u64, Vec<u64>, Vec<u64>, f64);
+/// One method's `MethodCounts`, summed over all lanes.
+pub struct MethodTotals {
+    started: u64,
+    received: u64,
+    sent: u64,
+    read_to_end: u64,
+    ended: Vec<u64>,
+    durations: Vec<u64>,
+    seconds: f64,
+}
 
+impl MethodTotals {
+    /// Convert to the tuple that Python's `Server.call_counts` returns.
+    pub fn into_tuple(self, py: Python<'_>) -> PyResult<Bound<'_, PyTuple>> {
+        let fields =
+            (self.started, self.received, self.sent, self.read_to_end, self.ended, self.durations, self.seconds);
+        fields.into_pyobject(py)
+    }
+}
+
+/// The counters of one lane.
 pub struct Counts {
     methods: Vec<MethodCounts>,
     bounds: Vec<Duration>,
@@ -69,8 +88,8 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// `bounds` holds the ascending upper bounds of the duration buckets. `header` names the caller header. An empty
-    /// value turns the respective count off.
+    /// Create the counters for this many methods. `bounds` holds the ascending upper bounds of the duration buckets.
+    /// `header` names the caller header. An empty value turns the respective count off.
     pub fn new(methods: usize, bounds: Vec<Duration>, header: String) -> Self {
         let buckets = if bounds.is_empty() { 0 } else { bounds.len() + 1 };
         let method = || MethodCounts {
@@ -94,9 +113,10 @@ impl Counts {
         if self.header.is_empty() {
             return None;
         }
-        let value = headers
-            .get(&self.header)
-            .map_or_else(|| "unknown".to_owned(), |value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let value = match headers.get(&self.header) {
+            Some(value) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+            None => "unknown".to_owned(),
+        };
         let mut callers = self.callers.lock().expect("nobody panics while holding the callers");
         let known = callers.len();
         if let Some(caller) = callers.get(&value) {
@@ -109,6 +129,7 @@ impl Counts {
         Some(caller)
     }
 
+    /// Count the start of a unary call, and its request.
     pub fn unary(&self, method: u32, bytes: usize, caller: Option<&Caller>) {
         let counts = &self.methods[method as usize];
         counts.started.add(1);
@@ -119,6 +140,7 @@ impl Counts {
         }
     }
 
+    /// Count the start of a stream.
     pub fn opened(&self, method: u32, caller: Option<&Caller>) {
         self.methods[method as usize].started.add(1);
         if let Some(caller) = caller {
@@ -126,6 +148,7 @@ impl Counts {
         }
     }
 
+    /// Count a message that a stream has received.
     pub fn message(&self, method: u32, bytes: usize) {
         self.methods[method as usize].received.add(1);
         self.received_bytes.add(bytes as u64);
@@ -140,12 +163,14 @@ impl Counts {
         self.sent_bytes.add(bytes as u64);
     }
 
+    /// Count the end of a call, by its status code and its duration.
     pub fn ended(&self, method: u32, code: u32, took: Duration) {
         let counts = &self.methods[method as usize];
         let code = if (code as usize) < CODES { code } else { grpc::UNKNOWN };
         counts.ended[code as usize].add(1);
         if !self.bounds.is_empty() {
-            counts.durations[self.bounds.partition_point(|bound| *bound < took)].add(1);
+            let bucket = self.bounds.partition_point(|bound| *bound < took);
+            counts.durations[bucket].add(1);
             counts.nanoseconds.add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
         }
     }
@@ -159,24 +184,28 @@ pub fn bytes(lanes: &[&Counts]) -> (u64, u64) {
     (total(|lane| &lane.received_bytes), total(|lane| &lane.sent_bytes))
 }
 
-pub fn rows(lanes: &[&Counts]) -> Vec<Row> {
-    let row = |(method, first): (usize, &MethodCounts)| {
-        let total = |count: &dyn Fn(&MethodCounts) -> &Count| {
-            lanes.iter().fold(0, |sum: u64, lane| sum.wrapping_add(count(&lane.methods[method]).get()))
-        };
-        (
-            total(&|counts| &counts.started),
-            total(&|counts| &counts.received),
-            total(&|counts| &counts.sent),
-            total(&|counts| &counts.read_to_end),
-            (0..CODES).map(|code| total(&|counts| &counts.ended[code])).collect(),
-            (0..first.durations.len()).map(|bucket| total(&|counts| &counts.durations[bucket])).collect(),
-            Duration::from_nanos(total(&|counts| &counts.nanoseconds)).as_secs_f64(),
-        )
-    };
-    lanes[0].methods.iter().enumerate().map(row).collect()
+/// Sum each method's counters over all lanes.
+pub fn methods(lanes: &[&Counts]) -> Vec<MethodTotals> {
+    (0..lanes[0].methods.len()).map(|method| method_totals(lanes, method)).collect()
 }
 
+fn method_totals(lanes: &[&Counts], method: usize) -> MethodTotals {
+    let total = |count: &dyn Fn(&MethodCounts) -> &Count| {
+        lanes.iter().map(|lane| count(&lane.methods[method]).get()).fold(0, u64::wrapping_add)
+    };
+    let buckets = lanes[0].methods[method].durations.len();
+    MethodTotals {
+        started: total(&|counts| &counts.started),
+        received: total(&|counts| &counts.received),
+        sent: total(&|counts| &counts.sent),
+        read_to_end: total(&|counts| &counts.read_to_end),
+        ended: (0..CODES).map(|code| total(&|counts| &counts.ended[code])).collect(),
+        durations: (0..buckets).map(|bucket| total(&|counts| &counts.durations[bucket])).collect(),
+        seconds: Duration::from_nanos(total(&|counts| &counts.nanoseconds)).as_secs_f64(),
+    }
+}
+
+/// Sum the unary calls and the streams over all lanes, for each value of the caller header.
 pub fn callers(lanes: &[&Counts]) -> Vec<(String, u64, u64)> {
     let mut totals = HashMap::<String, (u64, u64)>::new();
     for lane in lanes {
@@ -189,7 +218,7 @@ pub fn callers(lanes: &[&Counts]) -> Vec<(String, u64, u64)> {
     totals.into_iter().map(|(value, (unary, streams))| (value, unary, streams)).collect()
 }
 
-/// Bounds from seconds.
+/// Convert the bounds of the duration buckets from seconds.
 pub fn bounds(seconds: Vec<f64>) -> PyResult<Vec<Duration>> {
     let bound = |seconds| {
         Duration::try_from_secs_f64(seconds)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 
+/// The limits of one server. `_native.pyi` explains each field.
 #[pyclass(frozen, skip_from_py_object, module = "pyetcd._native")]
 #[derive(Clone)]
 pub struct Limits {
@@ -35,7 +36,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Panic if a test has asked for that at this text.
+    /// Panic if `text` is the tripwire, with which tests provoke a panic.
     pub fn trip(&self, text: &[u8]) {
         assert!(self.tripwire.as_ref().is_none_or(|tripwire| tripwire.as_bytes() != text), "the tripwire was touched");
     }

@@ -5,26 +5,34 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+/// The refusals for one reason.
+#[derive(Default)]
+struct Tally {
+    count: u64,
+    latest_peer: String,
+}
+
 #[derive(Default)]
 pub struct Refusals {
-    by_reason: Mutex<BTreeMap<&'static str, (u64, String)>>,
+    by_reason: Mutex<BTreeMap<&'static str, Tally>>,
 }
 
 impl Refusals {
-    fn by_reason(&self) -> MutexGuard<'_, BTreeMap<&'static str, (u64, String)>> {
+    fn by_reason(&self) -> MutexGuard<'_, BTreeMap<&'static str, Tally>> {
         self.by_reason.lock().expect("nobody panics while holding the refusals")
     }
 
+    /// Count one refusal of the client with the address `peer`.
     pub fn note(&self, reason: &'static str, peer: &str) {
         let mut by_reason = self.by_reason();
-        let (count, last) = by_reason.entry(reason).or_default();
-        *count += 1;
-        peer.clone_into(last);
+        let tally = by_reason.entry(reason).or_default();
+        tally.count += 1;
+        peer.clone_into(&mut tally.latest_peer);
     }
 
     /// Each reason with its count and the address of the latest client.
     pub fn rows(&self) -> Vec<(String, u64, String)> {
         let by_reason = self.by_reason();
-        by_reason.iter().map(|(reason, (count, peer))| ((*reason).to_owned(), *count, peer.clone())).collect()
+        by_reason.iter().map(|(reason, tally)| ((*reason).to_owned(), tally.count, tally.latest_peer.clone())).collect()
     }
 }

@@ -1,5 +1,7 @@
 //! Bounds what all connections of a server can take together: their number, and the memory that they hold.
 //!
+//! A seat is a connection's slot under the connection limit.
+//!
 //! The wire cannot know who is authenticated, so the bounds apply to everybody. At a bound, the one who causes it pays:
 //! * When all seats are taken, the connection that has been without a call for longest makes way for a new one.
 //!   A transfer that makes progress counts as a call.
@@ -23,7 +25,7 @@ use tokio::time::timeout;
 use super::gate::Gate;
 use super::limits::Limits;
 use super::refusals::Refusals;
-use super::usage::{Peer, Row, Totals, Usage};
+use super::usage::{ConnectionStats, Peer, Totals, Usage};
 use crate::server::clock;
 
 /// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
@@ -31,27 +33,33 @@ const IDLE_MIN: Duration = Duration::from_millis(500);
 /// A transfer counts as a call for this long after its last progress.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How often a connection that waits for a seat looks for an idle one.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// `Seat::idle_since` while a call is open.
 const BUSY: u64 = u64::MAX;
 /// A seat's sums once its charges no longer count. It stays negative whatever is added or removed later.
 const VACATED: isize = isize::MIN / 2;
 
-/// Charged bytes.
+/// What memory is held for.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// Unfinished or unanswered requests, and unread responses.
+    Pending,
+    /// Streams that have had an answer and stay open, such as watches.
+    Established,
+}
+
+/// The charged bytes of each `Kind`.
 #[derive(Default)]
 struct Held {
-    /// Unfinished or unanswered requests, and unread responses.
     pending: AtomicIsize,
-    /// Streams that have had an answer and stay open, such as watches.
     established: AtomicIsize,
 }
 
 impl Held {
-    fn part(&self, is_established: bool) -> &AtomicIsize {
-        if is_established {
-            &self.established
-        } else {
-            &self.pending
+    fn of_kind(&self, kind: Kind) -> &AtomicIsize {
+        match kind {
+            Kind::Pending => &self.pending,
+            Kind::Established => &self.established,
         }
     }
 
@@ -106,13 +114,13 @@ impl Seats {
         clock::now().saturating_duration_since(self.opened).as_nanos() as u64
     }
 
-    /// Seat a new connection. This waits until one is free.
+    /// Give a new connection a seat. If all are taken, evict an idle connection, or wait until there is one.
     pub async fn admit(self: &Arc<Self>) -> Ticket {
         let permit = loop {
             if self.permits.available_permits() == 0 {
                 self.evict_idlest();
             }
-            if let Ok(Ok(permit)) = timeout(LOOK_INTERVAL, self.permits.clone().acquire_owned()).await {
+            if let Ok(Ok(permit)) = timeout(POLL_INTERVAL, self.permits.clone().acquire_owned()).await {
                 break permit;
             }
         };
@@ -131,49 +139,63 @@ impl Seats {
         Ticket { seat, key, _permit: permit }
     }
 
-    /// The rows of the `most` heaviest connections.
-    pub fn heaviest(&self, most: usize) -> Vec<Row> {
+    /// The figures of the `most` connections that hold most memory.
+    pub fn heaviest(&self, most: usize) -> Vec<ConnectionStats> {
         let taken = self.taken();
         let mut seats: Vec<_> = taken.iter().filter_map(|(_, seat)| Some((&seat.usage, seat.peer.get()?))).collect();
         seats.sort_by_cached_key(|(usage, _)| Reverse(usage.weight()));
-        seats.iter().take(most).map(|(usage, peer)| usage.row(peer)).collect()
+        seats.iter().take(most).map(|(usage, peer)| usage.stats(peer)).collect()
     }
 
-    /// The names in the certificates of all connections, each with its earliest end.
+    /// The names in the certificates of all connections, each with its earliest expiry.
     pub fn certificates(&self) -> Vec<(String, i64)> {
-        let (taken, mut ends) = (self.taken(), BTreeMap::new());
+        let taken = self.taken();
+        let mut expiries = BTreeMap::new();
         for peer in taken.iter().filter_map(|(_, seat)| seat.peer.get()) {
-            if let Some(end) = peer.certificate_end {
-                ends.entry(&peer.common_name).and_modify(|earliest| *earliest = end.min(*earliest)).or_insert(end);
+            if let Some(expiry) = peer.certificate_end {
+                let earliest = expiries.entry(&peer.common_name).or_insert(expiry);
+                *earliest = expiry.min(*earliest);
             }
         }
-        ends.into_iter().map(|(name, end)| (name.clone(), end)).collect()
+        expiries.into_iter().map(|(name, expiry)| (name.clone(), expiry)).collect()
     }
 
+    /// Close the connection that has been idle for longest, among those that may be evicted.
     fn evict_idlest(&self) {
-        let Some(latest) = self.now().checked_sub(IDLE_MIN.as_nanos() as u64) else { return };
+        let Some(cutoff) = self.now().checked_sub(IDLE_MIN.as_nanos() as u64) else { return };
         let taken = self.taken();
-        let idle_since = |seat: &&Arc<Seat>| seat.idle_since.load(Ordering::Relaxed);
-        let may_go = |seat: &&Arc<Seat>| if self.calls_make_way { seat.admitted } else { idle_since(seat) } <= latest;
-        if let Some(seat) = taken.iter().map(|(_, seat)| seat).filter(may_go).min_by_key(idle_since) {
+        let candidates = taken.iter().map(|(_, seat)| seat).filter(|seat| self.may_evict(seat, cutoff));
+        if let Some(seat) = candidates.min_by_key(|seat| seat.idle_since()) {
             seat.evict("a connection made way for a new one");
         }
     }
 
+    /// Whether the connection has been idle since `cutoff`. With `calls_make_way`, it only has to be that old.
+    fn may_evict(&self, seat: &Seat, cutoff: u64) -> bool {
+        if self.calls_make_way {
+            seat.admitted <= cutoff
+        } else {
+            seat.idle_since() <= cutoff
+        }
+    }
+
+    /// Close the connection that holds most memory, if the total is still exceeded.
     fn evict_heaviest(&self) {
         let taken = self.taken();
-        // Another lane may have made room while we waited for the lock.
-        if self.held.total() > self.held_max {
-            // Nearly every connection has a little pending, and must not pay for another one's streams.
-            let weight = if self.held.pending() > self.held_max / 8 { Held::pending } else { Held::total };
-            if let Some((_, seat)) = taken.iter().max_by_key(|(_, seat)| weight(&seat.held)) {
-                seat.evict("the connection that held most memory");
-            }
+        // Another lane may have freed memory while we waited for the lock.
+        if self.held.total() <= self.held_max {
+            return;
+        }
+        // Nearly every connection has a little pending, and must not pay for another one's streams.
+        let streams_dominate = self.held.pending() <= self.held_max / 8;
+        let weight = if streams_dominate { Held::total } else { Held::pending };
+        if let Some((_, seat)) = taken.iter().max_by_key(|(_, seat)| weight(&seat.held)) {
+            seat.evict("the connection that held most memory");
         }
     }
 }
 
-/// One connection's share.
+/// One connection's slot, with the memory that is charged to it.
 pub struct Seat {
     pub all: Arc<Seats>,
     held: Held,
@@ -187,6 +209,11 @@ pub struct Seat {
 }
 
 impl Seat {
+    fn idle_since(&self) -> u64 {
+        self.idle_since.load(Ordering::Relaxed)
+    }
+
+    /// Count that this client had to wait.
     pub fn note_wait(&self, reason: &'static str) {
         self.all.waits.note(reason, self.peer.get().map_or("", |peer| &peer.address));
     }
@@ -199,18 +226,20 @@ impl Seat {
         self.idle_since.store(self.all.now(), Ordering::Relaxed);
     }
 
-    /// A transfer has made progress. The seat will be idle unless it makes more.
+    /// Record that a transfer has made progress. The seat becomes idle after `STALLED_AFTER` without more.
     pub fn note_progress(&self) {
         self.idle_since.store(self.all.now() + STALLED_AFTER.as_nanos() as u64, Ordering::Relaxed);
     }
 
-    /// Whether the connection must not make us hold more.
+    /// Whether the connection must not make us hold more: it has too much pending memory, or has lost its seat.
     pub fn is_full(&self) -> bool {
-        !(0..=self.all.held_max / 4).contains(&self.held.pending())
+        let pending = self.held.pending();
+        let is_vacated = pending < 0;
+        is_vacated || pending > self.all.held_max / 4
     }
 
-    /// Whether the connection must not begin more requests. Those that it has go on.
-    pub fn is_crowded(&self) -> bool {
+    /// Whether the connection holds too much memory to begin more requests. Those that it has go on.
+    pub fn refuses_new_requests(&self) -> bool {
         self.held.total() > self.all.held_max / 4 * 3
     }
 
@@ -220,15 +249,20 @@ impl Seat {
         self.evicted_for.get().map_or(Poll::Pending, |reason| Poll::Ready(*reason))
     }
 
-    fn add(&self, bytes: isize, is_established: bool) {
-        if self.held.part(is_established).fetch_add(bytes, Ordering::Relaxed) >= 0 {
-            self.all.held.part(is_established).fetch_add(bytes, Ordering::Relaxed);
-            if bytes > 0 && self.all.held.total() > self.all.held_max {
-                self.all.evict_heaviest();
-            }
+    /// Charge `bytes`, which may be negative. If that exceeds the server's total, evict the heaviest connection.
+    fn add(&self, bytes: isize, kind: Kind) {
+        let before = self.held.of_kind(kind).fetch_add(bytes, Ordering::Relaxed);
+        let is_vacated = before < 0;
+        if is_vacated {
+            return;
+        }
+        self.all.held.of_kind(kind).fetch_add(bytes, Ordering::Relaxed);
+        if bytes > 0 && self.all.held.total() > self.all.held_max {
+            self.all.evict_heaviest();
         }
     }
 
+    /// Stop counting the connection's memory, and wake its task to close it.
     fn evict(&self, reason: &'static str) {
         self.vacate();
         self.evicted_for.get_or_init(|| reason);
@@ -237,9 +271,9 @@ impl Seat {
 
     /// Take the seat's charges out of the total. Python may drop the last of them much later.
     fn vacate(&self) {
-        for is_established in [false, true] {
-            let bytes = self.held.part(is_established).swap(VACATED, Ordering::Relaxed).max(0);
-            self.all.held.part(is_established).fetch_sub(bytes, Ordering::Relaxed);
+        for kind in [Kind::Pending, Kind::Established] {
+            let bytes = self.held.of_kind(kind).swap(VACATED, Ordering::Relaxed).max(0);
+            self.all.held.of_kind(kind).fetch_sub(bytes, Ordering::Relaxed);
         }
     }
 }
@@ -282,11 +316,11 @@ impl Charge {
         self.bytes
     }
 
-    /// From now on, this is the memory of established streams.
+    /// Count this memory as that of an established stream from now on.
     pub fn establish(&self) {
         if !self.is_established.swap(true, Ordering::Relaxed) {
-            self.seat.add(-(self.bytes as isize), false);
-            self.seat.add(self.bytes as isize, true);
+            self.seat.add(-(self.bytes as isize), Kind::Pending);
+            self.seat.add(self.bytes as isize, Kind::Established);
         }
     }
 
@@ -296,7 +330,8 @@ impl Charge {
 
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            self.seat.add(bytes as isize - self.bytes as isize, *self.is_established.get_mut());
+            let kind = if *self.is_established.get_mut() { Kind::Established } else { Kind::Pending };
+            self.seat.add(bytes as isize - self.bytes as isize, kind);
             self.bytes = bytes;
         }
     }

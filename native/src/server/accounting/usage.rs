@@ -7,11 +7,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
 
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
 /// A message up to this size is part of the fixed cost of its call. It is not counted, and never waits.
 pub const FREE_BYTES: usize = 1 << 10;
 /// Messages up to this size are counted apart from a connection's larger ones, so that they do not wait behind them.
 pub const SMALL_BYTES: usize = 16 << 10;
-/// Whoever holds no more than this always has room.
+/// A gauge that holds at most this much is light, and its connection never waits for memory. Any other is heavy.
 pub const LIGHT_BYTES: usize = 64 << 10;
 
 /// The client of a connection.
@@ -27,7 +30,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// The number follows from the address, so that calls which Python derives from a request keep their connection.
+    /// Describe the client at `address`. Its number is a hash of the address, so that calls which Python derives from a
+    /// request keep their connection. Clients of a Unix socket share one address, so a counter tells them apart.
     pub fn new(address: String) -> Self {
         static UNIX_CLIENTS: AtomicU64 = AtomicU64::new(0);
         let mut hasher = DefaultHasher::new();
@@ -50,26 +54,51 @@ pub struct Gauge {
 }
 
 impl Gauge {
+    /// Create an empty gauge that adds to the same totals.
     fn sibling(&self) -> Arc<Self> {
         Arc::new(Self { own: AtomicUsize::new(0), all: self.all.clone(), heavy: self.heavy.clone() })
     }
 
-    /// Whether its owner, who holds `at_least`, holds no more than is still free. So some memory is left for others.
+    /// Whether this gauge may grow: it is light, or it holds no more than all connections leave free of `limit`. So one
+    /// connection never takes all of the memory. The gauge counts as holding `at_least` bytes if it holds fewer.
     pub fn has_room(&self, at_least: usize, limit: usize) -> bool {
-        self.own().max(at_least) <= limit.saturating_sub(self.all()).max(LIGHT_BYTES)
+        let held = self.own().max(at_least);
+        let free = limit.saturating_sub(self.all());
+        held <= LIGHT_BYTES || held <= free
     }
 
     pub fn own(&self) -> usize {
         self.own.load(Ordering::Relaxed)
     }
 
-    /// The part of `all` whose owners are not light. The others never wait, and would crowd out those who do.
+    /// The bytes of all heavy gauges. Light ones are left out: they never wait, and would crowd out those that do.
     pub fn heavy(&self) -> usize {
         self.heavy.load(Ordering::Relaxed)
     }
 
+    /// The bytes of all connections.
     pub fn all(&self) -> usize {
         self.all.load(Ordering::Relaxed)
+    }
+
+    /// Add `change` to this gauge and to the totals. The addition wraps around, so it can also subtract.
+    fn wrapping_add(&self, change: usize) {
+        let own_before = self.own.fetch_add(change, Ordering::Relaxed);
+        let own_after = own_before.wrapping_add(change);
+        let heavy_change = heavy_bytes(own_after).wrapping_sub(heavy_bytes(own_before));
+        if heavy_change != 0 {
+            self.heavy.fetch_add(heavy_change, Ordering::Relaxed);
+        }
+        self.all.fetch_add(change, Ordering::Relaxed);
+    }
+}
+
+/// What a gauge that holds `own` bytes adds to `Gauge::heavy`.
+fn heavy_bytes(own: usize) -> usize {
+    if own > LIGHT_BYTES {
+        own
+    } else {
+        0
     }
 }
 
@@ -95,13 +124,7 @@ impl Portion {
 
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            let change = bytes.wrapping_sub(self.bytes);
-            let before = self.gauge.own.fetch_add(change, Ordering::Relaxed);
-            let [before, after] = [before, before.wrapping_add(change)].map(|own| own * usize::from(own > LIGHT_BYTES));
-            if before != after {
-                self.gauge.heavy.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
-            }
-            self.gauge.all.fetch_add(change, Ordering::Relaxed);
+            self.gauge.wrapping_add(bytes.wrapping_sub(self.bytes));
             self.bytes = bytes;
         }
     }
@@ -120,8 +143,13 @@ pub struct Gauges {
 }
 
 impl Gauges {
+    /// The gauge that counts a message of this size.
     pub fn of_size(&self, bytes: usize) -> &Arc<Gauge> {
-        [&self.small, &self.large][usize::from(bytes > SMALL_BYTES)]
+        if bytes > SMALL_BYTES {
+            &self.large
+        } else {
+            &self.small
+        }
     }
 
     pub fn own(&self) -> usize {
@@ -150,7 +178,7 @@ pub struct Usage {
     pub requests: Gauges,
     /// The received parts of incomplete requests.
     pub arriving: Arc<Gauge>,
-    /// The messages of streams count as large.
+    /// Responses that are not sent yet. The messages of streams count as large.
     pub responses: Gauges,
     /// The requests that may not be sent yet.
     pub waiting: AtomicUsize,
@@ -158,20 +186,43 @@ pub struct Usage {
     pub sent_bytes: AtomicU64,
 }
 
-/// A connection's row for Python; the stub names the fields.
-pub type Row = (u64, String, u64, u64, usize, usize, usize);
+/// A copy of one connection's figures.
+pub struct ConnectionStats {
+    number: u64,
+    address: String,
+    received_bytes: u64,
+    sent_bytes: u64,
+    request_bytes: usize,
+    response_bytes: usize,
+    waiting_requests: usize,
+}
+
+impl ConnectionStats {
+    /// Convert to the tuple that Python's `Server.heaviest` returns.
+    pub fn into_tuple(self, py: Python<'_>) -> PyResult<Bound<'_, PyTuple>> {
+        let fields = (
+            self.number,
+            self.address,
+            self.received_bytes,
+            self.sent_bytes,
+            self.request_bytes,
+            self.response_bytes,
+            self.waiting_requests,
+        );
+        fields.into_pyobject(py)
+    }
+}
 
 impl Usage {
     pub fn new(totals: &Totals) -> Self {
         let gauges = |all: &Gauge| Gauges { small: all.sibling(), large: all.sibling() };
-        let (waiting, received_bytes, sent_bytes) = Default::default();
         Self {
             requests: gauges(&totals.requests),
             arriving: totals.arriving.sibling(),
             responses: gauges(&totals.responses),
-            waiting,
-            received_bytes,
-            sent_bytes,
+            waiting: AtomicUsize::new(0),
+            received_bytes: AtomicU64::new(0),
+            sent_bytes: AtomicU64::new(0),
         }
     }
 
@@ -179,18 +230,22 @@ impl Usage {
         self.requests.own() + self.arriving.own()
     }
 
-    fn moved_bytes(&self) -> (u64, u64) {
-        (self.received_bytes.load(Ordering::Relaxed), self.sent_bytes.load(Ordering::Relaxed))
-    }
-
-    /// Orders connections by what they hold, and then by what they have moved.
+    /// A sort key: the bytes that the connection holds, and then those that it has transferred.
     pub fn weight(&self) -> (usize, u64) {
-        let (received, sent) = self.moved_bytes();
-        (self.request_bytes() + self.responses.own(), received + sent)
+        let transferred = self.received_bytes.load(Ordering::Relaxed) + self.sent_bytes.load(Ordering::Relaxed);
+        let held = self.request_bytes() + self.responses.own();
+        (held, transferred)
     }
 
-    pub fn row(&self, peer: &Peer) -> Row {
-        let ((received, sent), waiting) = (self.moved_bytes(), self.waiting.load(Ordering::Relaxed));
-        (peer.number, peer.address.clone(), received, sent, self.request_bytes(), self.responses.own(), waiting)
+    pub fn stats(&self, peer: &Peer) -> ConnectionStats {
+        ConnectionStats {
+            number: peer.number,
+            address: peer.address.clone(),
+            received_bytes: self.received_bytes.load(Ordering::Relaxed),
+            sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
+            request_bytes: self.request_bytes(),
+            response_bytes: self.responses.own(),
+            waiting_requests: self.waiting.load(Ordering::Relaxed),
+        }
     }
 }

@@ -34,7 +34,7 @@ impl Wire {
         loop {
             sleep(patience / LOOKS_PER_TIMEOUT).await;
             let (now, mut unread) = (Instant::now(), Vec::new());
-            let is_clogged = gate::is_clogged(&self.seats.totals, self.limits.request_bytes);
+            let is_clogged = gate::partial_requests_exceed(&self.seats.totals, self.limits.request_bytes);
             for (_, connection) in self.connections.borrow().iter() {
                 self.find_unread(connection, now, &mut unread);
                 if now >= unfinished_since(connection, now) + patience && is_clogged {

@@ -66,7 +66,7 @@ impl Queue {
     fn admit(&mut self, cx: &mut Context<'_>, seat: &Arc<Seat>, limit: usize) -> Option<u32> {
         let turn = self.turn.take();
         let first = self.waiting.first_entry()?;
-        let mut turn = turn.unwrap_or_else(|| Box::pin(gate::message_turn(seat.clone(), *first.get(), limit)));
+        let mut turn = turn.unwrap_or_else(|| Box::pin(gate::admit_message(seat.clone(), *first.get(), limit)));
         let Poll::Ready(mut reserved) = turn.as_mut().poll(cx) else {
             self.turn = Some(turn);
             return None;
@@ -147,19 +147,19 @@ impl Session {
     pub fn may_read(&mut self, cx: &mut Context<'_>, limit: usize) -> bool {
         self.account();
         let is_heavy = self.seat.usage.request_bytes() > LIGHT_BYTES;
-        if is_heavy && self.admission.deadline.is_none() && gate::is_short(&self.seat, limit) {
+        if is_heavy && self.admission.deadline.is_none() && gate::is_memory_short(&self.seat, limit) {
             (self.admission.deadline, self.admission.is_unasked) = (Some(Instant::now()), true);
             self.announce_window(FREE_BYTES as u32);
         }
         let admission = &mut self.admission;
         admission.lapsed.take_if(|_| self.seat.usage.arriving.own() == 0);
         let late = admission.lapsed.filter(|lapsed| self.body_bytes > lapsed.body_bytes);
-        if !(admission.is_unasked || late.is_some()) || !gate::floods(&self.seat) {
+        if !(admission.is_unasked || late.is_some()) || !gate::contributes_to_flood(&self.seat) {
             admission.socket_turn = None;
         } else if !admission.is_paused() && gate::is_flooded(&self.seat.all, limit) {
             admission.socket_turn = Some(match late {
-                Some(late) => Box::pin(gate::late_turn(self.seat.clone(), late.bytes, limit)),
-                None => Box::pin(gate::socket_turn(self.seat.clone(), limit)),
+                Some(late) => Box::pin(gate::readmit_message(self.seat.clone(), late.bytes, limit)),
+                None => Box::pin(gate::admit_socket_read(self.seat.clone(), limit)),
             });
         }
         if admission.socket_turn.take_if(|turn| turn.as_mut().poll(cx).is_ready()).is_some() {
@@ -198,7 +198,7 @@ impl Session {
             return arrived;
         }
         self.admission.deadline = Some(now + SILENCE);
-        let is_calm = self.seat.all.totals.requests.heavy() < limit / 4 && !gate::is_short(&self.seat, limit);
+        let is_calm = self.seat.all.totals.requests.heavy() < limit / 4 && !gate::is_memory_short(&self.seat, limit);
         if is_calm && waiting == 0 && !self.admission.is_paused() {
             // The next burst of a connection that was in order needs only one stall.
             let stalls = if self.admission.is_in_order { STALLS_IN_ORDER - 1 } else { 0 };

@@ -604,7 +604,7 @@ impl Session {
         if self.unsent_bytes > UNSENT_BYTES_MAX {
             return Ok(self.turn_away(id, "too many answers that were not taken"));
         }
-        if self.is_full() || self.seat.is_crowded() {
+        if self.is_full() || self.seat.refuses_new_requests() {
             return Ok(self.turn_away(id, "requests that hold too much memory"));
         }
         if !head.is_too_large() && !head.is_request() {

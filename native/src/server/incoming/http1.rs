@@ -86,7 +86,7 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
             if seat.all.totals.requests.heavy() >= limit {
                 seat.note_wait(gate::NO_MEMORY);
             }
-            let portion = gate::message_turn(seat.clone(), gate::expected_bytes(length, most), limit).await;
+            let portion = gate::admit_message(seat.clone(), gate::expected_bytes(length, most), limit).await;
             (must_ask, reserved) = (false, Some((portion, Instant::now() + gate::RESERVED_FOR)));
         }
         arriving.set(if must_ask { 0 } else { whole.len() });
@@ -108,7 +108,7 @@ async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result
                 let rest = gate::expected_bytes(length, most).saturating_sub(whole.len());
                 if is_late && rest > LIGHT_BYTES && gate::is_flooded(&seat.all, limit) {
                     arriving.set(0); // it is we who keep the client from sending
-                    gate::late_turn(seat.clone(), rest, limit).await;
+                    gate::readmit_message(seat.clone(), rest, limit).await;
                     is_late = false;
                 }
             }
