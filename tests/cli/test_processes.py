@@ -7,8 +7,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -16,15 +14,9 @@ import pytest
 from tests.interop.servers import ETCD, Etcd
 from tests.support.missing import missing
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 NOT_LISTENED_FOR = ("USR1", "USR2", "ALRM", "VTALRM", "XCPU", "IO", "PWR", "RTMIN", "RTMAX")
-
-
-def until(happened: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 30
-    while not happened():
-        assert time.monotonic() < deadline, "did not happen in time"
-        time.sleep(0.01)
 
 
 def wait_until_idle(server: Etcd) -> None:

@@ -4,24 +4,17 @@ import asyncio
 import inspect
 import socket
 import threading
-import time
 from contextlib import contextmanager, suppress
 
 import pytest
 
 import pyetcd
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 PATIENCE = 60.0
 
 only_pyetcd = pytest.mark.parametrize("server", ["pyetcd"], indirect=True)
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, "the condition never held"
-        time.sleep(0.01)
 
 
 def until_unavailable_says(words, call):

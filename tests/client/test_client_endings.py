@@ -6,7 +6,8 @@ from importlib import import_module
 import pytest
 
 import pyetcd
-from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.support.waiting import until
 
 pytestmark = only_pyetcd
 FOR_EVER = 3600  # a test that waits for such a timeout fails

@@ -14,12 +14,13 @@ from pyetcd.client import policy
 from pyetcd.client.txn import get, put, when
 from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
 from pyetcd.proto.rpc_pb2 import PutResponse, StatusResponse
-from tests.client.client_harness import PATIENCE, only_pyetcd, prefer, until
+from tests.client.client_harness import PATIENCE, only_pyetcd, prefer
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import GO, OURS
 from tests.clusters.proxies import State
 from tests.go_programs import go_program
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 LONG = 600
 

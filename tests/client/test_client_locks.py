@@ -12,7 +12,8 @@ import pytest
 
 import pyetcd
 from pyetcd.client.txn import put, when
-from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.support.waiting import until
 
 LONG = 600  # a TTL that neither expires nor is renewed during a test
 

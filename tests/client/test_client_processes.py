@@ -12,7 +12,8 @@ import pytest
 
 import pyetcd
 from pyetcd.client.blocking import runtime
-from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.support.waiting import until
 
 pytestmark = only_pyetcd
 

@@ -10,10 +10,11 @@ import pytest
 import pyetcd
 from pyetcd.client import codec, unread
 from pyetcd.client.blocking import watch_stream
-from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.client.client_harness import PATIENCE, only_pyetcd
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 LONG = 600
 

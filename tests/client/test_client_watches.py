@@ -10,8 +10,9 @@ from pyetcd.client.blocking.balancer import Balancer
 from pyetcd.client.blocking.watch import reports_progress_in_order
 from pyetcd.client.config import Config
 from pyetcd.client.txn import put, when
-from tests.client.client_harness import PATIENCE, only_pyetcd, prefer, until
+from tests.client.client_harness import PATIENCE, only_pyetcd, prefer
 from tests.interop.servers import Etcd
+from tests.support.waiting import until
 
 
 def test_a_watch_starts_at_once_and_honors_its_options(client):

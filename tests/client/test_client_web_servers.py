@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.support.waiting import until
 
 # Each worker serves one request, and is then replaced.
 UWSGI = (

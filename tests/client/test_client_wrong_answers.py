@@ -13,8 +13,9 @@ import pytest
 
 import pyetcd
 from pyetcd.testing import cluster
-from tests.client.client_harness import PATIENCE, Relay, only_pyetcd, prefer, until, until_unavailable_says
+from tests.client.client_harness import PATIENCE, Relay, only_pyetcd, prefer, until_unavailable_says
 from tests.support.ports import free_port
+from tests.support.waiting import until
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from pyetcd.proto.rpc_pb2 import HashKVResponse
 from tests.clusters.members import READY_SECONDS, Member
 from tests.clusters.programs import executable
 from tests.clusters.proxies import Network, State
+from tests.support import waiting
 
 SETTLE_SECONDS = 20.0
 POLL_SECONDS = 0.02
@@ -25,12 +26,9 @@ LEADER_CHANGED = "etcdserver: leader changed"
 UNSYNCED_MEMBER = "etcdserver: can only promote a learner member which is in sync with leader"
 
 
-def until(happened: Callable[[], bool], what: str, seconds: float = SETTLE_SECONDS) -> None:
-    """Poll for a condition that has no event to wait on."""
-    deadline = time.monotonic() + seconds
-    while not happened():
-        assert time.monotonic() < deadline, f"{what}: not within {seconds} s"
-        time.sleep(POLL_SECONDS)
+def until(condition: Callable[[], object], what: str, seconds: float = SETTLE_SECONDS) -> None:
+    """Call `waiting.until` with the time in which a cluster must settle."""
+    waiting.until(condition, what, seconds, pause_seconds=POLL_SECONDS)
 
 
 class Cluster:

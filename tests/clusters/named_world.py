@@ -13,8 +13,7 @@ import ssl
 import struct
 import sys
 import threading
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 
 from tests.clusters.cluster import Cluster, until
@@ -256,19 +255,15 @@ def who_comes(directory: Path, kinds: list[str]) -> object:
                     seen[name] = ""
                     continue
                 count += 1
-                wait(lambda member=member, count=count: len(lines(member, REJECTED)) == count)
+                until(
+                    lambda member=member, count=count: len(lines(member, REJECTED)) == count,
+                    "the rejection is logged",
+                )
                 line = lines(member, REJECTED)[-1]
                 error = str(line["error"]).replace(" on 127.0.0.1:53", "")  # Go names its DNS server
                 seen[name] = [error, line["dns-names"], line["ip-addresses"]]
             told.append(seen)
     return told
-
-
-def wait(happened: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SECONDS
-    while not happened():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 if __name__ == "__main__":

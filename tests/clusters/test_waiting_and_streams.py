@@ -58,11 +58,7 @@ def end_of(call: grpc.Call) -> tuple[str, str]:
     return call.code().name, call.details()
 
 
-def until_deleted(member: Member, key: bytes) -> None:
-    until(member, key, deleted=True)
-
-
-def until(member: Member, key: bytes, *, deleted: bool = False) -> None:
+def watch_for(member: Member, key: bytes, *, deleted: bool = False) -> None:
     """Wait until the key has been put, or deleted, since the first revision."""
     create = WatchRequest(create_request=WatchCreateRequest(key=key, start_revision=1))
     watch = member.client.stream("Watch/Watch", iter([create]), WatchResponse, SECONDS)
@@ -88,14 +84,14 @@ def test_a_lock_goes_from_member_to_member_though_the_leader_is_lost(mixture: st
     with channel_to(one) as at_one, channel_to(two) as at_two:
         first = lock(at_one, 1).result(SECONDS)
         gives_up = lock(at_two, 2)
-        until(two, b"l/2")
+        watch_for(two, b"l/2")
         waits = lock(at_two, 3)
-        until(two, b"l/3")
+        watch_for(two, b"l/3")
         assert two.client.get(b"l/3") == b""  # and what its reads were asked before this, it has answered
         leader.kill()
         cluster.leader()
         gives_up.cancel()
-        until_deleted(one, b"l/2")
+        watch_for(one, b"l/2", deleted=True)
         assert not waits.done()
         at_one.unary_unary(UNLOCK)(UnlockRequest(key=first.key).SerializeToString(), timeout=SECONDS)
         got = waits.result(SECONDS)

@@ -44,12 +44,12 @@ from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.wal import WalError
 from tests.crash.crash_member import ROUNDS, SEED
 from tests.crash.crash_power import Image, PowerAppender, PowerFiles
+from tests.support.waiting import until_async
 
 SEGMENT_BYTES = 16 << 10
 GENERATIONS = 3
 REQUESTS = 400
 CUTS = 8
-DEADLINE_SECONDS = 60.0
 RAFT = InternalRaftRequest
 KINDS: dict[type[Message], int] = {
     PutRequest: RAFT.PUT_FIELD_NUMBER,
@@ -105,14 +105,6 @@ def config_of(directory: Path, fsync: bool = True) -> ServerConfig:
     )
 
 
-async def until(happened: Callable[[], bool]) -> None:
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + DEADLINE_SECONDS
-    while not happened():
-        assert loop.time() < deadline, "did not happen in time"
-        await asyncio.sleep(0.001)
-
-
 @asynccontextmanager
 async def running(files: PowerFiles, config: ServerConfig, chance: random.Random) -> AsyncIterator[Member]:
     """A member that leads. In the end it is dropped as by a crash: nothing is written any more."""
@@ -126,7 +118,7 @@ async def running(files: PowerFiles, config: ServerConfig, chance: random.Random
     appender.on_news = member.turn.run
     member.start()
     try:
-        await until(lambda: member.reads_are_current)
+        await until_async(lambda: member.reads_are_current)
         yield member
     finally:
         appender.close()
@@ -149,12 +141,12 @@ class Clients:
 
     async def run(self, requests: int) -> None:
         for _ in range(requests):
-            await until(lambda: not self.member.backend.full)
+            await until_async(lambda: not self.member.backend.full)
             self.send(*self.next())
             self.member.turn.run()
             while self.under_way > self.chance.randrange(12):
                 await asyncio.sleep(0)
-        await until(lambda: self.under_way == 0)
+        await until_async(lambda: self.under_way == 0)
 
     def next(self) -> tuple[Message, Callable[[State, int], None]]:
         """A request, and what it does to the keys."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 import random
 import signal
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -38,6 +37,7 @@ from tests.crash.crash_load import Ledger, Load
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import MANY_KEYS as KEYS
 from tests.crash.crash_seed import Seed, copy, keys_of
+from tests.support.waiting import until
 
 WATCHES = 200
 
@@ -46,13 +46,6 @@ WATCHES = 200
 def placed(member: Crashable, seed: Seed) -> Crashable:
     seed.place(member.data)
     return member
-
-
-def until(happened: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 30
-    while not happened():
-        assert time.monotonic() < deadline, "did not happen in time"
-        time.sleep(0.002)
 
 
 def with_endless_goodbye() -> None:
@@ -64,7 +57,7 @@ def stops(member: Crashable, *numbers: signal.Signals) -> None:
     """Send signals one after the other; the member ends cleanly, by the first of them."""
     for number in numbers:
         member.process.send_signal(number)
-        until(lambda: "closing etcd server" in member.printed.text())
+        until(lambda: "closing etcd server" in member.printed.text(), pause_seconds=0.002)
     ending = member.ending(20)
     assert ending.code == -numbers[0], ending.text
     assert "closed etcd server" in ending.text
@@ -120,7 +113,7 @@ def test_a_signal_ends_a_loaded_member_with_many_streams_and_nothing_is_lost(
     with many_streams(member) as lease:
         ledger.leases.add(lease)
         load = Load(member, ledger, seed=number)
-        until(lambda: member.range(b"a").header.revision > 100)
+        until(lambda: member.range(b"a").header.revision > 100, pause_seconds=0.002)
         stops(member, number)
     assert load.end() > 20
     member.start()
@@ -145,7 +138,7 @@ def test_a_signal_at_any_moment_of_the_start_ends_it_and_harms_nothing(
     rnd = random.Random(number)
     for _ in range(5 * ROUNDS):
         placed.begin()
-        until(lambda: "starting an etcd server" in placed.printed.text())
+        until(lambda: "starting an etcd server" in placed.printed.text(), pause_seconds=0.002)
         placed.printed.wait_ready(rnd.uniform(0, 0.3))
         placed.process.send_signal(number)
         ending = placed.ending(20)

@@ -14,14 +14,14 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from tests.interop.servers import free_port
+from tests.support import waiting
 from tests.support.missing import missing
 
 DEBIAN = Path("/usr/lib/postgresql")
@@ -65,13 +65,7 @@ def _as_somebody() -> list[str]:
     return ["unshare", "--user", f"--map-user={owner.pw_uid}", f"--map-group={owner.pw_gid}"]
 
 
-def eventually(
-    what: str, is_so: Callable[[], bool], details: Callable[[], str] = str, seconds: float = WAIT_SECONDS
-) -> None:
-    until = time.monotonic() + seconds
-    while not is_so():
-        assert time.monotonic() < until, f"{what}\n{details()}"
-        time.sleep(0.2)  # neither Patroni nor PostgreSQL has an event to wait on
+until = partial(waiting.until, seconds=WAIT_SECONDS, pause_seconds=0.2)
 
 
 class Node:
@@ -207,7 +201,7 @@ class Nodes:
                 each.leads() for each in self.nodes
             )
 
-        eventually("no leader with a replica", settled, self.output)
+        until(settled, "a leader has a replica", details=self.output)
         return next(node for node in self.nodes if node.is_("primary"))
 
     def other(self, node: Node) -> Node:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse, PutRequest
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer, context
+from tests.support.waiting import until
 
 SECONDS = 10.0
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
@@ -132,10 +132,11 @@ def test_the_last_of_two_common_names_is_the_user(both: Both, name: str, user: s
     payload = PutRequest(key=key.encode(), value=b"v").SerializeToString()
     ours, theirs = (both.grpc(server, name, "KV/Put", payload) for server in both.servers)
     assert ours == theirs == ((0, "") if user == "root" else (7, "etcdserver: permission denied"))
-    deadline = time.monotonic() + SECONDS
-    while not (lines := [line for line in both.audit.read_text().splitlines() if key in line]):
-        assert time.monotonic() < deadline, "the audit log has no line of the put"
-        time.sleep(0.02)
+    lines = until(
+        lambda: [line for line in both.audit.read_text().splitlines() if key in line],
+        "the audit log has the put",
+        SECONDS,
+    )
     assert json.loads(lines[0])["certificate"] == user
 
 

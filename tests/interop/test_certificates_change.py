@@ -5,8 +5,7 @@ from __future__ import annotations
 
 import ssl
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -17,8 +16,7 @@ from pyetcd.api.tls.certificates import PERIOD_SECONDS
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
-
-DEADLINE_SECONDS = 60.0
+from tests.support.waiting import until
 
 
 class Load:
@@ -99,13 +97,6 @@ def serial(server: TlsServer, authority: Authority) -> str:
         told = secured.getpeercert()
         assert told is not None
         return str(told["serialNumber"])
-
-
-def until(happened: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + DEADLINE_SECONDS
-    while not happened():
-        assert time.monotonic() < deadline, f"not within {DEADLINE_SECONDS} s"
-        time.sleep(0.02)
 
 
 def test_under_load_certificates_rotate_and_revoked_clients_are_refused_within_a_second(

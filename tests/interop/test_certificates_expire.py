@@ -14,8 +14,8 @@ from pyetcd.explore.metrics import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
 from tests.interop.authority import Authority
-from tests.interop.test_certificates_change import until
 from tests.interop.tls_servers import TlsServer, ask, connected, context
+from tests.support.waiting import until
 
 HOSTS = ["127.0.0.1", "localhost"]
 PATIENCE_SECONDS = 60.0

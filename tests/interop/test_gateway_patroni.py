@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.interop.gateway_streams import Lines
-from tests.interop.patroni_nodes import Nodes, eventually, need_programs
+from tests.interop.patroni_nodes import Nodes, need_programs, until
 from tests.interop.servers import Etcd, GoEtcd, Server
 
 PREFIX = "/service/demo/"
@@ -156,24 +156,24 @@ def test_a_real_patroni_elects_a_leader_and_fails_over(etcd: Etcd, nodes: Nodes)
     second = nodes.other(first)
     assert lock_holder(etcd) == first.name
     first.sql("create table kept (x int); insert into kept values (1)")
-    eventually("the table is not replicated", lambda: second.sql("select to_regclass('kept')") == "kept")
+    until(lambda: second.sql("select to_regclass('kept')") == "kept", "the table is replicated")
 
     first.kill()
-    eventually("nobody takes over from a leader that is killed", second.leads)
+    until(second.leads, "the replica takes over from a leader that is killed")
     assert lock_holder(etcd) == second.name
     second.sql("insert into kept values (2)")
 
     first.start()
     assert nodes.leading() is second
     rows = "select sum(x) from kept"
-    eventually("the old leader does not follow", lambda: first.sql(rows) == "3")
+    until(lambda: first.sql(rows) == "3", "the old leader follows")
 
     etcd.restart()
-    eventually("no leader after a restart of etcd", lambda: nodes.leading() in (first, second))
+    until(lambda: nodes.leading() in (first, second), "a node leads after a restart of etcd")
 
     leader = nodes.leading()
     heir = nodes.other(leader)
     leader.stop()
-    eventually("nobody takes over from a leader that stops", heir.leads)
+    until(heir.leads, "the replica takes over from a leader that stops")
     assert lock_holder(etcd) == heir.name
     assert heir.sql(rows) == "3"

@@ -21,6 +21,7 @@ from tests.interop.gateway_streams import ACCEPT, Lines, Socket
 from tests.interop.gateway_twins import comparable
 from tests.interop.servers import Etcd, GoEtcd, Server
 from tests.support.real_time import again_if_late, within
+from tests.support.waiting import until
 
 WAIT_SECONDS = 10
 REVISION = re.compile(r'("(?:(?:|create_|mod_)revision|rev)":)"([0-9]+)"')
@@ -40,12 +41,6 @@ def gauge(server: Server, name: str) -> float:
             if line.startswith(name + " "):
                 return float(line.split()[1])
     raise AssertionError(f"no {name}")
-
-
-def eventually(is_so: Callable[[], bool]) -> None:
-    until = time.monotonic() + WAIT_SECONDS
-    while not is_so():
-        assert time.monotonic() < until
 
 
 @pytest.fixture(scope="module")
@@ -154,7 +149,7 @@ def test_a_client_that_goes_away_leaves_no_watcher_behind(ours: Etcd) -> None:
     lines.next()
     assert gauge(ours, watchers) == before + 1
     lines.close()
-    eventually(lambda: gauge(ours, watchers) == before)
+    until(lambda: gauge(ours, watchers) == before, seconds=WAIT_SECONDS)
 
 
 def test_a_client_that_does_not_read_gets_every_event_in_the_end(ours: Etcd) -> None:
@@ -254,7 +249,7 @@ def test_a_websocket_that_is_cut_leaves_no_watcher_behind(ours: Etcd) -> None:
     socket.json()
     assert gauge(ours, watchers) == before + 1
     socket.close()
-    eventually(lambda: gauge(ours, watchers) == before)
+    until(lambda: gauge(ours, watchers) == before, seconds=WAIT_SECONDS)
 
 
 def test_a_websocket_that_says_too_much_at_once_is_closed(ours: Etcd) -> None:
@@ -312,7 +307,7 @@ def test_an_election_is_observed_and_won_as_by_real_etcds_gateway(servers: tuple
             told.append(lines.next())
             waits = json.dumps({"name": name, "value": b64(b"two"), "lease": 72}).encode()
             with Lines(server, "/v3/election/campaign", waits) as second:
-                eventually(lambda: bool(server.range(b"president/48").kvs))
+                until(lambda: bool(server.range(b"president/48").kvs), seconds=WAIT_SECONDS)
                 told.append(ask(server, "/v3/election/resign", {"leader": leader}))
                 told += [json.loads(second.response.read()), lines.next()]
         told.append(ask(server, "/v3/lease/revoke", {"ID": 72}))
@@ -333,8 +328,8 @@ def test_who_closes_the_connection_does_not_wait_for_a_lock_any_more(servers: tu
             key = json.loads(held.response.read())["key"]
         waits = json.dumps({"name": b64(b"door"), "lease": 82}).encode()
         with Lines(server, "/v3/lock/lock", waits):
-            eventually(lambda: bool(server.range(b"door/52").kvs))
-        eventually(lambda: not server.range(b"door/52").kvs)
+            until(lambda: bool(server.range(b"door/52").kvs), seconds=WAIT_SECONDS)
+        until(lambda: not server.range(b"door/52").kvs, seconds=WAIT_SECONDS)
         return [key, [each.key.decode() for each in server.range(b"door/", b"door0").kvs]]
 
     assert same(servers, story) == [b64(b"door/51"), ["door/51"]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import queue
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
@@ -39,6 +39,7 @@ from pyetcd.storage.files import OsFiles
 from tests.interop.servers import Etcd, GoEtcd, Server
 from tests.support.direct_storage import close_now
 from tests.support.real_time import again_if_late, within
+from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
 MIN_TTL = 2
@@ -110,15 +111,6 @@ def short_lease(server: Server, *keys: bytes, ttl: int = MIN_TTL, lease: int = 0
     return lease
 
 
-def until(happened: Callable[[], bool]) -> float:
-    """Seconds until it happened."""
-    started = time.monotonic()
-    while not happened():
-        assert time.monotonic() - started < DEADLINE_SECONDS, "did not happen in time"
-        time.sleep(0.02)
-    return time.monotonic() - started
-
-
 @pytest.fixture
 def two(tmp_path: Path, goetcd: Path) -> Iterator[tuple[Etcd, GoEtcd]]:
     (tmp_path / "ours").mkdir()
@@ -149,7 +141,7 @@ def test_a_lease_that_is_kept_alive_keeps_its_keys_and_one_that_is_not_loses_the
             assert stream.renew(kept) == MIN_TTL
         return not etcd.range(b"left").kvs
 
-    until(is_gone)
+    until(is_gone, seconds=DEADLINE_SECONDS)
     assert time.monotonic() - granted >= MIN_TTL - 0.5, "a lease lives at least its time"
     with within(MIN_TTL, since=renewed):
         assert etcd.range(b"kept").count == 1
@@ -219,7 +211,7 @@ def test_what_was_granted_survives_kill_9_and_lives_its_time_anew(etcd: Etcd) ->
     assert 99 - (time.monotonic() - killed) <= found.TTL <= 100 + ELECTION_SECONDS
     assert time_to_live(etcd, short).TTL <= MIN_TTL + ELECTION_SECONDS
     assert etcd.hash() == before or not etcd.range(b"short").kvs
-    until(lambda: not etcd.range(b"short").kvs)
+    until(lambda: not etcd.range(b"short").kvs, seconds=DEADLINE_SECONDS)
     assert leases(etcd) == [long.ID]
 
 
@@ -247,7 +239,7 @@ def test_leases_lie_on_disk_as_real_etcd_writes_them_and_each_goes_on_with_the_o
             put(server, b"key of %d" % lease, lease)
         revoke(server, 77)
         short_lease(server, b"key of 1", ttl=1, lease=1)  # last, so that it ends at the same revision on both
-        until(lambda server=server: 1 not in leases(server))  # type: ignore[misc]
+        until(lambda server=server: 1 not in leases(server), seconds=DEADLINE_SECONDS)  # type: ignore[misc]
     ours, theirs = two
     assert ours.hash() == theirs.hash()
     for server in two:

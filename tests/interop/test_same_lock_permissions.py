@@ -3,7 +3,6 @@ caller's permissions change while it waits."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -39,6 +38,7 @@ from tests.interop.auth_twins import AuthTwins
 from tests.interop.servers import Server
 from tests.interop.twins import CALL_SECONDS, Outcome, outcome_of
 from tests.interop.two_users import TWO_USERS
+from tests.support.waiting import until
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 PATHS: dict[type[Message], str] = {
@@ -202,7 +202,9 @@ def test_who_waits_is_judged_again_at_its_turn(
     waiting = [begin(twins, place, "low", kind(name=b"own", lease=OWN_LEASE)) for place in (0, 1)]
     try:
         for place, server in enumerate((twins.ours, twins.theirs)):
-            until(lambda server=server, place=place: len(keys(twins, server, place)) == 2)
+            until(
+                lambda server=server, place=place: len(keys(twins, server, place)) == 2, seconds=WAIT_SECONDS
+            )
         change(twins)
         twins.authenticate("root", "pass-of-root")
         assert same(twins, "root", UnlockRequest(key=b"own/%x" % HELD_LEASE)) == ""
@@ -221,10 +223,3 @@ def restore(twins: AuthTwins) -> None:
     twins.ask_as("root", TWO_USERS[1][1])
     for _, request in TWO_USERS[5:]:
         twins.ask_as("root", request)
-
-
-def until(happened: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not happened():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)  # there is no event to await: keys are looked at

@@ -37,6 +37,7 @@ from tests.interop.gateway_twins import Asked, GatewayTwins
 from tests.interop.servers import Etcd, Server
 from tests.interop.twins import CALL_SECONDS, Pool, Twins, mask
 from tests.support.real_time import TooLate, again_if_late, within
+from tests.support.waiting import until
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 METHODS: dict[type[Message], tuple[str, type[Message]]] = {
@@ -109,13 +110,6 @@ def begin(server: Server, request: Message, seconds: float = CALL_SECONDS) -> gr
 def keys(server: Server, prefix: bytes) -> list[bytes]:
     request = RangeRequest(key=prefix, range_end=prefix[:-1] + bytes((prefix[-1] + 1,)))
     return [kv.key for kv in server.call("KV/Range", request, RangeResponse).kvs]
-
-
-def eventually(is_so: Callable[[], bool]) -> None:
-    until = time.monotonic() + WAIT_SECONDS
-    while not is_so():
-        assert time.monotonic() < until
-        time.sleep(0.01)  # there is no event to await: keys are looked at
 
 
 def grant(twins: Twins, *leases: int, ttl: int = 600) -> None:
@@ -206,9 +200,9 @@ def test_who_waits_for_a_lock_gets_it_in_turn_with_a_growing_token(twins: Twins)
         first = begin(server, LockRequest(name=b"l", lease=1)).result()
         again = begin(server, LockRequest(name=b"l", lease=1)).result()
         second = begin(server, LockRequest(name=b"l", lease=2))
-        eventually(lambda: len(keys(server, b"l/")) == 2)
+        until(lambda: len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)
         third = begin(server, LockRequest(name=b"l", lease=3))
-        eventually(lambda: len(keys(server, b"l/")) == 3)
+        until(lambda: len(keys(server, b"l/")) == 3, seconds=WAIT_SECONDS)
         assert not second.done()
         released = begin(server, UnlockRequest(key=first.key)).result()
         got = second.result()
@@ -231,17 +225,17 @@ def test_who_gives_up_waiting_leaves_the_line(pool: Pool) -> None:
         begin(server, CampaignRequest(name=b"l", lease=1)).result()
         with within(0.5):
             hasty = begin(server, LockRequest(name=b"l", lease=2), seconds=0.5)
-            eventually(lambda: hasty.done() or len(keys(server, b"l/")) == 2)
+            until(lambda: hasty.done() or len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)
             assert not hasty.done(), "it is in the line before its deadline"
         given_up = [grpc.StatusCode.DEADLINE_EXCEEDED]
         if server is twins.theirs:  # which may be the first to see it, and then resets the stream
             given_up.append(grpc.StatusCode.CANCELLED)
         assert hasty.code() in given_up
-        eventually(lambda: keys(server, b"l/") == [b"l/1"])
+        until(lambda: keys(server, b"l/") == [b"l/1"], seconds=WAIT_SECONDS)
         canceled = begin(server, CampaignRequest(name=b"l", lease=3, value=b"v"))
-        eventually(lambda: len(keys(server, b"l/")) == 2)
+        until(lambda: len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)
         canceled.cancel()
-        eventually(lambda: keys(server, b"l/") == [b"l/1"])
+        until(lambda: keys(server, b"l/") == [b"l/1"], seconds=WAIT_SECONDS)
         return without_cluster(begin(server, UnlockRequest(key=b"l/1")).result())
 
     try:
@@ -257,7 +251,7 @@ def test_a_lease_that_ends_in_the_line_ends_the_waiting_at_its_turn(twins: Twins
     def expired(server: Server) -> tuple[grpc.StatusCode, str]:
         begin(server, LockRequest(name=b"l", lease=1)).result()
         waiting = begin(server, LockRequest(name=b"l", lease=2))
-        eventually(lambda: len(keys(server, b"l/")) == 2)
+        until(lambda: len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)
         server.call("Lease/LeaseRevoke", LeaseRevokeRequest(ID=2), LeaseRevokeResponse)
         assert not waiting.done()
         begin(server, UnlockRequest(key=b"l/1")).result()
@@ -274,7 +268,7 @@ def test_an_election_goes_to_the_next_in_line_with_its_value(twins: Twins) -> No
         won = begin(server, CampaignRequest(name=b"e", lease=1, value=b"one")).result()
         changed = begin(server, CampaignRequest(name=b"e", lease=1, value=b"uno")).result()
         waiting = begin(server, CampaignRequest(name=b"e", lease=2, value=b"two"))
-        eventually(lambda: len(keys(server, b"e/")) == 2)
+        until(lambda: len(keys(server, b"e/")) == 2, seconds=WAIT_SECONDS)
         leader = begin(server, LeaderRequest(name=b"e")).result()
         resigned = begin(server, ResignRequest(leader=won.leader)).result()
         told = [won, changed, leader, resigned, waiting.result()]
@@ -300,7 +294,7 @@ def test_observers_are_told_of_every_leader_and_what_it_proclaims(twins: Twins) 
         begin(server, ProclaimRequest(leader=won.leader, value=b"uno")).result()
         told.append(next(call))
         waiting = begin(server, CampaignRequest(name=b"e", lease=2, value=b"two"))
-        eventually(lambda: len(keys(server, b"e/")) == 2)
+        until(lambda: len(keys(server, b"e/")) == 2, seconds=WAIT_SECONDS)
         server.call("Lease/LeaseRevoke", LeaseRevokeRequest(ID=1), LeaseRevokeResponse)
         waiting.result()
         told.append(next(call))
@@ -340,11 +334,11 @@ def test_three_hundred_who_wait_get_the_lock_one_after_another(server: Etcd) -> 
     count = 300
     first = begin(server, LockRequest(name=b"l")).result()
     waiting = [begin(server, LockRequest(name=b"l"), 10 * CALL_SECONDS) for _ in range(count)]
-    eventually(lambda: len(keys(server, b"l/")) == count + 1)
+    until(lambda: len(keys(server, b"l/")) == count + 1, seconds=WAIT_SECONDS)
     begin(server, UnlockRequest(key=first.key)).result()
     order = []
     for _ in range(count):
-        eventually(lambda: any(each.done() for each in waiting))
+        until(lambda: any(each.done() for each in waiting), seconds=WAIT_SECONDS)
         done = next(each for each in waiting if each.done())
         waiting.remove(done)
         order.append(done.result().header.revision)

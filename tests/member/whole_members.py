@@ -52,6 +52,7 @@ from tests.member.member_seams import (
 )
 from tests.simulator.loop import Loop
 from tests.support.direct_storage import DirectAppender
+from tests.support.waiting import until_async
 
 SEGMENT_BYTES = 4 << 10
 HEARTBEAT_MS = 100
@@ -72,9 +73,7 @@ async def until(
     """Poll `holds` after every turn of the loop, or every millisecond in virtual time."""
     if pause_seconds is None:
         pause_seconds = 0.001 if isinstance(asyncio.get_running_loop(), Loop) else 0.0
-    async with asyncio.timeout(seconds):
-        while not holds():
-            await asyncio.sleep(pause_seconds)
+    await until_async(holds, seconds=seconds, pause_seconds=pause_seconds)
 
 
 # One member

@@ -22,7 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from pyetcd._native import ClientTls, Tls
 from tests.native.drafts import Draft, Signer, revocation_list
 from tests.native.issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
-from tests.native.wire_harness import Harness, Seen, eventually, listen_tcp, serving
+from tests.native.wire_harness import Harness, Seen, listen_tcp, serving, until
 
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 SHORT = rsa.generate_private_key(public_exponent=65537, key_size=1024)
@@ -56,7 +56,7 @@ def meet(
     call = client.server.dial(f"localhost:{port}", "GET", "/", [], tls=trusting)
     ends: list[Seen] = []
     while not ends:
-        eventually(lambda: bool(client.events("RESPONSE") + client.events("FAILED")))
+        until(lambda: bool(client.events("RESPONSE") + client.events("FAILED")))
         ends = [end for end in client.events("RESPONSE") + client.events("FAILED") if end.call == call]
     if ends[0].kind == "RESPONSE":
         return ""

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from pyetcd._native import Limits
-from tests.native.wire_harness import SETTINGS, Raw, eventually, serving
+from tests.native.wire_harness import SETTINGS, Raw, serving, until
 
 LIMIT = 8 << 20
 INITIAL_WINDOW_SIZE = 4
@@ -50,14 +50,14 @@ def test_small_calls_and_streams_pass_the_waiting_requests_of_their_own_connecti
     said.put(bytes(5000))
     next(echoes)
     calls = [channel.unary_unary("/test.Echo/Hold").future(bytes(30_000)) for _ in range(2000)]
-    eventually(lambda: harness.server.heaviest(1)[0][6] > 1000)
+    until(lambda: harness.server.heaviest(1)[0][6] > 1000)
     for size in (10, 2000, 16_000) * 10:
         said.put(bytes(size))
         assert next(echoes) == channel.unary_unary("/test.Echo/Say")(bytes(size)) == bytes(size)
     said.put(None)
     arrived = len(held(harness))
     assert arrived < len(calls) // 2
-    eventually(lambda: len(held(harness)) > arrived)  # although none is ever answered
+    until(lambda: len(held(harness)) > arrived)  # although none is ever answered
 
 
 def test_light_connections_crowd_out_nobody():
@@ -77,7 +77,7 @@ def test_a_large_request_keeps_its_place_among_smaller_ones(harness, connect):
     calls = [hold.future(bytes(size)) for size in [30_000] * 500 + [4_000_000] + [30_000] * 2000]
     answered = 0
     while answered < len(calls):
-        eventually(lambda: len(held(harness)) > answered)  # noqa: B023
+        until(lambda: len(held(harness)) > answered)  # noqa: B023
         arrived = held(harness)[answered:]
         harness.server.reply_many([(event.call, b"") for event in arrived])
         answered += len(arrived)
@@ -91,7 +91,7 @@ def test_a_heavy_connection_sends_as_it_is_answered_and_a_light_one_at_once(harn
     calls = [hold.future(bytes(size)) for _ in range(count)]
     answered = 0
     while answered < count:
-        eventually(lambda: len(held(harness)) > answered)  # noqa: B023
+        until(lambda: len(held(harness)) > answered)  # noqa: B023
         assert say(bytes(50_000), timeout=30) == bytes(50_000)
         arrived = held(harness)[answered:]
         long_waits = (time.monotonic() - answered_at) // PATIENCE_SECONDS  # only on a busy machine
@@ -100,7 +100,7 @@ def test_a_heavy_connection_sends_as_it_is_answered_and_a_light_one_at_once(harn
         harness.server.reply_many([(event.call, b"done") for event in arrived])
         answered += len(arrived)
     assert {call.result() for call in calls} == {b"done"}
-    eventually(lambda: harness.server.held_bytes() == (0, 0))
+    until(lambda: harness.server.held_bytes() == (0, 0))
     assert not harness.server.refusals()
 
 
@@ -108,15 +108,15 @@ def test_the_heaviest_connection_is_named_and_its_cancelled_requests_are_forgott
     connect().unary_unary("/test.Echo/Say")(b"light")
     hold = connect().unary_unary("/test.Echo/Hold")
     calls = [hold.future(bytes(1_000_000)) for _ in range(50)]
-    eventually(lambda: len(held(harness)) > 2 and len(held(harness)) + harness.server.heaviest(1)[0][6] == 50)
+    until(lambda: len(held(harness)) > 2 and len(held(harness)) + harness.server.heaviest(1)[0][6] == 50)
     meta = held(harness)[0].meta
     heavy, light = harness.server.heaviest(5)
     assert (heavy[0], heavy[1]) == (meta.connection, meta.peer)
     assert min(heavy[2], heavy[4]) > 2_000_000 > light[2]
     for call in calls:
         call.cancel()
-    eventually(lambda: harness.server.held_bytes() == (0, 0))
-    eventually(lambda: not any(row[6] for row in harness.server.heaviest(5)))
+    until(lambda: harness.server.held_bytes() == (0, 0))
+    until(lambda: not any(row[6] for row in harness.server.heaviest(5)))
 
 
 def test_a_stream_is_not_held_to_its_first_window(connect):

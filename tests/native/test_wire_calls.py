@@ -20,10 +20,10 @@ from tests.native.wire_harness import (
     WINDOW_UPDATE,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 
@@ -283,7 +283,7 @@ def test_a_lost_connection_cancels_everything_on_it(harness):
     raw.close()
     cancelled = {event.call for event in harness.wait("CANCEL", 3)}
     assert cancelled == {event.call for event in harness.seen if event.kind in {"OPEN", "UNARY"}}
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_no_cancel_comes_for_a_call_already_answered(harness):
@@ -446,7 +446,7 @@ def test_shutdown_says_goaway_lets_calls_finish_and_closes(harness):
     raw.request(1, "/test.Echo/Hold")
     call = harness.wait("UNARY")[0].call
     idle = Raw(harness.port)
-    eventually(lambda: harness.server.connections() == 2)
+    until(lambda: harness.server.connections() == 2)
     harness.server.reply_many([(call, b"x" * 50_000)])
     harness.shut_down_without_waiting()
     kinds = []
@@ -482,7 +482,7 @@ def test_after_stop_accepting_old_connections_live_and_new_ones_fail(harness, ch
             return True
         return False
 
-    eventually(refused)
+    until(refused)
     assert say(b"alive") == b"alive"
 
 

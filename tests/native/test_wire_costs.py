@@ -25,10 +25,10 @@ from tests.native.wire_harness import (
     WINDOW_UPDATE,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 HELD_BYTES = 4 << 20
@@ -192,7 +192,7 @@ def test_when_all_together_hold_too_much_the_heaviest_go(
     for raw in heavy:
         with suppress(ConnectionError):
             hold(harness, raw)
-    eventually(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
+    until(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
     honest.send(frame(DATA, 0, 1, message(b"still here")))
     assert honest.until(DATA, 1).payload == message(b"still here")
     assert harness.server.connections() > 1, "only as many go as must"
@@ -231,7 +231,7 @@ def test_a_crowd_of_lighter_connections_does_not_displace_established_streams(
     for raw in crowd:
         with suppress(ConnectionError):
             hold(harness, raw)
-    eventually(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
+    until(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
     assert echoes(honest, 1)
 
 
@@ -241,7 +241,7 @@ def test_established_streams_that_take_all_memory_do_not_displace_a_request(harn
     heavy = [Raw(harness.port) for _ in range(6)]
     for raw in heavy:
         establish(raw, range(1, 201, 2), token_bytes=3000)
-    eventually(lambda: HEAVIEST in refusals(harness))
+    until(lambda: HEAVIEST in refusals(harness))
     assert echoes(honest, 1)
 
 
@@ -297,7 +297,7 @@ def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> No
         busy.request(1, "/test.Echo/Chat", payload=None)
         harness.wait("OPEN")
         used, silent = Raw(harness.port), Raw(harness.port, hello=False)
-        eventually(lambda: harness.server.connections() == 3)
+        until(lambda: harness.server.connections() == 3)
         used.request(1)
         used.until(DATA, 1)
         newcomers = []
@@ -375,9 +375,9 @@ def test_a_large_answer_that_nobody_reads_ends_its_connection(version: int) -> N
         else:
             raw.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, plain_head(raw, "/hold")))
         harness.server.http_reply(harness.wait("HTTP")[0].call, 200, [], bytes(LONG))
-        eventually(lambda: harness.server.connections() == 0)
+        until(lambda: harness.server.connections() == 0)
         assert refusals(harness) == {"answers that nobody takes": 1}
-        eventually(lambda: harness.server.held_bytes() == (0, 0))
+        until(lambda: harness.server.held_bytes() == (0, 0))
 
 
 def test_a_transfer_that_has_stalled_makes_way() -> None:

@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from pyetcd._native import Limits
-from tests.native.wire_harness import DATA, END_STREAM, METHODS, Raw, eventually, frame, message, serving
+from tests.native.wire_harness import DATA, END_STREAM, METHODS, Raw, frame, message, serving, until
 
 SAY, HOLD, FAIL, PARTS, CHAT, DRIP = range(len(METHODS))
 OK, CANCELED, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED = 0, 1, 4, 8
@@ -77,10 +77,10 @@ def test_a_call_its_client_gives_up_is_canceled_or_late():
         assert counted(harness, DRIP).read_to_end == 1, "its end was read once, with the half-close"
         client = Raw(harness.port)
         client.request(1, "/test.Echo/Hold", grpc_timeout="10m")
-        eventually(lambda: counted(harness, HOLD).started)
+        until(lambda: counted(harness, HOLD).started)
         time.sleep(0.02)  # the timeout is over; a client that is alive says so
         client.close()
-        eventually(lambda: counted(harness, HOLD).ended)
+        until(lambda: counted(harness, HOLD).ended)
         assert counted(harness, HOLD).ended == {DEADLINE_EXCEEDED: 1}
 
 
@@ -136,7 +136,7 @@ def test_slow_unary_calls_are_named_with_what_they_were():
         ]
         assert all(0.05 < seconds < 20 for _, _, seconds in named)
         held.result(), gone.result()
-        eventually(lambda: counted(harness, HOLD).ended == {OK: 2})
+        until(lambda: counted(harness, HOLD).ended == {OK: 2})
 
 
 def test_every_call_is_named_where_the_limit_is_tiny_and_none_where_there_is_none():
@@ -144,4 +144,4 @@ def test_every_call_is_named_where_the_limit_is_tiny_and_none_where_there_is_non
         with serving(slow_seconds=slow_seconds) as harness, channel_to(harness) as channel:
             channel.unary_unary("/test.Echo/Say")(b"")
             refused(lambda channel=channel: channel.unary_unary("/test.Echo/Fail")(b"5 x"))
-            eventually(lambda harness=harness, count=count: len(harness.slow) == count)
+            until(lambda harness=harness, count=count: len(harness.slow) == count)

@@ -10,11 +10,11 @@ from tests.native.scripted_servers import OK, closing_after_each_answer, scripte
 from tests.native.wire_harness import (
     HOUR,
     Harness,
-    eventually,
     listen_tcp,
     listen_unix,
     pem,
     serving,
+    until,
 )
 from tests.support.real_time import ahead_of_timer
 
@@ -162,14 +162,14 @@ def test_a_stream_is_not_read_while_python_does_not_drain(peer):
     def transfer():
         with serving(Limits(max_pending_events=8)) as harness:
             call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=idle)
-            eventually(lambda: harness.seen)
+            until(lambda: harness.seen)
             harness.stop_draining()
             peer.server.send_many([(each, bytes(1 << 20)) for each in calls] * 32)
             time.sleep(busy)
             unsent = peer.server.send_many([(each, b"") for each in calls])
             peer.server.finish_many([(each, 0, "") for each in calls])
             harness.resume_draining()
-            eventually(lambda: harness.events("HALF_CLOSE") or harness.events("FAILED"))
+            until(lambda: harness.events("HALF_CLOSE") or harness.events("FAILED"))
             assert not harness.events("FAILED")
             return unsent[-1], len(parts_of(harness, call))
 
@@ -286,7 +286,7 @@ def test_few_connections_are_kept(harness, peer):
     for event in peer.wait("HTTP", 8):
         peer.server.http_reply(event.call, 200, [], b"")
     harness.wait("RESPONSE", 8)
-    eventually(lambda: peer.server.connections() == 4)
+    until(lambda: peer.server.connections() == 4)
 
 
 def test_streams_and_uploads_have_connections_of_their_own(harness, peer):
@@ -294,10 +294,10 @@ def test_streams_and_uploads_have_connections_of_their_own(harness, peer):
     harness.server.dial(at(peer), "GET", "/", [], stream=True)
     harness.server.dial(at(peer), "POST", "/", [], upload=True)
     harness.wait("RESPONSE")
-    eventually(lambda: peer.server.connections() == 2)
+    until(lambda: peer.server.connections() == 2)
     peer.server.finish_many([(calls[0], 0, "")])
     harness.wait("HALF_CLOSE")
-    eventually(lambda: peer.server.connections() == 1)
+    until(lambda: peer.server.connections() == 1)
 
 
 def test_a_request_that_was_read_and_not_answered_is_not_sent_again_if_it_may_have_an_effect(harness):
@@ -501,7 +501,7 @@ def test_the_idle_timeout_begins_anew_with_every_byte(harness, peer):
     calls = long_answers(peer)
     sent_at = [time.monotonic()]
     call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2)
-    eventually(lambda: peer.events("HTTP") or harness.events("FAILED"))
+    until(lambda: peer.events("HTTP") or harness.events("FAILED"))
     while len(sent_at) < 15 and not harness.events("FAILED"):
         sent_at.append(time.monotonic())
         peer.server.send_many([(calls[0], b".")])
@@ -518,7 +518,7 @@ def test_a_peer_that_drips_is_left_at_the_deadline(harness, peer):
     long_answers(peer)
     begun = time.monotonic()
     harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=HOUR, timeout=0.2)
-    eventually(has_failed)
+    until(has_failed)
     assert reason(harness) == "context deadline exceeded"
     assert time.monotonic() - begun > 0.15
 
@@ -540,7 +540,7 @@ def test_a_call_hung_up_is_never_heard_of_again(harness, peer):
     harness.server.hang_up(call)
     harness.server.hang_up(call)
     assert peer.wait("CANCEL")[0].call == calls[0]
-    eventually(lambda: peer.server.connections() == 0)
+    until(lambda: peer.server.connections() == 0)
     assert [event.kind for event in harness.seen] == ["RESPONSE"]
 
 

@@ -18,10 +18,10 @@ from tests.native.wire_harness import (
     RST_STREAM,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 
@@ -101,7 +101,7 @@ def test_a_post_ends_with_its_clients_half(harness: Harness, body: bytes) -> Non
             get = half_close(one, b"GET /hold HTTP/1.1\r\nhost: h\r\n\r\n")
             time.sleep(0.05)  # or equal waits might end in either order
             post = half_close(two, b"POST /hold HTTP/1.1\r\nhost: h\r\n" + body + b"\r\n" + (body and b"{}"))
-            eventually(lambda: post in cancelled())
+            until(lambda: post in cancelled())
             return get not in cancelled()
 
-    eventually(overtakes_a_get)
+    until(overtakes_a_get)

@@ -13,10 +13,10 @@ from tests.native.wire_harness import (
     PING,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 
@@ -43,7 +43,7 @@ def test_requests_sent_before_the_goodbye_is_heard_are_served(harness: Harness) 
     harness.server.reply_many([(call, b"done")])
     assert raw.until(DATA, 1).payload == message(b"done")
     assert raw.ends()
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
 
 
 def test_what_a_client_begins_after_the_goodbye_harms_none_of_its_calls(harness: Harness) -> None:
@@ -67,7 +67,7 @@ def test_streams_go_on_and_are_not_waited_for(harness: Harness) -> None:
     harness.wait("OPEN")
     harness.server.say_goodbye()
     raw.send(frame(PING, ACK, 0, raw.until(PING).payload))
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
     raw.send(frame(DATA, 0, 1, message(b"still here")))
     assert raw.until(DATA, 1).payload == message(b"still here")
 
@@ -77,7 +77,7 @@ def test_silent_clients_do_not_hold_up_a_stop(harness: Harness) -> None:
     silent.request(1)
     silent.until(DATA, 1)
     harness.server.say_goodbye()
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
     assert silent.ends()
 
 
@@ -95,7 +95,7 @@ def test_an_idle_http1_connection_is_closed_and_a_busy_one_answered(harness: Har
     while more := busy.socket.recv(4096):
         answer += more
     assert answer.endswith(b"at last")
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
 
 
 def test_a_plain_answer_that_goes_on_is_not_waited_for(harness: Harness) -> None:
@@ -105,6 +105,6 @@ def test_a_plain_answer_that_goes_on_is_not_waited_for(harness: Harness) -> None
     harness.server.say_goodbye()
     assert not harness.server.is_settled()
     harness.server.http_reply(call, 200, [], b"the first line", end=False)
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
     harness.server.finish_many([(call, 0, "")])
     assert watching.ends()

@@ -22,10 +22,10 @@ from tests.native.wire_harness import (
     WINDOW_UPDATE,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 from tests.support.real_time import ahead_of_timer
 
@@ -136,7 +136,7 @@ def test_a_call_ends_at_its_deadline_though_its_client_says_nothing(harness: Har
         raw, begun = Raw(harness.port), time.monotonic()
         raw.request(1, path, grpc_timeout="300m")
         raw.request(3, payload=b"behind")
-        eventually(lambda: any(event.payload == b"behind" for event in harness.events("UNARY")))
+        until(lambda: any(event.payload == b"behind" for event in harness.events("UNARY")))
         assert harness.seen[0].payload != b"behind", "Python never heard of the call"
         return raw, begun
 
@@ -153,7 +153,7 @@ def test_deadlines_are_kept_whatever_their_order(harness: Harness, raw: Raw) -> 
     ends = [raw.until(HEADERS, flags=END_STREAM) for _ in range(2)]
     statuses = {end.stream: dict(raw.decoder.decode(end.payload))["grpc-status"] for end in ends}
     assert statuses == {3: "4", 5: "4"}
-    eventually(lambda: len(harness.events("CANCEL")) == len(harness.events("UNARY")) - 1)
+    until(lambda: len(harness.events("CANCEL")) == len(harness.events("UNARY")) - 1)
     harness.server.reply_many([(harness.wait("UNARY")[0].call, b"in time")])
     assert raw.until(DATA, 1).payload == message(b"in time")
 
@@ -179,7 +179,7 @@ def test_a_half_closed_client_is_not_waited_for_without_end(harness: Harness) ->
     harness.wait("HTTP")
     probe.socket.shutdown(socket.SHUT_WR)
     harness.wait("CANCEL")
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_both_ends_of_a_silent_connection_are_asked_whether_they_are_there(harness: Harness) -> None:
@@ -193,7 +193,7 @@ def test_both_ends_of_a_silent_connection_are_asked_whether_they_are_there(harne
         established = [fields for fields in lines if fields[3] == "01"]
         return [fields[5][:2] for fields in established if port in (fields[1][-4:], fields[2][-4:])]
 
-    eventually(lambda: timers() == ["02", "02"])
+    until(lambda: timers() == ["02", "02"])
 
 
 @pytest.mark.parametrize("count", [1, 3])

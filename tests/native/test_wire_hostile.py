@@ -36,10 +36,10 @@ from tests.native.wire_harness import (
     WINDOW_UPDATE,
     Harness,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 from tests.support.real_time import ahead_of_timer
 
@@ -371,7 +371,7 @@ def test_a_silent_client_is_pinged_and_dropped_when_it_does_not_answer():
         assert dead.ends()
         assert time.monotonic() - begun > 0.3
         dead.close()
-        eventually(lambda: harness.server.connections() == 0)
+        until(lambda: harness.server.connections() == 0)
 
 
 def test_a_client_that_answers_pings_stays():
@@ -395,7 +395,7 @@ def test_memory_does_not_grow_with_connections_that_come_and_go():
         raw.request(1)
         raw.until(DATA, 1)
         raw.close()
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
     harness.close()
 
 

@@ -8,10 +8,10 @@ from tests.native.wire_harness import (
     RST_STREAM,
     WINDOW_UPDATE,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 MIB, PATIENCE = 1 << 20, 0.2
@@ -38,7 +38,7 @@ def test_the_stream_that_has_not_moved_for_longest_is_ended_once_memory_is_used_
         raw, (newer, older) = unread_streams(harness, 2)
         for call in (older, newer):
             harness.server.send_many([(call, bytes(MIB * 3 // 2))])
-            eventually(lambda: harness.server.stalled_seconds(call) > 2 * PATIENCE)  # noqa: B023
+            until(lambda: harness.server.stalled_seconds(call) > 2 * PATIENCE)  # noqa: B023
         assert not harness.server.refusals()
         harness.server.send_many([(older, bytes(2 * MIB))])
         reset = raw.until(RST_STREAM)
@@ -47,7 +47,7 @@ def test_the_stream_that_has_not_moved_for_longest_is_ended_once_memory_is_used_
         harness.server.finish_many([(newer, 0, "")])
         assert raw.status(1) == ("0", "")
         assert [event.call for event in harness.wait("CANCEL")] == [older]
-        eventually(lambda: harness.server.held_bytes() == (0, 0))
+        until(lambda: harness.server.held_bytes() == (0, 0))
 
 
 def test_a_whole_reply_may_answer_a_write_so_it_ends_with_a_status_and_is_not_refused():
@@ -89,4 +89,4 @@ def test_an_unfinished_request_is_refused_and_its_connection_goes_on():
         assert raw.until(RST_STREAM, 1).error == REFUSED_STREAM
         raw.request(3)
         assert raw.status(3) == ("0", "")
-        eventually(lambda: harness.server.held_bytes() == (0, 0))
+        until(lambda: harness.server.held_bytes() == (0, 0))

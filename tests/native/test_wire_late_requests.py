@@ -13,10 +13,10 @@ from tests.native.wire_harness import (
     SETTINGS,
     WINDOW_UPDATE,
     Raw,
-    eventually,
     frame,
     message,
     serving,
+    until,
 )
 
 LIMITS = Limits(request_bytes=1_000_000)
@@ -35,7 +35,7 @@ def finish(raw, stream, data):
 
 
 def await_lapse(harness):
-    eventually(lambda: harness.server.held_bytes()[0] < 50_000)
+    until(lambda: harness.server.held_bytes()[0] < 50_000)
 
 
 def reasons(harness):

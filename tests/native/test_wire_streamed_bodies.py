@@ -15,10 +15,10 @@ from tests.native.wire_harness import (
     HOUR,
     RST_STREAM,
     Raw,
-    eventually,
     frame,
     pouring,
     serving,
+    until,
 )
 from tests.support.real_time import ahead_of_timer
 
@@ -123,7 +123,7 @@ def test_a_body_that_breaks_off_cancels_the_call(harness, raw, more):
         raw.close()
     assert harness.wait("CANCEL")[0].call == call
     assert not harness.events("HALF_CLOSE")
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_a_body_is_read_little_ahead_of_what_was_consumed(harness, raw):
@@ -131,13 +131,13 @@ def test_a_body_is_read_little_ahead_of_what_was_consumed(harness, raw):
     raw.send(HEAD + b"content-length: %d\r\n\r\n" % total)
     call = harness.wait("HTTP")[0].call
     with pouring(raw.socket, total) as sender:
-        eventually(lambda: len(body_of(harness)) >= AHEAD)
+        until(lambda: len(body_of(harness)) >= AHEAD)
         sender.join(0.2)
         assert sender.is_alive()
         first = len(body_of(harness))
         assert first <= AHEAD + EVENT
         harness.server.consumed(call, first)
-        eventually(lambda: len(body_of(harness)) >= first + AHEAD)
+        until(lambda: len(body_of(harness)) >= first + AHEAD)
         time.sleep(0.05)
         assert len(body_of(harness)) <= first + AHEAD + EVENT
 
@@ -172,7 +172,7 @@ def test_an_answer_before_the_end_of_the_body_reaches_its_sender(harness, raw):
     assert answer.endswith(b"no")
     raw.close()
     harness.server.consumed(call, 1)
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
     assert not harness.events("CANCEL")
 
 
@@ -258,7 +258,7 @@ def test_a_long_answer_hung_up_closes_the_connection(harness, raw, stuck):
     raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
     raw.socket.recv(1)
     harness.server.hang_up(calls[0])
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
     assert raw.ends()
     assert harness.server.send_many([(calls[0], b"more")]) == [-1]
     assert not harness.events("CANCEL")

@@ -6,7 +6,7 @@ import pytest
 from h2.connection import H2Connection
 
 from pyetcd._native import Limits
-from tests.native.wire_harness import HANG_SECONDS, eventually, message, serving
+from tests.native.wire_harness import HANG_SECONDS, message, serving, until
 
 REQUESTS = 60
 BODY = bytes(range(250)) * 1600
@@ -80,14 +80,14 @@ def test_requests_wait_after_they_have_arrived_and_a_small_call_passes_them(harn
         else:
             assert event.payload.body == BODY
             harness.server.http_reply(event.call, 200, [], b"")
-    eventually(lambda: harness.server.held_bytes() == (0, 0))
+    until(lambda: harness.server.held_bytes() == (0, 0))
     assert not harness.server.refusals()
 
 
 def test_a_request_that_is_cancelled_while_it_waits_never_begins(harness):
     client = InOrder(harness.port)
     streams = client.send("/test.Echo/Hold", "application/grpc", message(BODY), REQUESTS)
-    eventually(lambda: len(harness.events("UNARY")) + waiting(harness) == REQUESTS)
+    until(lambda: len(harness.events("UNARY")) + waiting(harness) == REQUESTS)
     client.cancel(streams)
-    eventually(lambda: harness.server.held_bytes() == (0, 0))
+    until(lambda: harness.server.held_bytes() == (0, 0))
     assert len(harness.events("UNARY")) < REQUESTS // 2

@@ -26,13 +26,13 @@ from tests.native.wire_harness import (
     RST_STREAM,
     Harness,
     Raw,
-    eventually,
     frame,
     listen_tcp,
     listen_unix,
     message,
     pem,
     serving,
+    until,
 )
 
 THREADS, CONNECTIONS = 3, 24
@@ -122,11 +122,11 @@ def test_a_stop_waits_for_the_calls_of_every_thread(harness: Harness, connect: C
     for raw in raws:
         raw.send(frame(PING, ACK, 0, raw.until(PING).payload))
         raw.until(GOAWAY)
-    eventually(lambda: harness.server.connections() == 1)
+    until(lambda: harness.server.connections() == 1)
     assert not harness.server.is_settled()
     harness.server.reply_many([(held, b"done")])
     assert raws[-1].until(DATA, 3).payload == message(b"done")
-    eventually(harness.server.is_settled)
+    until(harness.server.is_settled)
 
 
 def test_the_limit_on_connections_holds_for_all_threads_together(connect: Connect) -> None:

@@ -12,11 +12,11 @@ from tests.native.wire_harness import (
     DATA,
     HOUR,
     Raw,
-    eventually,
     listen_tcp,
     listen_unix,
     pem,
     serving,
+    until,
 )
 
 
@@ -85,7 +85,7 @@ def test_a_client_without_a_certificate_of_the_authority_is_refused(harness, cer
         raw.until(DATA, 1)
     assert [each.kind for each in harness.wait("REJECTED")] == ["REJECTED"]
     assert [each.kind for each in harness.seen] == ["REJECTED"]
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_one_port_serves_tls_and_plaintext(harness):
@@ -119,7 +119,7 @@ def test_plaintext_to_a_tls_port_and_stalled_handshakes_are_cut_off(harness):
                 pass
         except ConnectionResetError:
             pass
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 @pytest.mark.parametrize(

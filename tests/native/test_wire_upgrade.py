@@ -11,10 +11,10 @@ from tests.native.wire_harness import (
     CERTS,
     HOUR,
     Harness,
-    eventually,
     listen_unix,
     pem,
     pouring,
+    until,
 )
 from tests.support.real_time import ahead_of_timer
 
@@ -59,7 +59,7 @@ def upgraded(harness, behind=b"", connection=None):
 
 def heard(harness, size):
     """What the client has said, once it is so much."""
-    eventually(lambda: sum(len(event.payload) for event in harness.events("MESSAGE")) >= size)
+    until(lambda: sum(len(event.payload) for event in harness.events("MESSAGE")) >= size)
     return b"".join(event.payload for event in harness.events("MESSAGE"))
 
 
@@ -93,7 +93,7 @@ def test_a_client_that_goes_away_is_told_of(harness):
     connection.close()
     assert harness.wait("HALF_CLOSE")[0].call == call
     harness.server.finish_many([(call, 0, "")])
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_a_client_that_pauses_gets_the_tail_that_tls_has_held_back(harness, tmp_path):
@@ -122,7 +122,7 @@ def test_finishing_sends_what_is_queued_and_closes(harness):
     assert read(connection, len(body)) == body
     assert connection.recv(1) == b""
     connection.close()
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_a_client_is_read_no_faster_than_python_deals_with_it(harness):
@@ -153,7 +153,7 @@ def test_hanging_up_closes_at_once(harness):
     connection, call = upgraded(harness)
     harness.server.hang_up(call)
     assert connection.recv(1) == b""
-    eventually(lambda: harness.server.connections() == 0)
+    until(lambda: harness.server.connections() == 0)
 
 
 def test_shutting_down_does_not_wait_for_an_open_connection(harness):

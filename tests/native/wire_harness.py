@@ -10,9 +10,10 @@ import ssl
 import struct
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +41,7 @@ from pyetcd._native import (
 )
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import parse_url
+from tests.support import waiting
 
 CERTS = Path(__file__).parent / "certs"
 HOUR = 3600.0  # a timeout that no test outlasts, so finishing proves that nothing waited for it
@@ -207,7 +209,7 @@ class Harness:
         """Fail if the server waits for its grace period. No signal ends that wait, hence the thread."""
         thread = threading.Thread(target=self.server.shutdown, args=(HOUR,), daemon=True)
         thread.start()
-        eventually(lambda: not thread.is_alive())
+        until(lambda: not thread.is_alive())
 
     def close(self) -> None:
         self.server.shutdown(0.0)
@@ -226,12 +228,8 @@ def serving(limits: Limits | None = None, **options: Any) -> Iterator[Harness]:
         harness.close()
 
 
-def eventually(condition: Callable[[], bool], timeout: float = HANG_SECONDS) -> None:
-    """Poll for a condition that no event announces."""
-    deadline = time.monotonic() + timeout
-    while not condition():
-        assert time.monotonic() < deadline, "the condition never came true"
-        time.sleep(0.002)
+# A longer limit would let the server's own timeouts close a connection that it should close at once.
+until = partial(waiting.until, seconds=HANG_SECONDS, pause_seconds=0.002)
 
 
 @contextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 from pyetcd._native import Limits, Server, Wake
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import parse_urls
+from tests.support.waiting import until
 
 PATIENCE_SECONDS = 10.0
 
@@ -29,10 +29,7 @@ def test_a_file_goes_when_its_listener_does(server: Server, tmp_path: Path) -> N
     entrance.open(server)
     assert path.is_socket()
     server.stop_accepting()
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while path.exists():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
+    until(lambda: not path.exists(), f"{path} is removed", PATIENCE_SECONDS)
 
 
 def test_a_listener_that_was_never_opened_leaves_no_file(tmp_path: Path) -> None:

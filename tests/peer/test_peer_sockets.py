@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, Snapsh
 from tests.native.wire_harness import refusing_address
 from tests.peer.go_cluster import free_port
 from tests.peer.peer_fakes import Data, FakeRaft
+from tests.support.waiting import until_async
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
 CLUSTER_ID = 0xCDF818194E3A8C32
@@ -56,10 +58,7 @@ class Member:
         await self.wire.close()
 
 
-async def until(happened: Callable[[], object]) -> None:
-    async with asyncio.timeout(HANG_SECONDS):
-        while not happened():
-            await asyncio.sleep(0.005)
+until = partial(until_async, seconds=HANG_SECONDS, pause_seconds=0.005)
 
 
 Work = Callable[[Member, Member], Coroutine[Any, Any, None]]

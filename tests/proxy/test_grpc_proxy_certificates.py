@@ -9,10 +9,9 @@ import signal
 import socket
 import ssl
 import threading
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
@@ -23,6 +22,7 @@ from tests.interop.authority import Authority
 from tests.interop.servers import free_port
 from tests.interop.tls_servers import TlsServer
 from tests.proxy.running import SECONDS, Proxy, health, proxy
+from tests.support.waiting import until
 
 LOADED = "certificates were loaded again"
 
@@ -105,7 +105,7 @@ class Load:
 
     def goes_on(self) -> None:
         before = dict(self.done)
-        within(SECONDS, lambda: all(self.done[path] > count + 10 for path, count in before.items()))
+        until(lambda: all(self.done[path] > count + 10 for path, count in before.items()), seconds=SECONDS)
 
     def stop(self) -> None:
         self._over.set()
@@ -121,13 +121,6 @@ def load(started: Proxy, authority: Authority) -> Iterator[Load]:
         yield made
     finally:
         made.stop()
-
-
-def within(seconds: float, happened: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + seconds
-    while not happened():
-        assert time.monotonic() < deadline, f"not within {seconds} s"
-        time.sleep(0.02)
 
 
 def loaded(started: Proxy, name: str) -> int:
@@ -147,7 +140,7 @@ def status(started: Proxy, path: str) -> int:
 def it_serves_after_a_restart_of(server: TlsServer, started: Proxy, authority: Authority) -> None:
     """All connections to the member are new ones then."""
     server.restart(signal.SIGKILL)
-    within(SECONDS, lambda: status(started, "/health") == 200)
+    until(lambda: status(started, "/health") == 200, seconds=SECONDS)
     again = Load(started, authority)
     try:
         again.goes_on()
@@ -162,7 +155,7 @@ def test_what_the_proxy_dials_with_follows_its_files_and_kept_connections_stay(
     assert status(started, "/metrics") == 200
     old = authority.serial("")
     authority.issue("", file="dial")
-    within(SECONDS, lambda: loaded(started, "dial.pem") > 0)
+    until(lambda: loaded(started, "dial.pem") > 0, seconds=SECONDS)
     load.goes_on()
     assert load.failed == []
     load.stop()  # puts are not repeated when their connection goes
@@ -195,7 +188,7 @@ def test_who_dials_the_proxy_meets_the_new_certificate(
         authority.issue("door", ("127.0.0.1", "localhost"))
         new = (at / "door.pem").read_text()
         assert new != old
-        within(SECONDS, lambda new=new: shown(started, trust) == ssl.PEM_cert_to_DER_cert(new))
+        until(lambda new=new: shown(started, trust) == ssl.PEM_cert_to_DER_cert(new), seconds=SECONDS)
         load.goes_on()
     assert health(f"https://{started.address}", trust)["health"] == "true"
     assert load.failed == []
@@ -210,7 +203,7 @@ def test_a_key_that_arrives_after_its_certificate_is_loaded(started: Proxy, auth
     started.wait("failed to create peer certificate")
     (at / "next.key").replace(at / "door.key")
     new = ssl.PEM_cert_to_DER_cert((at / "door.pem").read_text())
-    within(SECONDS, lambda: shown(started, trust) == new)
+    until(lambda: shown(started, trust) == new, seconds=SECONDS)
 
 
 def shown(started: Proxy, trust: ssl.SSLContext) -> bytes | None:

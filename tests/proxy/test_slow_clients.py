@@ -17,10 +17,10 @@ from pyetcd.proxy import passing
 from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.watch import UNSENT_BYTES_MAX, WatchStream
 from pyetcd.proxy.watch_line import WATCH
-from tests.client.client_harness import until
 from tests.interop.servers import Etcd, Server
 from tests.proxy.running import SECONDS, proxy
 from tests.proxy.test_grpc_proxy import member_metric
+from tests.support.waiting import until
 
 MEGABYTE = b"x" * (1 << 20)
 BACKLOG = 60  # megabytes, which is more than the buffers of the proxy and of its client hold

@@ -15,7 +15,7 @@ import pytest
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, Server, free_port
-from tests.native.wire_harness import eventually
+from tests.native.wire_harness import until
 from tests.proxy.running import OURS, SECONDS, both_etcdctls_work, proxy
 
 
@@ -144,7 +144,7 @@ def test_both_ends_are_asked_whether_they_are_there(servers: list[Named], tmp_pa
             return [each[5][:2] for each in towards_client + towards_endpoint]
 
         # The timer's kind: 02 is that of keep-alive. It shows once all bytes are acknowledged.
-        eventually(lambda: timers() == ["02", "02"])
+        until(lambda: timers() == ["02", "02"])
 
 
 def test_clients_of_both_kinds_work_through_it(either: Server, tmp_path: Path) -> None:

@@ -1,11 +1,13 @@
 """Polls for a condition that no event announces.
 
 The default limit only ends a test that hangs. A test whose condition would also come true for a wrong reason,
-such as a later timeout of the product, passes a shorter limit.
+such as a later timeout of the product, passes a shorter limit. A harness may bind one for all its tests.
+The simulator has its own waits, which advance its world and raise violations.
 """
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -35,3 +37,15 @@ def until(
         if time.monotonic() >= deadline:
             raise AssertionError(f"not within {seconds} s: {what}\n{details()}".rstrip())
         time.sleep(pause_seconds)
+
+
+async def until_async(
+    condition: Callable[[], object], *, seconds: float = HANG_SECONDS, pause_seconds: float = 0.001
+) -> None:
+    """Run the loop until `condition()` is true. Raise TimeoutError after `seconds` of the loop's clock.
+
+    With a pause of 0, the condition is checked after each iteration of the loop.
+    """
+    async with asyncio.timeout(seconds):
+        while not condition():
+            await asyncio.sleep(pause_seconds)

@@ -25,6 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.interop.servers import Etcd
 from tests.support.real_time import again_if_late, within
+from tests.support.waiting import until
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 SMALL_KEYS = 3000
@@ -69,14 +70,6 @@ def unsent_bytes(member):
     with urllib.request.urlopen(member.client_url + "/metrics") as page:
         lines = page.read().decode().splitlines()
     return next(float(line.split()[1]) for line in lines if 'wire_held_bytes{part="responses"}' in line)
-
-
-def until(holds):
-    for _ in range(3000):
-        if holds():
-            return
-        time.sleep(0.01)
-    pytest.fail("it did not happen")
 
 
 def listed(member):

@@ -8,13 +8,13 @@ import re
 import subprocess
 import sys
 import termios
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
 
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.support.waiting import until
 
 ON_TERMINAL = """
 import fcntl, os, sys, termios
@@ -70,10 +70,7 @@ def _read(terminal: int, count: int) -> bytes:
 
 def _await_silence(terminal: int) -> None:
     """Wait until what is typed is not shown any more: real etcdctl asks first, and then turns that off."""
-    end = time.monotonic() + WAIT_SECONDS
-    while termios.tcgetattr(terminal)[3] & termios.ECHO:
-        assert time.monotonic() < end, "what is typed would be shown"
-        time.sleep(0.001)  # there is no event to wait for
+    until(lambda: not termios.tcgetattr(terminal)[3] & termios.ECHO, "the echo is off", pause_seconds=0.001)
 
 
 Same = Callable[[list[str], Typed], tuple[int, bytes]]

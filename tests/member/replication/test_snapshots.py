@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,6 +26,7 @@ from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import Replay, read_only
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, put, serving
+from tests.support.waiting import until_async
 
 EVENT_SECONDS = 20.0
 
@@ -53,10 +54,7 @@ async def fill(member: Member, count: int, size: int = 10) -> None:
     await asyncio.gather(*(put(member, b"key-%03d" % number, bytes(size)) for number in range(count)))
 
 
-async def until(holds: Callable[[], bool]) -> None:
-    async with asyncio.timeout(EVENT_SECONDS):
-        while not holds():
-            await asyncio.sleep(0)
+until = partial(until_async, seconds=EVENT_SECONDS, pause_seconds=0)
 
 
 async def write_one_by_one(member: Member, count: int) -> None:
