@@ -4,60 +4,45 @@ from __future__ import annotations
 
 import pickle
 import random
-from collections.abc import Callable
 
 import pytest
 
 from pyetcd.auth import remembered
 from pyetcd.auth.remembered import ENTRIES_MAX, Remembered
-
-
-class Time:
-    def __init__(self) -> None:
-        self.now = 100.0
-        self.due: list[tuple[float, Callable[[], None]]] = []
-
-    def later(self, seconds: float, call: Callable[[], None]) -> None:
-        self.due.append((self.now + seconds, call))
-
-    def pass_by(self, seconds: float) -> None:
-        self.now += seconds
-        for at, call in [entry for entry in self.due if entry[0] <= self.now]:
-            self.due.remove((at, call))
-            call()
+from tests.support.clock import Clock
 
 
 @pytest.fixture
-def time() -> Time:
-    return Time()
+def clock() -> Clock:
+    return Clock(100.0)
 
 
 @pytest.fixture
-def memory(time: Time) -> Remembered:
-    return Remembered(5.0, lambda: time.now, time.later, random.Random(1))
+def memory(clock: Clock) -> Remembered:
+    return Remembered(5.0, clock, clock.call_later, random.Random(1))
 
 
-def test_a_right_password_is_known_until_its_time_is_over(memory: Remembered, time: Time) -> None:
+def test_a_right_password_is_known_until_its_time_is_over(memory: Remembered, clock: Clock) -> None:
     assert not memory.has(1, "a", "secret")
     memory.note(1, "a", "secret")
     assert memory.has(1, "a", "secret")
     assert not memory.has(1, "a", "Secret")
     assert not memory.has(1, "b", "secret")
-    time.pass_by(4.9)
+    clock.advance(4.9)
     assert memory.has(1, "a", "secret")
-    time.pass_by(0.1)
+    clock.advance(0.1)
     assert not memory.has(1, "a", "secret")
 
 
-def test_nothing_stays_in_memory_after_its_time(memory: Remembered, time: Time) -> None:
+def test_nothing_stays_in_memory_after_its_time(memory: Remembered, clock: Clock) -> None:
     memory.note(1, "a", "secret")
-    time.pass_by(3.0)
+    clock.advance(3.0)
     memory.note(1, "b", "secret")
-    time.pass_by(2.0)
+    clock.advance(2.0)
     assert len(memory) == 1
-    time.pass_by(5.0)
+    clock.advance(5.0)
     assert len(memory) == 0
-    assert time.due == []
+    assert clock.live_timers == 0
 
 
 @pytest.mark.parametrize("other", [0, 2])

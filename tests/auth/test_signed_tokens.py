@@ -14,6 +14,7 @@ from pyetcd.auth.signed_tokens import TOKEN_CHARACTERS_MAX, SignedTokens, signed
 from pyetcd.auth.signing import KEY_MISMATCH, MISSING_KEY
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.proto.errors import EtcdError
+from tests.support.clock import Clock
 
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 KEYS: dict[str, object] = {
@@ -23,14 +24,6 @@ KEYS: dict[str, object] = {
     "ES512": ec.generate_private_key(ec.SECP521R1()),
     "EdDSA": ed25519.Ed25519PrivateKey.generate(),
 }
-
-
-class Clock:
-    def __init__(self) -> None:
-        self.now = 1_700_000_000.5
-
-    def __call__(self) -> float:
-        return self.now
 
 
 def private(key: object) -> bytes:
@@ -58,7 +51,7 @@ def made(files: dict[str, bytes], clock: Clock, **options: str) -> SignedTokens:
 
 @pytest.fixture
 def clock() -> Clock:
-    return Clock()
+    return Clock(1_700_000_000.5)
 
 
 @pytest.mark.parametrize("method", KEYS)

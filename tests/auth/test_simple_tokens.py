@@ -5,13 +5,7 @@ from __future__ import annotations
 import random
 
 from pyetcd.auth.simple_tokens import DEFAULT_TTL_SECONDS, SimpleTokens
-
-
-class Clock:
-    now = 100.0
-
-    def __call__(self) -> float:
-        return self.now
+from tests.support.clock import Clock
 
 
 def test_a_token_lives_as_long_as_it_is_used() -> None:

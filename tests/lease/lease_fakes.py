@@ -1,75 +1,16 @@
-"""Fakes for the lessor tests: a loop with virtual time, and dicts for the bucket and the keys."""
+"""Fakes for the lessor tests: dicts for the bucket and the keys."""
 
 from __future__ import annotations
 
-import heapq
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.containers.shards import Shards
 from pyetcd.lease.lessor import Lessor
 from pyetcd.mvcc.answer import finish
+from tests.support.clock import Clock
 
 MIN_TTL = 2
-
-
-class Timer:
-    def __init__(self, callback: Callable[[], object]) -> None:
-        self.callback: Callable[[], object] | None = callback
-
-    def cancel(self) -> None:
-        self.callback = None
-
-
-class VirtualLoop:
-    """A clock and a callback queue. Callbacks run only in `settle` and `advance`."""
-
-    def __init__(self, now: float = 1000.0) -> None:
-        self.now = now
-        self.soon: deque[Callable[[], object]] = deque()
-        self.timers: list[tuple[float, int, Timer]] = []
-        self.set_timers = 0
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, callback: Callable[[], object], /) -> None:
-        self.soon.append(callback)
-
-    def call_at(self, when: float, callback: Callable[[], object], /) -> Timer:
-        self.set_timers += 1
-        timer = Timer(callback)
-        heapq.heappush(self.timers, (when, self.set_timers, timer))
-        return timer
-
-    @property
-    def live_timers(self) -> int:
-        return sum(timer.callback is not None for _, _, timer in self.timers)
-
-    def settle(self) -> None:
-        """Run callbacks until the queue is empty."""
-        for _ in range(100_000):
-            if not self.soon:
-                return
-            self.soon.popleft()()
-        raise AssertionError("the loop never comes to rest")
-
-    def advance(self, seconds: float) -> None:
-        """Advance the clock and fire the timers in order."""
-        until = self.now + seconds
-        self.settle()
-        for _ in range(1_000_000):
-            if not self.timers or self.timers[0][0] > until:
-                break
-            when, _, timer = heapq.heappop(self.timers)
-            self.now = max(self.now, when)
-            if timer.callback is not None:
-                timer.callback()
-            self.settle()
-        else:
-            raise AssertionError("the loop never comes to rest")
-        self.now = until
 
 
 class Bucket:
@@ -100,7 +41,7 @@ class World:
     def __init__(
         self, bucket: Bucket | None = None, *, checkpoints: bool = False, persists: bool = True
     ) -> None:
-        self.loop = VirtualLoop()
+        self.loop = Clock()
         self.checkpoints = checkpoints
         self.bucket = Bucket() if bucket is None else bucket
         self.deleted: list[list[bytes]] = []

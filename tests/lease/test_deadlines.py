@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.lease.deadlines import SWEEP_MIN, TICK_SECONDS, Deadlines, WakeUp, tick_of
-from tests.lease.lease_fakes import VirtualLoop
+from tests.support.clock import Clock
 
 TIMES = st.floats(min_value=0, max_value=10**10, allow_nan=False)
 STEPS = st.lists(
@@ -91,7 +91,7 @@ def test_a_long_queue_is_empty_at_once_and_freed_in_slices() -> None:
 
 
 def test_the_timer_goes_off_at_the_earliest_time_asked_for() -> None:
-    loop = VirtualLoop(0.0)
+    loop = Clock(0.0)
     fired: list[float] = []
     wake_up = WakeUp(loop, lambda: fired.append(loop.now))
     for when in (5.0, 3.0, None, 4.0):

@@ -1,10 +1,9 @@
-"""Fakes for the watch tests: a loop with virtual time, a wire with slow readers, and a simple history."""
+"""Fakes for the watch tests: a wire with slow readers, and a simple history."""
 
 from __future__ import annotations
 
-import heapq
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from pyetcd.mvcc.change import UNKNOWN, Change, Span
@@ -12,61 +11,7 @@ from pyetcd.mvcc.seams import Watchers
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import WatchResponse
 from pyetcd.proto.splice import ResponseHeaders, key_value
-
-
-class Timer:
-    def __init__(self, callback: Callable[[], None]) -> None:
-        self.callback: Callable[[], None] | None = callback
-
-    def cancel(self) -> None:
-        self.callback = None
-
-
-class VirtualLoop:
-    """A clock and a callback queue. Callbacks run only in `turn` and `advance`."""
-
-    def __init__(self) -> None:
-        self.now = 0.0
-        self.soon: deque[Callable[[], None]] = deque()
-        self.timers: list[tuple[float, int, Timer]] = []
-        self._count = 0
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, callback: Callable[[], None]) -> None:
-        self.soon.append(callback)
-
-    def call_later(self, delay: float, callback: Callable[[], None]) -> Timer:
-        self._count += 1
-        timer = Timer(callback)
-        heapq.heappush(self.timers, (self.now + delay, self._count, timer))
-        return timer
-
-    def turn(self) -> bool:
-        """Run the callbacks that are queued now. Return False if there were none."""
-        ready = len(self.soon)
-        for _ in range(ready):
-            self.soon.popleft()()
-        return ready > 0
-
-    def settle(self) -> None:
-        """Run until nothing is queued, timers not counted."""
-        for _ in range(100_000):
-            if not self.turn():
-                return
-        raise AssertionError("the loop never comes to rest")
-
-    def advance(self, seconds: float) -> None:
-        """Advance the clock and fire the timers in order."""
-        until = self.now + seconds
-        self.settle()
-        while self.timers and self.timers[0][0] <= until:
-            self.now, _, timer = heapq.heappop(self.timers)
-            if timer.callback is not None:
-                timer.callback()
-            self.settle()
-        self.now = until
+from tests.support.clock import Clock
 
 
 class NoChance:
@@ -239,7 +184,7 @@ class World:
     progress_seconds: float = 600.0
 
     def __post_init__(self) -> None:
-        self.loop = VirtualLoop()
+        self.loop = Clock(0.0)
         self.history = ListHistory()
         self.wire = FakeWire(self.backlog_bytes_max)
         self.hub = WatchHub(

@@ -51,7 +51,10 @@ class Work:
 
 
 class TickingLoop(asyncio.SelectorEventLoop):
-    """Time passes only when the clock is read, so the machine's speed does not matter."""
+    """A real loop whose time passes each time it is read.
+
+    So work that is sliced by time ends its slices, which it never would on a `Clock`.
+    """
 
     def __init__(self, tick_seconds: float) -> None:
         super().__init__()

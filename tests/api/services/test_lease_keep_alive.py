@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
@@ -31,40 +29,10 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeRequest,
 )
 from pyetcd.proto.splice import ResponseHeaders
+from tests.support.clock import Clock
 
 CALL = 5
 TTL = 10
-
-
-class Loop:
-    def __init__(self) -> None:
-        self.now = 1000.0
-        self.soon: deque[Callable[[], object]] = deque()
-        self.timers: list[tuple[float, int, Callable[[], object]]] = []
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, callback: Callable[[], object], /) -> None:
-        self.soon.append(callback)
-
-    def call_at(self, when: float, callback: Callable[[], object], /) -> Any:
-        entry = (when, len(self.timers), callback)
-        heapq.heappush(self.timers, entry)
-        return SimpleNamespace(cancel=lambda: self.timers.remove(entry) if entry in self.timers else None)
-
-    def settle(self) -> None:
-        while self.soon:
-            self.soon.popleft()()
-
-    def advance(self, seconds: float) -> None:
-        until = self.now + seconds
-        self.settle()
-        while self.timers and self.timers[0][0] <= until:
-            self.now, _, callback = heapq.heappop(self.timers)
-            callback()
-            self.settle()
-        self.now = until
 
 
 class Backend:
@@ -92,7 +60,7 @@ class Line:
     """One open stream of a member whose log is a list."""
 
     def __init__(self, features: str = "") -> None:
-        self.loop = Loop()
+        self.loop = Clock()
         self.committed_index = self.applied_index = 9
         self.proposals: list[Proposal] = []
         self.refuses = False

@@ -23,16 +23,10 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from tests.support.clock import Clock
 
 PUT = InternalRaftRequest.PUT_FIELD_NUMBER
 REQUEST = PutRequest(key=b"k", value=b"v")
-
-
-class Clock:
-    now = 100.0
-
-    def __call__(self) -> float:
-        return self.now
 
 
 def times_of(clock: Clock, warn_seconds: float) -> RequestTimes:
@@ -82,7 +76,7 @@ def test_an_entry_whose_header_is_too_long_to_read_is_told_without_its_id(
 
 
 def test_reads_are_counted_and_slow_ones_told(capfd: pytest.CaptureFixture[str]) -> None:
-    clock = Clock()
+    clock = Clock(100.0)
     times = times_of(clock, 0.5)
     clock.now = 102.0
     record = bytes.fromhex("0a016b10022002")
