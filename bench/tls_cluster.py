@@ -15,7 +15,7 @@ from bench.cluster import Cluster
 from bench.load import Sample, run
 from bench.programs import Programs
 from bench.servers import GO, QUOTA_BYTES, SNAPSHOT_COUNT, Server, free_ports
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 
 NICE = 5  # a third of the usual share of a core
 SLOW_SYNC_MS = 128  # a bound of etcd's histogram

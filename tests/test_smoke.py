@@ -21,9 +21,9 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.cluster import Cluster
 from tests.clusters.cluster_load import Load
 from tests.clusters.programs import OURS
-from tests.interop.authority import Authority
 from tests.interop.servers import Etcd
 from tests.interop.tls_servers import TlsServer
+from tests.support.certificates import Authority
 
 SECONDS = 60
 

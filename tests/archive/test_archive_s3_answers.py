@@ -15,7 +15,7 @@ from pyetcd.archive.errors import ArchiveError, Taken
 from pyetcd.archive.s3_errors import cause_of
 from pyetcd.archive.stores import open_store
 from tests.archive.s3_servers import Scripted, use_only
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
 

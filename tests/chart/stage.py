@@ -14,7 +14,7 @@ from tests.chart.fake_kubelet import Kubelet
 from tests.chart.helm import CHART, Object, helm, render, run_tool
 from tests.chart.pod_processes import Pod, claimed_folder
 from tests.clusters.kube_apiserver import ApiServer
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 
 SECONDS = 600
 LOOK_SECONDS = 1.0

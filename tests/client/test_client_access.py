@@ -13,7 +13,7 @@ from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
 from tests.client.client_harness import PATIENCE, only_pyetcd, until_unavailable_says
 from tests.interop.servers import Etcd
-from tests.native.issued import Form, issue
+from tests.support.certificates import Form, issue
 
 
 @pytest.fixture(autouse=True)

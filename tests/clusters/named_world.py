@@ -18,8 +18,8 @@ from pathlib import Path
 
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import ask, context
+from tests.support.certificates import Authority
 
 A, PTR, AAAA, SRV = 1, 12, 28, 33
 NO_SUCH_NAME, TRUNCATED = 3, 0x0200

@@ -33,7 +33,7 @@ from tests.clusters.examining import shell
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
 from tests.clusters.test_peer_tls import Secured
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 
 QUOTA_BYTES = 16 << 20
 VALUE = bytes(100_000)

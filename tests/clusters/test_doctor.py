@@ -31,8 +31,8 @@ from tests.clusters.test_autopilot import refusal
 from tests.clusters.test_corruption import changed_behind_its_back, with_history
 from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.support.certificates import Authority
 from tests.support.missing import missing, need_program
 from tests.support.ports import free_port
 

@@ -13,7 +13,7 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.cluster_load import Load
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 
 REJECTED = "rejected connection on peer endpoint"
 

@@ -9,19 +9,16 @@ from __future__ import annotations
 import socket
 import ssl
 import struct
-from datetime import UTC, datetime, timedelta
-from ipaddress import IPv4Address
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtensionOID, NameOID
+from cryptography.x509.oid import ExtensionOID
 
 from pyetcd._native import Limits, Tls
 from tests.fuzz.target import Target
 from tests.native.wire_harness import Harness, listen_tcp
+from tests.support.certificates import Form, issue
 
 SECONDS = 5.0
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -108,18 +105,12 @@ def handshakes() -> Target:
 
     An input is one byte for the extension's kind, and then its value.
     """
-    key = ec.generate_private_key(ec.SECP256R1())
     directory = TemporaryDirectory(prefix="fuzz-")
-    secret = key.private_bytes(
-        serialization.Encoding.PEM,
-        serialization.PrivateFormat.TraditionalOpenSSL,
-        serialization.NoEncryption(),
-    )
-    authority = _certificate(key, "authority", [(x509.BasicConstraints(ca=True, path_length=None), True)])
-    names = x509.SubjectAlternativeName([x509.DNSName("h"), x509.IPAddress(IPv4Address("127.0.0.1"))])
-    good = _certificate(key, "localhost", [(names, False)])
+    root = issue(Form("authority", authority=True))
+    secret = root.traditional_key_pem  # all certificates have this key
+    good = issue(Form("localhost", root.key, hosts=["h", "127.0.0.1"]), root).pem
     harness = Harness(Limits(handshake_timeout=2.0, keepalive_min_time=0))
-    tls = Tls(good + authority, secret, authority, allowed_hostnames=["h"], check_address=True)
+    tls = Tls(good + root.pem, secret, root.pem, allowed_hostnames=["h"], check_address=True)
     port = listen_tcp(harness.server, tls=tls)
     seeds = [
         x509.SubjectAlternativeName([x509.DNSName("h"), x509.RFC822Name("a@b")]).public_bytes(),
@@ -148,7 +139,7 @@ def handshakes() -> Target:
     def run(data: bytes) -> None:
         is_critical, kind = divmod(sum(data[:1]) % (2 * len(kinds)), len(kinds))
         extension = x509.UnrecognizedExtension(kinds[kind], data[1:])
-        certificate = _certificate(key, "a\u00e9*.,=", [(extension, bool(is_critical))])
+        certificate = issue(Form("a\u00e9*.,=", root.key, more=[(extension, bool(is_critical))]), root).pem
         try:
             with connect(context_with(certificate)) as client:
                 client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -160,21 +151,3 @@ def handshakes() -> Target:
         _is_answered(harness, connect(context_with(good)))
 
     return Target(run, [b"\0" + seed for seed in seeds])
-
-
-def _certificate(
-    key: ec.EllipticCurvePrivateKey, name: str, extensions: list[tuple[x509.ExtensionType, bool]]
-) -> bytes:
-    now = datetime.now(UTC)
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
-        .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "authority")]))
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=1))
-    )
-    for extension, is_critical in extensions:
-        builder = builder.add_extension(extension, is_critical)
-    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)

@@ -13,8 +13,8 @@ import pytest
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse, PutRequest
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer, context
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 SECONDS = 10.0

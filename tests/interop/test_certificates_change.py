@@ -14,8 +14,8 @@ import pytest
 
 from pyetcd.api.tls.certificates import PERIOD_SECONDS
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 

@@ -13,8 +13,8 @@ from cryptography import x509
 from pyetcd.explore.metrics import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer, ask, connected, context
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 HOSTS = ["127.0.0.1", "localhost"]

@@ -17,8 +17,8 @@ from etcd3gw.client import Etcd3Client
 from etcd3gw.types import Event
 from etcd3gw.watch import Watcher
 
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.support.certificates import Authority
 
 SECONDS = 30
 

@@ -15,8 +15,8 @@ import pytest
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from tests.go_programs import go_program
-from tests.interop.authority import Authority
 from tests.interop.servers import Etcd
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
 BUILD_SECONDS = 900  # the first that wants a program waits for it

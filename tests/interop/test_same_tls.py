@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.authority import Authority
 from tests.interop.servers import free_port
 from tests.interop.tls_servers import TlsServer, context, knock
+from tests.support.certificates import Authority
 
 Both = Callable[..., list[TlsServer]]
 

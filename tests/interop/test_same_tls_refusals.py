@@ -10,8 +10,8 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from tests.interop.authority import Authority
 from tests.interop.servers import ETCD, free_port
+from tests.support.certificates import Authority
 
 END_SECONDS = 30
 # Real etcd's gateway fails as well, and its monitor of versions may run before the first entry is applied.

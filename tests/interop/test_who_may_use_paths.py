@@ -17,10 +17,10 @@ from pyetcd.api.interceptors import permissions
 from pyetcd.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest
-from tests.interop.authority import Authority
 from tests.interop.servers import Etcd, RealEtcd
 from tests.interop.tls_servers import TlsServer, context, knock
 from tests.interop.two_users import TWO_USERS
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
 SECONDS = 30

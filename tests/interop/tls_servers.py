@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 
-from tests.interop.authority import Authority
 from tests.interop.servers import ETCD, Server
+from tests.support.certificates import Authority
 
 LINE_SECONDS = 10.0
 KNOCK_SECONDS = 5.0

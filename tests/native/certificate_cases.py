@@ -32,7 +32,7 @@ from tests.native.drafts import (
     sequence,
     time,
 )
-from tests.native.issued import element
+from tests.support.certificates import element
 
 # What pyetcd alone refuses, in the words of docs/compatibility.md.
 NOT_DER = "a certificate or revocation list that is malformed where Go does not look"

@@ -10,7 +10,6 @@ import socket
 import ssl
 from base64 import b64encode
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -21,8 +20,19 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from pyetcd._native import ClientTls, Tls
 from tests.native.drafts import Draft, Signer, revocation_list
-from tests.native.issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
 from tests.native.wire_harness import Harness, Seen, listen_tcp, serving, until
+from tests.support.certificates import (
+    BOTH,
+    HOSTS,
+    Form,
+    Issued,
+    element,
+    elements,
+    issue,
+    issue_crl,
+    named_in,
+    names,
+)
 
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 SHORT = rsa.generate_private_key(public_exponent=65537, key_size=1024)
@@ -257,13 +267,8 @@ def test_a_revocation_counts_for_the_next_connection(
     server: Harness, client: Harness, tmp_path: Path, encoding: serialization.Encoding
 ) -> None:
     def revoke(*certificates: Issued) -> None:
-        now = datetime.now(UTC)
-        builder = x509.CertificateRevocationListBuilder().issuer_name(ROOT.certificate.subject)
-        builder = builder.last_update(now).next_update(now + DAY)
-        for each in certificates:
-            entry = x509.RevokedCertificateBuilder().serial_number(each.certificate.serial_number)
-            builder = builder.add_revoked_certificate(entry.revocation_date(now).build())
-        listed.write_bytes(builder.sign(ROOT.key, hashes.SHA256()).public_bytes(encoding))
+        serials = [each.certificate.serial_number for each in certificates]
+        listed.write_bytes(issue_crl(serials, ROOT).public_bytes(encoding))
 
     listed = tmp_path / "revoked.crl"
     shown = issue(Form(hosts=HOSTS), ROOT)

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Channel, ClientTls, RpcError, Tls
-from tests.native.issued import Form, issue
 from tests.native.wire_harness import Harness, listen_tcp, serving
+from tests.support.certificates import Form, issue
 
 HOST = "member.example"  # nobody knows its address but the proxy
 ROOT = issue(Form("root", authority=True))

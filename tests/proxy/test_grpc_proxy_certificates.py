@@ -18,10 +18,10 @@ import grpc
 import pytest
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
-from tests.interop.authority import Authority
 from tests.interop.servers import free_port
 from tests.interop.tls_servers import TlsServer
 from tests.proxy.running import SECONDS, Proxy, health, proxy
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 LOADED = "certificates were loaded again"

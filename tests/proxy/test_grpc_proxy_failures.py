@@ -16,11 +16,11 @@ import pytest
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, OURS, executable
-from tests.interop.authority import Authority
 from tests.interop.servers import Etcd, Server, free_port
 from tests.interop.tls_servers import TlsServer
 from tests.native.wire_harness import refusing_address
 from tests.proxy.running import SECONDS, health, proxy
+from tests.support.certificates import Authority
 
 
 def test_reads_go_on_while_an_endpoint_is_killed(member: Server, tmp_path: Path) -> None:

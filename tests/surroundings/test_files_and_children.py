@@ -17,8 +17,8 @@ from pyetcd.storage.files import OsFiles
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import OUR_ETCD, OURS
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import context, knock
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 from tests.surroundings.balancers import listens
 

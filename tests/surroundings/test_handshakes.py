@@ -12,8 +12,8 @@ from pyetcd.explore.metrics import fetch
 from pyetcd.net import dialing
 from tests.clusters.programs import OUR_ETCD
 from tests.go_programs import go_program
-from tests.interop.authority import Authority
 from tests.native.wire_harness import listen_tcp, serving
+from tests.support.certificates import Authority
 from tests.support.missing import need_program
 
 HYBRID, X25519, ANY = 4588, 29, 0

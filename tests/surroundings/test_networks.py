@@ -10,7 +10,7 @@ import pytest
 import pyetcd
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OUR_ETCD, OURS, executable
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 from tests.support.missing import need_program
 from tests.surroundings.balancers import start_balancer
 from tests.surroundings.namespaces import (

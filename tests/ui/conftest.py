@@ -9,8 +9,8 @@ import pytest
 
 import pyetcd
 from tests.clusters.programs import GO, OURS, executable
-from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.support.certificates import Authority
 from tests.support.missing import missing
 from tests.ui.ui_harness import SECONDS, Ui
 

@@ -12,7 +12,7 @@ from pyetcd.api.tls import expiry
 from pyetcd.api.tls.expiry import DAY_SECONDS, NAMES_MAX, Expiry
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.metrics import Registry
-from tests.interop.authority import Authority
+from tests.support.certificates import Authority
 
 Warnings = list[tuple[str, dict[str, object]]]
 

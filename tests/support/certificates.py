@@ -1,4 +1,7 @@
-"""Issues test certificates in the forms that common tools produce, each with its chain and key."""
+"""Issues and revokes test certificates.
+
+`issue` makes one in memory, in any form that common tools produce. `Authority` keeps ordinary ones in files.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 from cryptography import x509
@@ -36,8 +40,16 @@ class Issued:
 
     @property
     def key_pem(self) -> bytes:
+        return self._key_as(serialization.PrivateFormat.PKCS8)
+
+    @property
+    def traditional_key_pem(self) -> bytes:
+        """The key as an `EC PRIVATE KEY` or `RSA PRIVATE KEY`."""
+        return self._key_as(serialization.PrivateFormat.TraditionalOpenSSL)
+
+    def _key_as(self, form: serialization.PrivateFormat) -> bytes:
         encoded: bytes = self.key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+            serialization.Encoding.PEM, form, serialization.NoEncryption()
         )
         return encoded
 
@@ -57,11 +69,12 @@ class Form:
     hash: hashes.HashAlgorithm = field(default_factory=hashes.SHA256)
     pss: bool = False
     version: int = 3
+    serial: int = field(default_factory=x509.random_serial_number)
 
 
 def issue(form: Form, by: Issued | None = None) -> Issued:
     """Issue a certificate signed by `by`, or a self-signed one."""
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, form.name)])
+    subject = _named(form.name)
     issuer, signer = (subject, form.key) if by is None else (by.certificate.subject, by.key)
     now = datetime.now(UTC)
     builder = (
@@ -69,7 +82,7 @@ def issue(form: Form, by: Issued | None = None) -> Issued:
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(form.key.public_key())
-        .serial_number(x509.random_serial_number())
+        .serial_number(form.serial)
         .not_valid_before(now + form.days[0] * DAY)
         .not_valid_after(now + form.days[1] * DAY)
     )
@@ -89,6 +102,77 @@ def issue(form: Form, by: Issued | None = None) -> Issued:
     is_root = by is None or by.certificate.issuer == by.certificate.subject
     between = () if by is None or is_root else (by.certificate, *by.chain)
     return Issued(certificate, form.key, between)
+
+
+def issue_crl(serials: Sequence[int], by: Issued) -> x509.CertificateRevocationList:
+    now = datetime.now(UTC)
+    builder = x509.CertificateRevocationListBuilder().issuer_name(by.certificate.subject)
+    builder = builder.last_update(now - DAY).next_update(now + DAY)
+    for serial in serials:
+        revoked = x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(now)
+        builder = builder.add_revoked_certificate(revoked.build())
+    return builder.sign(by.key, hashes.SHA256())
+
+
+class Authority:
+    """Keeps its files in `directory`: ca.pem, revoked.crl, and NAME.pem and NAME.key for each certificate."""
+
+    def __init__(self, directory: Path, name: str = "authority", *, days: int = 1, age_days: int = 1) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.directory = directory
+        self._root = issue(Form(name, authority=True, days=(-age_days, days), serial=1))
+        self._serials: dict[str, int] = {}
+        self._last_serial = 0x1000
+        self.ca = directory / "ca.pem"
+        self.ca.write_bytes(self._root.pem)
+        self.crl = directory / "revoked.crl"
+        self.revoke()
+
+    def issue(
+        self,
+        name: str,
+        hosts: Sequence[str] = (),
+        *,
+        p521: bool = False,
+        file: str | None = None,
+        days: tuple[int, int] = (-1, 1),
+    ) -> tuple[Path, Path]:
+        """Issue a server and client certificate with the common name `name`, valid between `days` from now.
+        Return the certificate file and the key file, each of which is replaced atomically."""
+        key = ec.generate_private_key(ec.SECP521R1() if p521 else ec.SECP256R1())
+        self._last_serial += 1
+        self._serials[name] = self._last_serial
+        form = Form(name, key, usages=BOTH, hosts=hosts, days=days, serial=self._last_serial)
+        issued = issue(form, self._root)
+        cert_file = self.directory / f"{file or name}.pem"
+        key_file = self.directory / f"{file or name}.key"
+        _replace(cert_file, issued.pem)
+        _replace(key_file, issued.traditional_key_pem)
+        return cert_file, key_file
+
+    def serial(self, name: str) -> int:
+        """Return the serial number of the latest certificate issued to `name`."""
+        return self._serials[name]
+
+    def key_pem(self) -> bytes:
+        """Return the CA's private key."""
+        return self._root.traditional_key_pem
+
+    def revoke(self, *names: str | int) -> None:
+        """Write a new revocation list. Each item is a serial number, or a name for its latest certificate."""
+        serials = [name if isinstance(name, int) else self._serials[name] for name in names]
+        _replace(self.crl, issue_crl(serials, self._root).public_bytes(serialization.Encoding.DER))
+
+
+def _named(name: str) -> x509.Name:
+    """`a+b` is a subject with two common names."""
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, each) for each in name.split("+") if each])
+
+
+def _replace(path: Path, data: bytes) -> None:
+    new = path.with_suffix(f"{path.suffix}.new")
+    new.write_bytes(data)
+    new.replace(path)
 
 
 def names(hosts: Sequence[str]) -> x509.SubjectAlternativeName:
