@@ -1,46 +1,43 @@
-"""Every promise of docs/security.md names tests that exist. Those about the sources are tested here."""
+"""Every promise of docs/security.md has tests in threat_model.toml. Those about the sources are here."""
 
 from __future__ import annotations
 
 import re
+import tomllib
 from pathlib import Path
 
 from pyetcd.config.server_config import ServerConfig
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "security.md").read_text()
-NAMED_TEST = re.compile(r"`(tests/[\w/]+\.py)::(test_\w+)`")
+TESTS_BY_PROMISE = tomllib.loads(Path(__file__).with_name("threat_model.toml").read_text())
 PARSERS = ("server/http2/*.rs", "server/incoming/*.rs", "grpc.rs", "x509/*.rs", "pem.rs")
 
 
-def promises_without_a_test(page: str) -> list[str]:
-    """Each paragraph and each list item under "Protections" is a promise."""
+def promises(page: str) -> list[str]:
+    """Return each paragraph and each list item under "Protections"."""
     section = page.split("\n## Protections\n")[1].split("\n## ")[0]
-    parts = (part.strip() for part in re.split(r"\n\n|\n- ", section))
-    return [part for part in parts if part and not part.startswith("#") and not NAMED_TEST.search(part)]
+    parts = (" ".join(part.split()) for part in re.split(r"\n+- |\n\n", section))
+    return [part for part in parts if part and not part.startswith("#")]
 
 
-def missing_tests(page: str) -> list[str]:
-    return [
-        name
-        for file, name in NAMED_TEST.findall(page)
-        if not (ROOT / file).exists() or f"\ndef {name}(" not in (ROOT / file).read_text()
-    ]
+def exists(test: str) -> bool:
+    file, name = test.split("::")
+    return (ROOT / file).exists() and f"\ndef {name}(" in (ROOT / file).read_text()
 
 
-def test_every_promise_names_a_test_that_exists() -> None:
-    assert promises_without_a_test(PAGE) == []
-    assert missing_tests(PAGE) == []
-    assert len(NAMED_TEST.findall(PAGE)) == PAGE.count("::"), "a name is malformed"
+def test_every_promise_has_tests_that_exist() -> None:
+    for promise, (first_words, tests) in zip(promises(PAGE), TESTS_BY_PROMISE.items(), strict=True):
+        assert promise.startswith(first_words)
+        assert tests, promise
+        assert [test for test in tests if not exists(test)] == []
 
 
-def test_a_promise_without_a_test_and_a_test_that_is_gone_are_found() -> None:
-    page = (
-        "\n## Protections\n\n### Part\n\nProse.\n\n- Bare.\n- Renamed.\n  `tests/test_rooms.py::test_every`\n"
-        "- Moved. `tests/gone.py::test_moved`\n\n## Next\n\nMore."
-    )
-    assert promises_without_a_test(page) == ["Prose.", "- Bare."]
-    assert missing_tests(page) == ["test_every", "test_moved"]
+def test_promises_in_every_form_and_tests_that_are_gone_are_found() -> None:
+    page = "\n## Protections\n\n### Part\n\nProse.\n\n- Short.\n- Two\n  lines.\n\n## Next\n\nMore."
+    assert promises(page) == ["Prose.", "Short.", "Two lines."]
+    assert not exists("tests/test_rooms.py::test_every")
+    assert not exists("tests/gone.py::test_moved")
 
 
 def test_our_parsers_of_network_bytes_are_safe_rust() -> None:
