@@ -40,9 +40,6 @@ markdown_extensions:
   - toc:
       permalink: true
   - pymdownx.highlight
-  - pymdownx.snippets:
-      base_path: ["."]
-      check_paths: true
   - pymdownx.superfences
 validation:
   omitted_files: info
@@ -56,6 +53,7 @@ nav:
   - Migrating: migrating.md
   - Operations:
       - operations/index.md
+      - How data can be lost: operations/data-loss.md
       - The doctor: operations/doctor.md
       - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
@@ -80,9 +78,7 @@ nav:
       - Tests and embedding: embedding.md
       - Exploring data: explore.md
       - The public interface: interface.md
-      - From python-etcd3: python/from-python-etcd3.md
-      - From aetcd: python/from-aetcd.md
-      - From etcd3gw: python/from-etcd3gw.md
+      - From another client: python/other-clients.md
   - Reference:
       - reference/index.md
       - etcd: reference/etcd.md
