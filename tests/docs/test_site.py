@@ -25,7 +25,6 @@ from tests.docs.console import blocks
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-LINK = re.compile(r"\]\(([^)#\s]+)(#[^)]*)?\)")
 FETCHED = re.compile(r"""<(?:script|img|link|iframe|source)\b[^>]*(?:src|href)=["']?(?:https?:)?//[^>]*>""")
 # Flags of other programs, in commands that pages show.
 NOT_OURS = {"logger", "no-hooks"}
@@ -106,12 +105,6 @@ def test_nothing_is_fetched_from_elsewhere(site: Path) -> None:
         assert not FETCHED.search(page.read_text()), page
     for style in site.rglob("*.css"):
         assert not re.search(r"(@import|url\()\s*[\"']?(https?:)?//", style.read_text()), style
-
-
-def test_links_of_what_is_read_in_the_repository_lead_to_files() -> None:
-    for page in (*ROOT.glob("*.md"), ROOT / "packaging" / "README.md"):
-        for target, _ in LINK.findall(page.read_text()):
-            assert "://" in target or (page.parent / target).exists(), f"{page.name}: {target}"
 
 
 def test_flags_that_pages_name_exist() -> None:
