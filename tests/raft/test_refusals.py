@@ -155,8 +155,23 @@ def test_no_message_makes_a_node_fail_in_another_way_than_by_refusing(
 
 @settings(max_examples=300, deadline=None, derandomize=True)
 @given(st.binary(max_size=60))
-def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
+def test_decoding_random_bytes_raises_nothing_but_invalid_message(data: bytes) -> None:
     try:
         decode_message(data)
     except InvalidMessage:
         pass
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        pytest.param(b"", id="no type"),
+        pytest.param(b"\x08\x7f", id="unknown type"),
+        pytest.param(b"\x08\x03\x10\x80", id="truncated varint"),
+        pytest.param(b"\x08\x03\x3a\x05\x10", id="truncated entry"),
+        pytest.param(b"\x08\x03\x17\x00", id="unknown wire type"),
+    ],
+)
+def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
+    with pytest.raises(InvalidMessage):
+        decode_message(data)
