@@ -1,5 +1,7 @@
 """One member of a cluster as a process: started, stopped, killed, frozen, restarted as either implementation.
 
+Unlike a server of `tests.interop.servers`, it exists before it starts, and its start awaits no quorum.
+
 Rules that hold here:
 
 * Nothing waits without a deadline: a thread reads what the process prints, waiters are woken by its lines.

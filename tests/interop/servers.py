@@ -1,6 +1,10 @@
 """Servers as processes: pyetcd, and real etcd built from its Go modules, started alike so that a test can use
 either.
 
+Each is a cluster of one, and is ready when its constructor returns. `tests.clusters.members` starts members
+that must wait for each other. Both run the installed executable, which `pyetcd.testing` does not, and read
+its log, which the servers in `bench` keep quiet.
+
 Rules that hold here:
 
 * Nothing waits without a deadline: a thread reads what the server prints, the test waits for an event of it.

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pyetcd import logs
-from tests.peer.peer_fakes import Net
+from tests.peer.memory_network import Net
 
 
 @pytest.fixture

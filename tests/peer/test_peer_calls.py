@@ -27,7 +27,7 @@ from pyetcd.peer.lease_batch import BATCH_MAX
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from tests.peer.fake_peers import URL, Answer, FakeMember, Straight, Wire, says, silent, unknown_error
+from tests.peer.fake_calls import URL, Answer, FakeMember, Straight, Wire, says, silent, unknown_error
 
 IN = ("x-etcd-cluster-id", "c1")
 

@@ -20,8 +20,8 @@ from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message
 from pyetcd.raft.codec import read_entry
 from tests.member.virtual_time import run
-from tests.peer.fake_peers import URL, Answer, FakeMember, Request
-from tests.peer.peer_fakes import Data, FakeRequest, Member, Net, pair
+from tests.peer.fake_calls import URL, Answer, FakeMember, Request
+from tests.peer.memory_network import Data, FakeRequest, Member, Net, pair
 from tests.peer.test_peer_calls import straight
 from tests.peer.test_peer_endpoints import ask
 from tests.peer.test_peer_served import GOOD, asked

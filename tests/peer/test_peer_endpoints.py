@@ -18,7 +18,7 @@ from pyetcd.peer.place_release import PLACE_RELEASE
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveRequest
-from tests.peer.fake_peers import FakeMember, Meta, Request, unknown_error
+from tests.peer.fake_calls import FakeMember, Meta, Request, unknown_error
 
 CLUSTER = ("X-Etcd-Cluster-Id", "c1")
 TEXT = (("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff"))

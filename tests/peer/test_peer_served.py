@@ -16,7 +16,7 @@ from pyetcd.peer.wire import STREAMED_PATHS
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
 from tests.member.virtual_time import run
-from tests.peer.peer_fakes import CLUSTER_ID, FakeRequest, Member, Net
+from tests.peer.memory_network import CLUSTER_ID, FakeRequest, Member, Net
 
 CLUSTER = ("X-Etcd-Cluster-ID", f"{CLUSTER_ID:x}")
 GOOD = {

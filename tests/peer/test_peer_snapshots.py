@@ -16,7 +16,7 @@ from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, InvalidMessage, Message, MessageType, Snapshot, SnapshotMetadata
 from tests.member.virtual_time import run
-from tests.peer.peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
+from tests.peer.memory_network import Data, FakeRequest, Member, Net, Sink, pair
 
 SIZE = 5_000_003
 

@@ -22,7 +22,7 @@ from pyetcd.peer.wire import PeerWire, Unreachable
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from tests.native.wire_harness import refusing_address
 from tests.peer.go_cluster import free_port
-from tests.peer.peer_fakes import Data, FakeRaft
+from tests.peer.memory_network import Data, FakeRaft
 from tests.support.waiting import until_async
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"

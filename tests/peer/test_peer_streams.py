@@ -16,7 +16,7 @@ from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import Entry, Message, MessageType, ProposalDropped
 from tests.member.virtual_time import run
-from tests.peer.peer_fakes import FakeRequest, Member, Net, pair
+from tests.peer.memory_network import FakeRequest, Member, Net, pair
 
 PIPELINE = ("10.0.0.2:2380", "POST", "/raft")
 

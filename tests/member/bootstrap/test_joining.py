@@ -21,7 +21,7 @@ from tests.member import virtual_time
 from tests.member.driven_members import bare, settle
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.whole_members import configured
-from tests.peer.fake_peers import Answer, Request, Wire, silent
+from tests.peer.fake_calls import Answer, Request, Wire, silent
 
 NAMES = ("a", "b", "c")
 URLS = {name: f"http://127.0.0.1:{2380 + number}" for number, name in enumerate(NAMES)}

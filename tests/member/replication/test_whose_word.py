@@ -24,7 +24,7 @@ from pyetcd.raft.codec import decode_message, encode_message
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.small_cluster import CLUSTER_ID, member, membership
-from tests.peer.fake_peers import Answer, Request, Wire
+from tests.peer.fake_calls import Answer, Request, Wire
 
 M = MessageType
 LOCAL, OTHER, THIRD, NEW, GONE = 1, 2, 3, 0xAB, 0xDEAD

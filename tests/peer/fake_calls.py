@@ -1,4 +1,7 @@
-"""Fakes for testing peer requests and endpoints without a network."""
+"""Fakes for single peer requests and their endpoints.
+
+They replace `PeerWire` and carry no streams. `memory_network` runs the real one, on a fake of the crate.
+"""
 
 from __future__ import annotations
 
