@@ -8,7 +8,7 @@ import subprocess
 import zlib
 from pathlib import Path
 
-from tests.conda_programs import CACHE
+from tests.support.conda_programs import CACHE
 
 # Enclosures have no network, so the root gets a repository with all that is installed later.
 BOOTSTRAP = """

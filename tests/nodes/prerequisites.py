@@ -9,9 +9,9 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from tests.conda_programs import CACHE
-from tests.missing import missing
 from tests.nodes.enclosure import PATH, PRIVATE_FOLDERS, ROOT
+from tests.support.conda_programs import CACHE
+from tests.support.missing import missing
 
 DEBIAN_PACKAGES = {
     "/usr/lib/cni/bridge": "containernetworking-plugins",
