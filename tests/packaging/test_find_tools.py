@@ -1,0 +1,86 @@
+"""What `make run` finds, installs or advises on machines with other tools. The PATH holds only stand-ins."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+SCRIPT = Path(__file__).parents[2] / "scripts/find-tools"
+GOOD_PYTHON = f'exec "{sys.executable}" "$@"'
+OLD_PYTHON = f'exec "{sys.executable}" -c "import ensurepip, sys; sys.version_info = (3, 10)$2"'
+INACTIVE_STUB = "echo 'pyenv: command not found' >&2; exit 127"
+
+
+def add_program(path: Path, script: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+def find_tools(home: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    variables |= {"HOME": str(home), "PATH": f"{home}/bin:{home}/later"}
+    return subprocess.run(["/bin/bash", SCRIPT], cwd=home, env=variables, capture_output=True, text=True)
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    """The home of a user without root, who has all tools."""
+    add_program(tmp_path / "bin/id", "echo 1000")
+    add_program(tmp_path / "bin/cc", "")
+    add_program(tmp_path / "bin/cargo", "echo cargo 1.85.0")
+    add_program(tmp_path / "bin/python3", GOOD_PYTHON)
+    add_program(tmp_path / "bin/apt-get", 'echo "$@" >>apt.log')
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    "good", ["bin/python3", "bin/python3.13", "later/python3", ".pyenv/versions/3.12.1/bin/python3"]
+)
+def test_it_passes_over_inactive_and_old_pythons(home: Path, good: str) -> None:
+    add_program(home / "bin/python3.11", INACTIVE_STUB)
+    add_program(home / "bin/python3", OLD_PYTHON)
+    add_program(home / good, GOOD_PYTHON)
+    done = find_tools(home)
+    assert (done.returncode, done.stdout, done.stderr) == (0, f"{home / good}\n", "")
+
+
+def test_a_chosen_python_is_used_or_refused_but_never_replaced(home: Path) -> None:
+    assert find_tools(home, PYTHON_FOR_VENV=sys.executable).stdout == f"{sys.executable}\n"
+    refused = find_tools(home, PYTHON_FOR_VENV="absent")
+    assert refused.returncode == 1
+    assert "PYTHON_FOR_VENV=absent" in refused.stderr
+
+
+@pytest.mark.parametrize(
+    ("tool", "advice"), [("python3", "python3-devel"), ("cc", "dnf install gcc"), ("cargo", "rustup.rs")]
+)
+def test_a_user_is_told_how_to_get_just_what_is_missing(home: Path, tool: str, advice: str) -> None:
+    (home / "bin" / tool).unlink()
+    done = find_tools(home)
+    assert done.returncode == 1
+    assert advice in done.stderr
+    assert done.stderr.count("pyetcd needs") == 1
+    assert not (home / "apt.log").exists()
+
+
+def test_root_is_sent_to_rustup_where_apt_has_no_recent_rust(home: Path) -> None:
+    add_program(home / "bin/id", "echo 0")
+    add_program(home / "bin/cargo", "echo cargo 1.75.0")
+    add_program(home / "bin/apt-cache", "exit 100")
+    done = find_tools(home)
+    assert done.returncode == 1
+    assert "found cargo 1.75.0" in done.stderr
+    assert "rustup" in done.stderr
+    assert "install" not in (home / "apt.log").read_text()
+
+
+def test_root_gets_debians_recent_rust(home: Path) -> None:
+    add_program(home / "bin/id", "echo 0")
+    add_program(home / "bin/cargo", "[ -e installed ] && echo cargo 1.85.0")
+    add_program(home / "bin/apt-cache", "")
+    add_program(home / "bin/apt-get", 'echo progress; case "$*" in install*cargo-web*) : >installed ;; esac')
+    done = find_tools(home)
+    assert (done.returncode, done.stdout) == (0, f"{home}/bin/python3\n")
