@@ -13,6 +13,11 @@ jobs:
     permissions:
       contents: read
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+    permissions:
+      contents: read
+
   build:
     strategy:
       matrix:
@@ -30,8 +35,7 @@ jobs:
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && sudo apt-get install --yes patchelf
-      - run: make release
+      - run: scripts/ci release
       - uses: actions/upload-artifact@v4
         with:
           name: files-${{ matrix.architecture }}
@@ -48,7 +52,7 @@ jobs:
           path: image.tar
 
   publish:
-    needs: [test, build]
+    needs: [test, nightly, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -18,14 +18,15 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: make test  # first, so that it has only the packages that it installs itself
-      - run: make lint docs test-native
+      - run: scripts/ci test  # first, so that it has only the packages that it installs itself
+      - run: scripts/ci lint native
 
-  all:
+  full:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
       CHROMIUM: google-chrome
+      WAIVE: root
     steps:
       - uses: actions/checkout@v5
         with:
@@ -35,6 +36,4 @@ jobs:
           go-version-file: bench/go/go.mod
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get update && sudo apt-get install --yes fish groff-base haproxy nginx postgresql prometheus strace zsh
-      - run: make test-all WAIVE=root
-      - run: make simulate ARGS="--seeds 1-24"
+      - run: scripts/ci full

@@ -1,0 +1,46 @@
+# Runs each part of the nightly stage on a machine of its own. The release calls this too.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "parts=$(scripts/ci --list nightly | jq --raw-input --compact-output 'split(" ")')" >>"$GITHUB_OUTPUT"
+
+  part:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    env:
+      CHROMIUM: google-chrome
+      PART: ${{ matrix.part }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: bench/go/go.mod
+          cache: false # root's files could not be saved
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Run the part as root, which containers need
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/ci "$PART"
