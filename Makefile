@@ -86,7 +86,7 @@ test-pythons: current  ## test the executables and embedding on Python 3.12 to 3
 test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see tests/README.md)
 	scripts/test-arm64 $(ARGS)
 
-test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
+test-packages: deb current  ## test the tarball, the units under systemd-nspawn and the image under podman (needs root)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
 test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
@@ -133,9 +133,9 @@ tarball:  ## build only the tarball, which needs no Python to run
 deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
 	@scripts/release/run deb
 
-# etcd-operator takes the version of etcd as the tag.
+# etcd-operator takes the version of etcd as the tag. podman's own format would drop the health check.
 image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
-	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd:v$(ETCD_VERSION) -t pyetcd .
+	BUILDAH_FORMAT=docker $(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd:v$(ETCD_VERSION) -t pyetcd .
 
 wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead of all
 	@scripts/release/run wheels --pythons $(PYTHONS) $(ARGS)
