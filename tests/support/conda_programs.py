@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.support.missing import missing
 
 PACKAGES = {
+    "docker-compose": "docker-compose=5.5.1",
     "helm": "kubernetes-helm=4.2.0",
     "kube-apiserver": "kubernetes-server=1.34.3",
     "kube-controller-manager": "kubernetes-server=1.34.3",
