@@ -203,7 +203,7 @@ def failing_job(*_: object, **__: object) -> Iterator[None]:
         ("/v3/watch", streams, "json_of", failing_job),
     ],
 )
-def test_a_failure_in_the_gateway_is_told_in_json(
+def test_a_failure_in_the_gateway_is_reported_in_json(
     port: Port, monkeypatch: pytest.MonkeyPatch, path: str, owner: object, name: str, fault: object
 ) -> None:
     monkeypatch.setattr(owner, name, fault)

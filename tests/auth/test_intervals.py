@@ -66,5 +66,5 @@ def test_ranges_that_touch_are_one() -> None:
         (b"a", b"a", False),
     ],
 )
-def test_what_a_permission_may_be_for(key: bytes, end: bytes, may_be: bool) -> None:
+def test_which_key_ranges_are_valid_in_a_permission(key: bytes, end: bytes, may_be: bool) -> None:
     assert is_range(key, end) == may_be

@@ -36,7 +36,7 @@ def check(password: str, stored: bytes | None, example: bytes | None, cost: int 
     return asyncio.run(whole())
 
 
-def test_a_password_is_right_or_not(compared: list[int]) -> None:
+def test_only_the_right_password_matches_its_hash(compared: list[int]) -> None:
     stored = hashed(b"secret", CHEAP)
     assert check("secret", stored, stored)
     assert not check("Secret", stored, stored)
@@ -51,7 +51,7 @@ def test_a_password_may_have_72_bytes_and_no_more() -> None:
         hashed(b"p" * 73, CHEAP)
 
 
-def test_nobodys_password_is_compared_as_roots_would_be(compared: list[int]) -> None:
+def test_an_unknown_users_password_is_compared_at_the_cost_of_roots(compared: list[int]) -> None:
     """Also when hashes are made at another cost by now, and though it were the decoy's own password."""
     root = hashed(b"secret", DEARER)
     assert not check("", None, root)
@@ -61,7 +61,7 @@ def test_nobodys_password_is_compared_as_roots_would_be(compared: list[int]) -> 
     assert compared == [DEARER, DEARER, CHEAP, CHEAP]
 
 
-def test_a_decoy_is_never_so_dear_that_all_would_wait_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_bcrypt_cost_of_the_decoy_hash_is_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     made: list[int] = []
     monkeypatch.setattr(passwords, "hashed", lambda password, cost: made.append(cost) or hashed(b"", CHEAP))
     check("secret", None, b"$2a$31$" + b"." * 53)

@@ -22,7 +22,7 @@ def memory(clock: Clock) -> Remembered:
     return Remembered(5.0, clock, clock.call_later, random.Random(1))
 
 
-def test_a_right_password_is_known_until_its_time_is_over(memory: Remembered, clock: Clock) -> None:
+def test_a_verified_password_is_cached_until_it_expires(memory: Remembered, clock: Clock) -> None:
     assert not memory.has(1, "a", "secret")
     memory.note(1, "a", "secret")
     assert memory.has(1, "a", "secret")
@@ -53,13 +53,13 @@ def test_another_auth_revision_forgets_everything(memory: Remembered, other: int
     assert not memory.has(1, "a", "secret")
 
 
-def test_a_name_and_a_password_cannot_be_cut_elsewhere(memory: Remembered) -> None:
+def test_the_cache_does_not_confuse_the_boundary_between_name_and_password(memory: Remembered) -> None:
     memory.note(1, "ab", "cd")
     memory.note(1, "a", "x")
     assert not memory.has(1, "a", "bcd")
 
 
-def test_there_is_a_bound_and_the_oldest_goes_first(
+def test_the_cache_is_bounded_and_evicts_the_oldest_entry(
     memory: Remembered, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert ENTRIES_MAX >= 1000
@@ -69,7 +69,7 @@ def test_there_is_a_bound_and_the_oldest_goes_first(
     assert [memory.has(1, name, "p") for name in "abcd"] == [False, True, True, True]
 
 
-def test_the_password_is_not_what_is_kept_and_equal_ones_look_different(memory: Remembered) -> None:
+def test_the_cache_holds_no_plaintext_and_equal_passwords_get_different_digests(memory: Remembered) -> None:
     memory.note(1, "a", "secret-one")
     memory.note(1, "b", "secret-one")
     kept = memory.__dict__["_known"]

@@ -70,7 +70,7 @@ def test_a_lease_is_permitted_if_each_of_its_keys_is(seed: int) -> None:
     assert outcomes == {True, False}
 
 
-def test_what_is_asked_does_not_grow_with_the_keys() -> None:
+def test_the_work_of_a_permission_check_does_not_grow_with_the_keys() -> None:
     rules = OneUser(Intervals([(b"0", b"1"), (b"5", b"6")]))
     keys = [b"%05d" % number for number in [*range(5000), *range(50_000, 55_000)]]
     RequestChecks(rules, lambda lease: Sorted(keys)).write_lease(USER, 7)

@@ -79,7 +79,7 @@ def test_a_shared_secret_signs_and_verifies(method: str, clock: Clock) -> None:
     assert caller.name == "bob"
 
 
-def test_a_member_that_nobody_asked_signs_nothing(clock: Clock) -> None:
+def test_only_the_member_that_received_the_login_signs_a_token(clock: Clock) -> None:
     files = {"priv": private(KEYS["RS256"])}
     assert made(files, clock, sign_method="RS256", priv_key="priv").assign("a", 1, "", 1, False) == ""
 
@@ -154,7 +154,7 @@ def test_only_a_short_token_is_cached(name_length: int, is_cached: bool, clock: 
 
 
 @pytest.mark.parametrize("value", [None, [1], "text", 1, True])
-def test_a_header_or_claims_that_are_no_object_stand_for_nobody(value: object, clock: Clock) -> None:
+def test_a_token_whose_header_or_claims_are_not_an_object_is_rejected(value: object, clock: Clock) -> None:
     tokens = made({"priv": b"secret"}, clock, sign_method="HS256", priv_key="priv")
     token = by_hand(value, b"secret", "HS256")
     assert tokens.caller(token, 1) is None
@@ -182,7 +182,7 @@ def test_a_key_on_the_wrong_curve_neither_signs_nor_verifies(clock: Clock) -> No
         tokens.assign("a", 1, "", 1, True)
 
 
-def test_what_is_no_token_of_ours_stands_for_nobody(clock: Clock) -> None:
+def test_a_malformed_or_foreign_token_is_rejected(clock: Clock) -> None:
     files = {"priv": private(RSA), "other": private(KEYS["ES256"])}
     tokens = made(files, clock, sign_method="RS256", priv_key="priv")
     for claims in (

@@ -23,7 +23,7 @@ def test_a_token_lives_as_long_as_it_is_used() -> None:
     assert tokens.caller(token, 5) is None
 
 
-def test_what_has_expired_is_forgotten_in_time() -> None:
+def test_a_sweep_removes_expired_tokens() -> None:
     clock = Clock()
     tokens = SimpleTokens(clock, random.Random(1), 10)
     tokens.enable()
@@ -36,7 +36,7 @@ def test_what_has_expired_is_forgotten_in_time() -> None:
     assert tokens.caller(old, 1) is None
 
 
-def test_no_time_to_live_is_the_usual_one() -> None:
+def test_a_ttl_of_zero_means_the_default() -> None:
     clock = Clock()
     tokens = SimpleTokens(clock, random.Random(1), 0)
     tokens.enable()
@@ -45,7 +45,7 @@ def test_no_time_to_live_is_the_usual_one() -> None:
     assert tokens.caller(token, 1) is not None
 
 
-def test_a_users_tokens_end_with_the_user_and_all_when_it_is_turned_off() -> None:
+def test_tokens_are_revoked_with_their_user_and_all_when_auth_is_disabled() -> None:
     tokens = SimpleTokens(Clock(), random.Random(1), 10)
     tokens.enable()
     of_a, of_b = tokens.assign("a", 1, "p", 1, True), tokens.assign("b", 1, "q", 2, True)

@@ -173,7 +173,7 @@ def test_a_refused_entry_changes_nothing(
     assert (member.buckets.rows, member.store.revision) == before
 
 
-def test_asking_for_what_is_so_already_changes_nothing(member: Member) -> None:
+def test_a_redundant_request_changes_nothing(member: Member) -> None:
     before = dict(member.buckets.rows)
     member.apply("auth_enable")
     member.apply("auth_user_grant_role", user="alice", role="staff")
@@ -329,7 +329,7 @@ def in_txn(**operation: object) -> list[rpc.TxnRequest]:
 
 
 @pytest.mark.parametrize("has", ["", "r", "w", "rw"])
-def test_a_request_needs_to_read_what_it_tells_of_and_to_write_what_it_changes(
+def test_a_request_needs_read_permission_for_what_it_returns_and_write_for_what_it_changes(
     member: Member, has: str
 ) -> None:
     if has:

@@ -139,7 +139,7 @@ def test_the_picture_shows_better_to_the_right_whatever_is_measured(tmp_path) ->
     assert (tmp_path / "picture.png").read_bytes().startswith(b"\x89PNG")
 
 
-def test_figures_have_three_digits_that_count() -> None:
+def test_figures_have_three_significant_digits() -> None:
     assert [figure(value) for value in (12345.6, 99.96, 12.34, 1.234)] == ["12,346", "100.0", "12.3", "1.23"]
 
 

@@ -21,7 +21,7 @@ def test_an_integer_literal_is_read_as_go_reads_it(text: str, value: int) -> Non
 
 
 @pytest.mark.parametrize("text", ["", "x", "0x", "1__0", "_1", "1_", "9.5", " 1", "08", "--1", "1e3"])
-def test_what_is_no_integer_is_refused_in_gos_words(text: str) -> None:
+def test_an_invalid_integer_is_refused_in_gos_words(text: str) -> None:
     with pytest.raises(gotext.GoValueError) as caught:
         gotext.parse_int(text)
     assert str(caught.value) == f'strconv.ParseInt: parsing "{text}": invalid syntax'
@@ -35,7 +35,7 @@ def test_thousands_of_digits_are_out_of_range_unless_they_are_leading_zeros() ->
         gotext.parse_duration_ns("9" * 5000 + "s")
 
 
-def test_a_number_out_of_range_is_told_apart() -> None:
+def test_a_number_out_of_range_has_its_own_error() -> None:
     assert gotext.parse_int(str(gotext.INT64_MIN), 10) == gotext.INT64_MIN
     assert gotext.parse_uint("f" * 16, 16) == gotext.UINT64_MAX
     with pytest.raises(gotext.GoValueError, match="value out of range"):

@@ -122,7 +122,7 @@ def test_names_of_fields_are_read_in_any_case_and_unknown_ones_skipped() -> None
         b"[" * 100_000,
     ],
 )
-def test_what_is_no_member_is_refused(data: bytes) -> None:
+def test_an_invalid_member_is_refused(data: bytes) -> None:
     with pytest.raises(BadMember):
         from_json(data)
 

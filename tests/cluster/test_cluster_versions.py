@@ -38,7 +38,7 @@ def test_versions_compare_as_semantic_versions() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "3", "3.7", "3.7.x", "v3.7.0", "3.7.0.1", "-3.7.0", "3.7.0 "])
-def test_what_is_no_version_is_refused(text: str) -> None:
+def test_an_invalid_version_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="dotted-tri"):
         Version.parse(text)
 

@@ -84,7 +84,7 @@ def test_the_response_to_another_question_is_ignored() -> None:
         (lambda question: [], "i/o timeout"),
     ],
 )
-def test_a_failure_is_told_in_the_words_of_go(
+def test_a_failure_is_reported_in_the_words_of_go(
     monkeypatch: pytest.MonkeyPatch, respond: Callable[[bytes], list[bytes]], why: str
 ) -> None:
     monkeypatch.setattr(dns, "ATTEMPTS", 1)

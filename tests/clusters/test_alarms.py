@@ -179,7 +179,7 @@ def test_a_full_database_is_still_compacted_and_loses_leases(start: Start) -> No
         assert refusal(member, *call) == "", call
 
 
-def test_a_damage_whose_owner_is_not_known_is_everybodys(start: Start) -> None:
+def test_a_corrupt_alarm_without_a_member_id_affects_all_members(start: Start) -> None:
     cluster = start([OURS], 1)
     [member] = cluster.members
     change(member, AlarmRequest.ACTIVATE, CORRUPT, 0)

@@ -90,7 +90,7 @@ class Caller:
 
 
 @pytest.mark.parametrize("leading", [OURS, GO], ids=["ours leads", "go leads"])
-def test_a_locked_cluster_of_both_kinds_is_one(start: Start, leading: str) -> None:
+def test_a_mixed_cluster_with_auth_enabled_stays_consistent(start: Start, leading: str) -> None:
     cluster = start([OURS, GO], 3, bcrypt_cost=4)
     cluster.move_leader(next(member for member in cluster.members if member.kind == leading))
     root, low = Caller("root"), Caller("low")

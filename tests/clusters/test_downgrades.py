@@ -66,7 +66,7 @@ def started(start: Start, kinds: Sequence[str]) -> Cluster:
 
 
 @mixtures
-def test_a_downgrade_is_validated_enabled_and_called_off(kinds: Sequence[str], start: Start) -> None:
+def test_a_downgrade_is_validated_enabled_and_cancelled(kinds: Sequence[str], start: Start) -> None:
     cluster = started(start, kinds)
     for member in cluster.members:
         assert downgrade(member, VALIDATE, "3.6") == "3.7"
@@ -88,7 +88,7 @@ def test_a_downgrade_is_validated_enabled_and_called_off(kinds: Sequence[str], s
 
 
 @mixtures
-def test_executables_of_the_version_before_take_over_and_ours_come_back(
+def test_a_cluster_downgrades_to_the_previous_etcd_and_upgrades_to_pyetcd_again(
     kinds: Sequence[str], start: Start
 ) -> None:
     cluster = started(start, kinds)

@@ -82,7 +82,9 @@ def test_members_find_each_other(
     assert members[0].output.has("discovery token is ignored since cluster already initialized")
 
 
-def test_a_token_nobody_gave_a_size_is_refused(start: Start, tmp_path: Path, members: list[Member]) -> None:
+def test_a_discovery_token_without_a_cluster_size_is_refused(
+    start: Start, tmp_path: Path, members: list[Member]
+) -> None:
     keeper = start("go", 1).leader()
     begin(tmp_path, members, [OURS, GO], keeper.client_url)
     for member in members:

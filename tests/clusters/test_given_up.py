@@ -186,7 +186,7 @@ def test_what_was_given_up_while_a_member_stood_still_never_happens(mixture: str
     ],
     ids=["lock", "election"],
 )
-def test_who_was_told_that_it_did_not_get_a_place_in_line_has_none(
+def test_a_failed_lock_or_campaign_call_leaves_no_key(
     mixture: str,
     start: Start,
     path: str,

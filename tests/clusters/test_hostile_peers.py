@@ -173,7 +173,7 @@ def worlds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[World]]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-def test_it_is_refused_and_the_member_goes_on(case: Case, worlds: list[World]) -> None:
+def test_a_bad_peer_request_is_refused_and_the_member_keeps_serving(case: Case, worlds: list[World]) -> None:
     for world in worlds:
         led = world.led()
         for member in world.targets(led[0]):
@@ -192,7 +192,7 @@ def test_it_is_refused_and_the_member_goes_on(case: Case, worlds: list[World]) -
 
 
 @pytest.mark.parametrize("name", LIES)
-def test_a_stream_that_is_none_is_dropped_and_asked_for_again(name: str, worlds: list[World]) -> None:
+def test_a_malformed_stream_is_dropped_and_redialled(name: str, worlds: list[World]) -> None:
     lie = LIES[name]
     for world in worlds:
         led = world.led()
@@ -215,7 +215,7 @@ def test_whatever_a_message_is_answered_with_the_leader_goes_on(name: str, world
         world.is_bounded()
 
 
-def test_after_all_that_nothing_has_changed_and_nothing_is_lost(worlds: list[World]) -> None:
+def test_bad_peer_traffic_has_changed_and_lost_nothing(worlds: list[World]) -> None:
     """Nor after a kill of those that were attacked, one after the other."""
     for world in worlds:
         world.load.stop()

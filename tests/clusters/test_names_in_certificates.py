@@ -43,7 +43,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kinds", [[OURS] * 3, [OURS, GO, OURS]], ids=["ours", "mixed"])
 @pytest.mark.parametrize("made_out_to", ["domain", "hosts"])
-def test_members_that_dns_names_are_known_by_the_domain_or_with_an_authority_by_their_hosts(
+def test_srv_discovered_members_are_verified_by_domain_or_with_a_ca_by_host(
     tmp_path: Path, kinds: list[str], made_out_to: str
 ) -> None:
     names, rejected = scene(tmp_path, made_out_to, kinds)  # type: ignore[misc]
@@ -61,7 +61,7 @@ def test_a_member_whose_certificate_does_not_bear_the_domain_is_no_member(tmp_pa
 
 
 @pytest.mark.timeout(900)
-def test_who_comes_to_the_peers_port_is_where_its_certificate_says_it_is(tmp_path: Path) -> None:
+def test_a_peers_address_must_match_its_certificate(tmp_path: Path) -> None:
     ours, theirs = scene(tmp_path, "who comes", [OURS, GO])  # type: ignore[misc]
     assert ours == theirs
     refused = {name for name, why in ours.items() if why}

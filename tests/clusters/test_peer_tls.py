@@ -96,7 +96,7 @@ def test_members_with_allowed_names_and_certificates_of_their_own_for_dialling_a
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kind", [OURS, GO])
-def test_a_member_that_comes_from_elsewhere_than_its_certificate_says_is_turned_away(
+def test_a_member_whose_address_is_not_in_its_certificate_is_rejected(
     made: ExitStack, tmp_path: Path, kind: str
 ) -> None:
     """The others are ours; the certificate they dial with names another address."""
@@ -149,9 +149,7 @@ def read_again(cluster: Cluster, before: Sequence[int], times: int) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kinds", [[OURS, OURS, OURS], [OURS, GO, OURS]], ids=str)
-def test_members_come_to_each_other_with_new_certificates_under_load(
-    made: ExitStack, tmp_path: Path, kinds: Sequence[str]
-) -> None:
+def test_peer_certificates_rotate_under_load(made: ExitStack, tmp_path: Path, kinds: Sequence[str]) -> None:
     """The old ones are revoked, and our members cut off who stands by one: without the new ones, which they
     are to dial with at once, no cluster would be left."""
     authority = Authority(tmp_path / "authority")

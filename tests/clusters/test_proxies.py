@@ -158,7 +158,9 @@ def test_a_cut_link_has_no_connections_and_lets_none_be_made(
     dial(port, receiver)
 
 
-def test_who_dialled_may_be_told_late(network: Network, port: int, receiver: Receiver) -> None:
+def test_the_source_of_a_connection_may_be_identified_late(
+    network: Network, port: int, receiver: Receiver
+) -> None:
     network.between(["sender"], ["receiver"], State.CUT)
     here = socket.create_connection(("127.0.0.1", port), 5)
     here.sendall(b"GET /raft/probing HTTP/1.1\r\n\r\n")

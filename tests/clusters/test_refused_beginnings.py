@@ -73,7 +73,7 @@ def test_flags_that_contradict_each_other(refusal: Refusal) -> None:
     )
 
 
-def test_a_cluster_nobody_of_which_answers(refusal: Refusal) -> None:
+def test_joining_is_refused_if_no_member_answers(refusal: Refusal) -> None:
     cluster = f"new={URL},other=http://127.0.0.1:{free_port()}"
     text = refusal(cluster, "existing", initial_advertise_peer_urls=URL)
     assert text.startswith("cannot fetch cluster info from peer urls: could not retrieve")

@@ -151,7 +151,7 @@ def test_a_follower_that_takes_its_snapshot_slowly_holds_nobody_up(mixture: str,
     unharmed(cluster, leader, puts, memory)
 
 
-def test_a_snapshot_without_an_end_does_not_keep_a_leaders_out(start: Start) -> None:
+def test_an_endless_snapshot_does_not_block_the_leaders_snapshot(start: Start) -> None:
     """From a member that does not lead, and is not what it seems: a learner that has joined and never was."""
     cluster = start("ours", 3, proxied=True, strict_reconfig_check="false", **LIMITS)
     leader, behind = cluster.leader(), cluster.follower()

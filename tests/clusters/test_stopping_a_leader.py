@@ -37,7 +37,9 @@ def stop_leader(cluster: Cluster, *, restart: bool = True) -> None:
         cluster.restart(leader)
 
 
-def test_streams_neither_keep_a_leader_nor_end_with_it_elsewhere(mixture: str, start: Start) -> None:
+def test_streams_do_not_delay_a_stopping_leader_and_survive_on_other_members(
+    mixture: str, start: Start
+) -> None:
     """Watches, and leases that clients keep alive, at each member: those at the others go on."""
     streams_outlast_the_leader(start(mixture, 3))
 

@@ -85,7 +85,7 @@ def make_room(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("kinds", [[OURS], [OURS, GO]], ids=["ours", "mixed"])
-def test_a_full_database_is_cleared_by_people(start: Start, kinds: list[str]) -> None:
+def test_a_full_database_is_recovered_manually(start: Start, kinds: list[str]) -> None:
     cluster = start(kinds, 3, quota_backend_bytes=QUOTA, strict_reconfig_check="false")
     fill(cluster.members[1])
     until(lambda: bool(alarms(cluster.members[0])), "the alarm is raised")
@@ -120,7 +120,7 @@ def stays_full(cluster: Cluster) -> bool:
     return min(sizes) > QUOTA * ROOM_SHARE and bool(alarms(cluster.members[0]))
 
 
-def test_a_full_database_is_cleared_unasked(start: Start) -> None:
+def test_a_full_database_is_recovered_automatically(start: Start) -> None:
     cluster = start([OURS], 3, quota_backend_bytes=QUOTA, auto_disarm="true")
     for _ in range(2):
         until(lambda: stays_full(cluster), "the alarm is raised")
@@ -141,7 +141,7 @@ def test_an_alarm_is_kept_while_there_is_no_room(start: Start) -> None:
     assert alarms(member) == {cluster.id_of(member)}
 
 
-def test_learners_are_promoted_unasked(start: Start) -> None:
+def test_learners_are_promoted_automatically(start: Start) -> None:
     cluster = start(
         [OURS],
         3,

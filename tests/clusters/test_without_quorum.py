@@ -99,7 +99,7 @@ def test_the_list_of_members_fails_in_time_and_its_serializable_form_goes_on(
     assert list(alone.client.members().members) == list(expected.members)
 
 
-def test_what_wants_a_leader_ends_when_there_is_none(mixture: str, start: Start) -> None:
+def test_calls_that_require_a_leader_end_when_there_is_none(mixture: str, start: Start) -> None:
     """Requests and streams whose metadata say so, once there has been none for three election timeouts."""
     cluster = start(mixture, 3)
     alone = cluster.follower()

@@ -353,13 +353,15 @@ def test_urls_are_sorted_and_each_kept_once(etcd: Etcd) -> None:
         ),
     ],
 )
-def test_what_is_found_at_the_start_is_fatal(etcd: Etcd, arguments: list[str], text: str) -> None:
+def test_a_setting_that_fails_at_startup_is_logged_as_fatal(
+    etcd: Etcd, arguments: list[str], text: str
+) -> None:
     assert etcd(*arguments) == 1
     assert (etcd.objects()[-1]["level"], etcd.objects()[-1]["error"]) == ("fatal", text)
     assert etcd.config is None
 
 
-def test_deprecated_flags_are_said_to_be(etcd: Etcd) -> None:
+def test_deprecated_flags_are_logged_as_such(etcd: Etcd) -> None:
     config = etcd.started("--max-snapshots=7", "--v2-deprecation=gone")
     assert (config.max_snapshots, config.v2_deprecation) == (7, "write-only")
     warnings = [text for level, text in etcd.lines() if level == "warn"]
@@ -370,7 +372,7 @@ def test_deprecated_flags_are_said_to_be(etcd: Etcd) -> None:
     )
 
 
-def test_a_setting_without_effect_is_said_to_be(etcd: Etcd) -> None:
+def test_a_setting_without_effect_is_logged_as_such(etcd: Etcd) -> None:
     etcd.started("--backend-bbolt-freelist-type=array", "--memory-mlock=false")
     named = [line["flag"] for line in etcd.objects() if "has no effect" in str(line["msg"])]
     assert named == ["--backend-bbolt-freelist-type"]

@@ -197,7 +197,7 @@ def test_other_refusals_of_a_file(text: str, error: str) -> None:
         (b"snapshot-count: !!int x\n", "cannot decode !!str `x` as a !!int"),
     ],
 )
-def test_what_is_no_yaml_is_refused_in_etcds_words(data: bytes, why: str) -> None:
+def test_invalid_yaml_is_refused_in_etcds_words(data: bytes, why: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_file(data)
     assert str(caught.value) == f"error converting YAML to JSON: yaml: {why}"
@@ -248,7 +248,7 @@ def test_what_an_editor_left_in_the_file_is_reported_with_its_line(
     assert [(line["line"], line["cause"].split(";")[0]) for line in lines if "cause" in line] == expected
 
 
-def test_urls_that_are_none_name_the_key() -> None:
+def test_an_invalid_url_is_reported_with_its_key() -> None:
     with pytest.raises(UrlKeyError) as caught:
         parse_file(b"listen-peer-urls: foo")
     expected = (

@@ -40,7 +40,7 @@ def test_keys_may_be_in_any_case() -> None:
         ("'{}'", "invalid character '\\'' looking for beginning of value"),
     ],
 )
-def test_what_is_no_json_is_refused_in_gos_words(text: str, why: str) -> None:
+def test_invalid_json_is_refused_in_gos_words(text: str, why: str) -> None:
     with pytest.raises(ConfigError) as refused:
         rotation_of(text)
     assert str(refused.value) == f"improperly formatted log rotation config: {why}"

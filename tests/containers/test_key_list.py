@@ -127,7 +127,7 @@ def test_keys_in_ascending_order_leave_full_chunks() -> None:
     assert len(keys._chunks) <= 600 / key_list.CHUNK_FILL + 1
 
 
-def test_the_collector_of_cycles_knows_no_list_of_keys() -> None:
+def test_the_garbage_collector_tracks_no_list_of_keys() -> None:
     keys = KeyList([b"%04d" % number for number in range(1000)])
     for number in range(1000, 2000):
         keys.add(b"%04d" % number)

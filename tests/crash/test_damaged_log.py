@@ -132,7 +132,7 @@ def test_a_flipped_bit_anywhere_in_the_log_is_refused_with_file_and_offset(place
 
 @pytest.mark.parametrize("which", [0, 3, -1])
 @pytest.mark.parametrize("what", ["zeros", "garbage", "empty", "another file"])
-def test_a_segment_that_is_none_is_refused(which: int, what: str, placed: Crashable) -> None:
+def test_an_invalid_segment_is_refused(which: int, what: str, placed: Crashable) -> None:
     path = segments(placed)[which]
     size = path.stat().st_size
     garbage = random.Random(2).randbytes(size)

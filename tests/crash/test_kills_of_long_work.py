@@ -56,7 +56,7 @@ def count(member: Crashable) -> tuple[int, int]:
     return found.count, found.header.revision
 
 
-def test_a_large_deletion_that_is_killed_has_happened_or_not(many_keys: Path, tmp_path: Path) -> None:
+def test_a_large_deletion_is_atomic_across_a_kill(many_keys: Path, tmp_path: Path) -> None:
     rnd = random.Random(SEED)
     for number in range(2 * ROUNDS):
         member = Crashable(tmp_path / str(number))
@@ -112,7 +112,7 @@ def hash_at(member: Crashable, revision: int) -> tuple[int, int]:
     return answer.hash, answer.compact_revision
 
 
-def test_a_compaction_that_is_killed_again_and_again_ends_as_if_it_never_was(
+def test_a_compaction_that_is_killed_repeatedly_ends_like_an_uninterrupted_one(
     many_revisions: Path, tmp_path: Path
 ) -> None:
     at, last = REVISIONS - 500, REVISIONS + 1

@@ -318,7 +318,9 @@ def test_whenever_power_fails_everything_acknowledged_is_there(
     asyncio.run(live_and_die(tmp_path, seed))
 
 
-def test_a_member_that_does_not_sync_is_found_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_disk_model_catches_a_member_that_does_not_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The disk of these tests does lose what is not synced."""
     monkeypatch.setattr(retention, "PURGE_SECONDS", 0.02)
     with pytest.raises((AssertionError, WalError, DatabaseError, DataDirError, CannotOpen)):

@@ -185,7 +185,7 @@ def test_a_directory_of_the_old_proxy_is_refused_in_etcds_words(member: Crashabl
 
 
 @pytest.mark.parametrize("name", ["member/snap/db", "member/wal"])
-def test_what_must_not_be_read_is_refused(name: str, open_to_all: Path, seed: Seed) -> None:
+def test_unreadable_files_are_refused(name: str, open_to_all: Path, seed: Seed) -> None:
     member = Crashable(open_to_all)
     seed.place(member.data)
     give_away(member.data)

@@ -110,7 +110,7 @@ def test_special_kinds_have_the_form_they_have_in_json() -> None:
     )
 
 
-def test_of_a_kind_that_is_not_known_the_metadata_is() -> None:
+def test_an_unknown_kind_still_shows_its_metadata() -> None:
     value = enveloped(
         "example.io/v1alpha1",
         "Widget",
@@ -151,7 +151,7 @@ def test_of_a_kind_that_is_not_known_the_metadata_is() -> None:
         ),
     ],
 )
-def test_what_is_not_as_it_should_be_is_shown_by_its_number(
+def test_an_unexpected_field_is_shown_by_its_number(
     field: tuple[int, int | str | bytes], shown: dict[str, object]
 ) -> None:
     assert decode(enveloped("v1", "ConfigMap", field)) == {"apiVersion": "v1", "kind": "ConfigMap", **shown}
@@ -200,7 +200,7 @@ def test_an_encrypted_value_is_called_so() -> None:
     ],
     ids=lambda value: str(value)[:40],
 )
-def test_what_is_no_object_is_refused_with_a_reason(value: bytes, why: str) -> None:
+def test_an_invalid_object_is_refused_with_a_reason(value: bytes, why: str) -> None:
     with pytest.raises(NoObject, match=f"^{why}$"):
         decode(value)
 
@@ -217,7 +217,7 @@ def test_every_kind_in_the_tables_is_one_that_the_decoder_knows() -> None:
     assert all(MESSAGES[name].startswith("1 metadata ") for name in KINDS.values())
 
 
-def test_values_nested_without_end_are_shown_as_far_as_they_are_looked_into() -> None:
+def test_deeply_nested_values_are_shown_down_to_the_depth_limit() -> None:
     value = b""
     for _ in range(5_000):
         value = message((1, value), (3, 7))

@@ -187,7 +187,7 @@ def test_log_lines_are_records_of_the_logger_pyetcd(tmp_path: Path, caplog: pyte
     assert messages[-1] == "closed etcd server"
 
 
-def test_the_programs_limit_of_descriptors_is_the_programs(tmp_path: Path) -> None:
+def test_the_host_programs_descriptor_limit_is_left_unchanged(tmp_path: Path) -> None:
     before = soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     lower = min(soft, hard if hard >= 0 else soft) - 1
     resource.setrlimit(resource.RLIMIT_NOFILE, (lower, hard))

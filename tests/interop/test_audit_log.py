@@ -114,7 +114,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audited]:
     made.etcd.close()
 
 
-def test_a_call_is_noted_with_its_user_keys_and_outcome(server: Audited) -> None:
+def test_a_call_is_audited_with_its_user_keys_and_outcome(server: Audited) -> None:
     server.ask("KV/Put", PutRequest(key=b"own1", value=b"hidden-value"), "low")
     assert server.of("KV/Put", key="own1") == {"user": "low", "key": "own1", "code": "OK"}
     server.ask("KV/Range", RangeRequest(key=b"own", range_end=b"owo"), "low")
@@ -122,7 +122,7 @@ def test_a_call_is_noted_with_its_user_keys_and_outcome(server: Audited) -> None
     assert server.of("KV/Range", key="own") == told
 
 
-def test_calls_that_are_refused_are_noted_with_why(server: Audited) -> None:
+def test_calls_that_are_refused_are_audited_with_why(server: Audited) -> None:
     for user, code, why in (
         ("low", "PermissionDenied", "etcdserver: permission denied"),
         (None, "InvalidArgument", "etcdserver: user name is empty"),
@@ -134,7 +134,7 @@ def test_calls_that_are_refused_are_noted_with_why(server: Audited) -> None:
         assert server.of("KV/Put", key=key) == {**who, "key": key, "code": code, "error": why}
 
 
-def test_calls_over_json_are_noted_alike(server: Audited) -> None:
+def test_calls_over_json_are_audited_alike(server: Audited) -> None:
     assert server.post("/v3/kv/range", {"key": "b3du"}, "low") == 200
     told = {"user": "low", "via": "gateway", "key": "own", "code": "OK"}
     assert server.of("KV/Range", via="gateway", key="own") == told
@@ -145,7 +145,7 @@ def test_calls_over_json_are_noted_alike(server: Audited) -> None:
     assert server.of("Maintenance/Defragment", via="gateway")["code"] == "InvalidArgument"
 
 
-def test_a_transaction_is_noted_with_all_its_operations_at_any_depth(server: Audited) -> None:
+def test_a_transaction_is_audited_with_all_its_operations_at_any_depth(server: Audited) -> None:
     inner = TxnRequest(
         compare=[Compare(key=b"own-c", target=Compare.VALUE, value=b"hidden-value")],
         success=[RequestOp(request_put=PutRequest(key=b"own-p", value=b"hidden-value"))],
@@ -170,7 +170,7 @@ def test_a_long_key_is_cut_and_its_length_told(server: Audited) -> None:
     assert line["key"] == "own" + "x" * 1021
 
 
-def test_a_watch_is_noted_when_it_is_asked_for(server: Audited) -> None:
+def test_a_watch_is_audited_when_it_is_asked_for(server: Audited) -> None:
     watch = server.etcd.channel.stream_stream(
         "/etcdserverpb.Watch/Watch",
         request_serializer=WatchRequest.SerializeToString,
@@ -186,7 +186,7 @@ def test_a_watch_is_noted_when_it_is_asked_for(server: Audited) -> None:
     assert server.of("Watch/Watch", code="Canceled") == {"user": "low", "code": "Canceled"}
 
 
-def test_streams_are_noted_at_their_end_and_at_the_door(server: Audited) -> None:
+def test_streams_are_audited_when_they_end_or_are_refused(server: Audited) -> None:
     channel = server.etcd.channel
     keep = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
     renewals = [LeaseKeepAliveRequest(ID=5).SerializeToString()] * 2
@@ -205,7 +205,7 @@ def test_streams_are_noted_at_their_end_and_at_the_door(server: Audited) -> None
     assert (line["user"], line["range_end"], line["code"]) == ("low", "owo", "OK")
 
 
-def test_who_turns_authentication_off_is_noted(server: Audited) -> None:
+def test_the_user_who_disables_authentication_is_audited(server: Audited) -> None:
     assert server.ask("Auth/AuthDisable", rpc_pb2.AuthDisableRequest(), "root") is grpc.StatusCode.OK
     assert server.of("Auth/AuthDisable") == {"user": "root", "code": "OK"}
     server.lock()
@@ -231,7 +231,7 @@ def test_neither_secrets_nor_values_nor_tokens_are_in_it_nor_in_the_log(server: 
     assert "$2a$" not in text, "a hash"
 
 
-def test_the_file_is_its_owners_and_rotates(tmp_path: Path) -> None:
+def test_the_audit_log_is_private_to_its_owner_and_rotates(tmp_path: Path) -> None:
     made = Audited(tmp_path, audit_log_rotation_config_json='{"maxsize": 1, "maxbackups": 1}')
     try:
         assert made.path.stat().st_mode & 0o777 == 0o600
@@ -258,7 +258,9 @@ def test_the_file_is_its_owners_and_rotates(tmp_path: Path) -> None:
         (["--audit-log-path=x", "--audit-log-rotation-config-json={"], "improperly formatted log rotation"),
     ],
 )
-def test_a_file_that_cannot_be_had_ends_the_start(tmp_path: Path, flags: list[str], why: str) -> None:
+def test_an_audit_log_that_cannot_be_opened_fails_the_start(
+    tmp_path: Path, flags: list[str], why: str
+) -> None:
     listen = [f"--listen-{side}-urls=http://127.0.0.1:{free_port()}" for side in ("client", "peer")]
     advertise = f"--advertise-client-urls=http://127.0.0.1:{free_port()}"
     command = [str(ETCD), f"--data-dir={tmp_path / 'data'}", *listen, advertise, *flags]

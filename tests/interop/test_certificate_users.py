@@ -118,7 +118,7 @@ def both(mainetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[B
 
 @pytest.mark.parametrize("name", ["root", "low", "stranger"])
 @pytest.mark.parametrize("key", [b"own", b"foreign"])
-def test_a_name_in_a_certificate_may_what_the_user_may(both: Both, name: str, key: bytes) -> None:
+def test_a_common_name_has_the_permissions_of_its_user(both: Both, name: str, key: bytes) -> None:
     payload = PutRequest(key=key, value=b"v").SerializeToString()
     ours, theirs = (both.grpc(server, name, "KV/Put", payload) for server in both.servers)
     assert ours == theirs
@@ -140,7 +140,7 @@ def test_the_last_of_two_common_names_is_the_user(both: Both, name: str, user: s
     assert json.loads(lines[0])["certificate"] == user
 
 
-def test_a_token_goes_before_the_certificate(both: Both) -> None:
+def test_a_token_takes_precedence_over_the_certificate(both: Both) -> None:
     payload = PutRequest(key=b"foreign", value=b"v").SerializeToString()
     told = [
         both.grpc(server, "root", "KV/Put", payload, token)
@@ -152,7 +152,7 @@ def test_a_token_goes_before_the_certificate(both: Both) -> None:
 @pytest.mark.parametrize("name", ["root", "low", "stranger"])
 @pytest.mark.parametrize("path", ["/v3/kv/put", "/v3beta/kv/range", "/v3/auth/user/list", "/v3/none"])
 @pytest.mark.parametrize("with_token", [False, True])
-def test_the_gateway_tells_who_shows_a_name_that_it_would_be_ignored(
+def test_the_gateway_refuses_a_client_certificate_whose_common_name_it_would_ignore(
     both: Both, name: str, path: str, with_token: bool
 ) -> None:
     told = [

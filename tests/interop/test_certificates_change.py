@@ -169,7 +169,7 @@ def test_a_new_authority_is_trusted_and_the_old_one_no_more(
     authority.ca.write_bytes(old_ca)
 
 
-def test_files_that_do_not_fit_leave_what_was_there(server: TlsServer, authority: Authority) -> None:
+def test_invalid_certificate_files_leave_the_old_ones_in_use(server: TlsServer, authority: Authority) -> None:
     old = serial(server, authority)
     key = authority.directory / "server.key"
     kept = key.read_bytes()

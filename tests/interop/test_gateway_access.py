@@ -61,7 +61,7 @@ def test_without_the_gateway_its_paths_are_not_there(twins: Twins) -> None:
     assert both.same(Asked("/health", method="GET")).status == 200
 
 
-def test_only_origins_that_are_listed_are_told_they_may_ask(twins: Twins) -> None:
+def test_only_listed_origins_pass_cors(twins: Twins) -> None:
     both = twins(cors="http://good:80")
     for headers, expected in (
         ([], None),
@@ -139,7 +139,7 @@ def test_a_body_above_the_limit_gets_the_json_error_of_etcd(mainetcd: Path, tmp_
             assert "message larger than max" in error["message"]
 
 
-def test_a_snapshot_comes_as_lines_and_proves_itself(tmp_path: Path) -> None:
+def test_a_snapshot_streams_as_json_lines_with_a_valid_hash(tmp_path: Path) -> None:
     """Larger than all that waits anywhere, so that the database is sent as the client reads."""
     server = Etcd(tmp_path)
     try:

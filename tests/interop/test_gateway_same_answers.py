@@ -287,7 +287,7 @@ def test_random_requests_get_the_same_answers(twins: GatewayTwins, seed: int) ->
     assert {200, 400} <= statuses, "both good and bad requests were tried"
 
 
-def test_a_browser_is_told_who_may_ask(twins: GatewayTwins) -> None:
+def test_cors_headers_are_the_same(twins: GatewayTwins) -> None:
     told = twins.same(get({"key": A}, "Origin: http://a"))
     assert dict(told.headers)[CORS] == "*"
 

@@ -132,7 +132,7 @@ def test_a_deadline_ends_a_watch_with_an_error_line(servers: tuple[Server, Serve
         assert end is None
 
 
-def test_what_is_no_json_ends_what_a_client_says_but_not_its_watch(servers: tuple[Server, Server]) -> None:
+def test_invalid_json_ends_the_request_stream_but_not_its_watch(servers: tuple[Server, Server]) -> None:
     def story(server: Server) -> list[Any]:
         with Lines(server, "/v3/watch", watch(b"n").encode() + b"{x}" + watch(b"n").encode()) as lines:
             told: list[Any] = [lines.next()]
@@ -196,7 +196,7 @@ def test_a_websocket_watches_and_takes_requests_in_pieces(servers: tuple[Server,
     assert same(servers, story)[2]["result"]["watch_id"] == "7"
 
 
-def test_a_websocket_answers_pings_and_says_goodbye(servers: tuple[Server, Server]) -> None:
+def test_a_websocket_answers_pings_and_close_frames(servers: tuple[Server, Server]) -> None:
     for server in servers:
         with Socket(server, "/v3/watch") as socket:
             assert socket.head[0] == "HTTP/1.1 101 Switching Protocols"
@@ -208,7 +208,7 @@ def test_a_websocket_answers_pings_and_says_goodbye(servers: tuple[Server, Serve
             assert socket.next() is None
 
 
-def test_a_websocket_to_nowhere_is_told_so(servers: tuple[Server, Server]) -> None:
+def test_a_websocket_to_an_unknown_path_gets_an_error(servers: tuple[Server, Server]) -> None:
     for server in servers:
         with Socket(server, "/v3/none") as socket:
             assert socket.json() == {"code": 5, "message": "Not Found"}
@@ -252,7 +252,7 @@ def test_a_websocket_that_is_cut_leaves_no_watcher_behind(ours: Etcd) -> None:
     until(lambda: gauge(ours, watchers) == before, seconds=WAIT_SECONDS)
 
 
-def test_a_websocket_that_says_too_much_at_once_is_closed(ours: Etcd) -> None:
+def test_a_websocket_with_an_oversized_message_is_closed(ours: Etcd) -> None:
     with Socket(ours, "/v3/watch") as socket:
         try:
             for _ in range(8):
@@ -318,7 +318,9 @@ def test_an_election_is_observed_and_won_as_by_real_etcds_gateway(servers: tuple
     assert leaders == [b64(b"<one>"), b64(b"1"), b64(b"two")]
 
 
-def test_who_closes_the_connection_does_not_wait_for_a_lock_any_more(servers: tuple[Server, Server]) -> None:
+def test_a_caller_that_closes_the_connection_does_not_wait_for_a_lock_any_more(
+    servers: tuple[Server, Server],
+) -> None:
     def story(server: Server) -> list[Any]:
         for lease in (81, 82):
             with Lines(server, "/v3/lease/grant", json.dumps({"ID": lease, "TTL": 1000}).encode()) as granted:

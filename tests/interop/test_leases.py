@@ -199,7 +199,7 @@ def test_a_time_to_live_lists_many_keys_in_slices_and_leaves_out_deleted_ones(et
         assert deleted.result().deleted == 500
 
 
-def test_what_was_granted_survives_kill_9_and_lives_its_time_anew(etcd: Etcd) -> None:
+def test_leases_survive_sigkill_and_restart_their_ttl(etcd: Etcd) -> None:
     long = grant(etcd, 100)
     put(etcd, b"long", long.ID)
     short = short_lease(etcd, b"short")

@@ -60,7 +60,9 @@ def test_each_call_has_a_line_as_with_real_etcd(
 
 
 @pytest.mark.parametrize("setting", ["", "http2debug=1", "http2debug=20"])
-def test_unless_it_is_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str) -> None:
+def test_no_authority_is_printed_without_the_godebug_setting(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str
+) -> None:
     monkeypatch.setenv("GODEBUG", setting)
     with closing(Etcd(tmp_path)) as server:
         call_by(server, "localhost:20000")

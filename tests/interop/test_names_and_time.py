@@ -50,7 +50,9 @@ def login(etcd: Crashable, name: str, password: str) -> tuple[bool, list[int]]:
 
 
 @pytest.mark.parametrize("later_cost", [COST, 4])
-def test_a_name_that_is_not_there_takes_as_long_as_one_that_is(etcd: Crashable, later_cost: int) -> None:
+def test_a_login_of_an_unknown_user_takes_as_long_as_that_of_a_known_one(
+    etcd: Crashable, later_cost: int
+) -> None:
     """New hashes are made at `later_cost`, which need not be the cost of root's."""
     locked(etcd, "root")
     etcd.stop()

@@ -82,14 +82,14 @@ def another(etcd: Etcd) -> grpc.Channel:
     return grpc.insecure_channel(f"127.0.0.1:{etcd.port}", options=CHANNEL_OPTIONS)
 
 
-def test_a_connection_that_asks_too_much_is_told_so_and_others_go_on(by_connection: Etcd) -> None:
+def test_a_connection_over_the_rate_limit_is_refused_and_others_are_served(by_connection: Etcd) -> None:
     with another(by_connection) as greedy, another(by_connection) as modest:
         began = time.monotonic()
         assert refused(ranges(greedy, 5 * A_SECOND)) >= 5 * A_SECOND - allowed_since(began)
         assert refused(ranges(modest, A_SECOND)) == 0
 
 
-def test_who_keeps_within_the_limit_is_never_refused(by_connection: Etcd) -> None:
+def test_a_caller_that_keeps_within_the_limit_is_never_refused(by_connection: Etcd) -> None:
     with another(by_connection) as channel:
         for pause in (0, 1.05, 1.05):  # in which the bucket fills again
             time.sleep(pause)
@@ -118,7 +118,7 @@ def test_over_json_the_answer_is_429(by_connection: Etcd) -> None:
     }
 
 
-def test_a_stream_that_says_too_much_is_ended(by_connection: Etcd) -> None:
+def test_a_stream_over_the_rate_limit_is_ended(by_connection: Etcd) -> None:
     with another(by_connection) as channel:
         keep = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
         renewals = iter([LeaseKeepAliveRequest(ID=1).SerializeToString()] * (3 * A_SECOND))

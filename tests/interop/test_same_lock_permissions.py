@@ -194,7 +194,7 @@ CHANGES = (nothing, more_is_permitted, another_password, less_is_permitted, the_
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.__name__)
 @pytest.mark.parametrize("kind", [LockRequest, CampaignRequest], ids=["lock", "campaign"])
-def test_who_waits_is_judged_again_at_its_turn(
+def test_a_waiters_permissions_are_checked_again_when_its_turn_comes(
     twins: AuthTwins, change: Callable[[AuthTwins], None], kind: type[LockRequest] | type[CampaignRequest]
 ) -> None:
     """What is done is the same on both, and so is what is left of the line."""

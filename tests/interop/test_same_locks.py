@@ -155,7 +155,7 @@ def test_requests_that_need_not_wait_are_answered_alike(twins: Twins, seed: int)
             ask(twins, ResignRequest(leader=leader if leader.lease else None), ResignResponse)
 
 
-def test_failures_are_told_alike(twins: Twins) -> None:
+def test_failures_are_reported_alike(twins: Twins) -> None:
     assert failure(twins, LockRequest(name=b"l", lease=404)) == "etcdserver: requested lease not found"
     assert failure(twins, CampaignRequest(name=b"e", lease=404)) == "etcdserver: requested lease not found"
     assert failure(twins, UnlockRequest()) == "etcdserver: key is not provided"
@@ -171,7 +171,7 @@ def test_failures_are_told_alike(twins: Twins) -> None:
     twins.ask_raw(ELECTION + "Nothing", b"")
 
 
-def test_who_brings_no_lease_gets_one_of_a_minute(twins: Twins) -> None:
+def test_a_caller_that_brings_no_lease_gets_one_of_a_minute(twins: Twins) -> None:
     for server in (twins.ours, twins.theirs):
         locked = begin(server, LockRequest(name=b"l")).result()
         lease = int(locked.key.removeprefix(b"l/"), 16)
@@ -193,7 +193,7 @@ def without_cluster(response: Message) -> Message:
     return response
 
 
-def test_who_waits_for_a_lock_gets_it_in_turn_with_a_growing_token(twins: Twins) -> None:
+def test_a_caller_that_waits_for_a_lock_gets_it_in_turn_with_a_growing_token(twins: Twins) -> None:
     grant(twins, 1, 2, 3)
 
     def in_turn(server: Server) -> list[Message]:
@@ -216,7 +216,7 @@ def test_who_waits_for_a_lock_gets_it_in_turn_with_a_growing_token(twins: Twins)
 
 
 @again_if_late
-def test_who_gives_up_waiting_leaves_the_line(pool: Pool) -> None:
+def test_a_caller_that_gives_up_waiting_leaves_the_line(pool: Pool) -> None:
     twins = pool.begin("giving up")
     grant(twins, 1, 2, 3)
 

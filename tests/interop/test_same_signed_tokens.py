@@ -275,7 +275,9 @@ def test_odd_tokens_are_taken_or_refused_alike_and_for_the_same_reasons(files: F
     assert not {"none", "another method", "expired", "not yet", "a simple token"} & taken
 
 
-def test_who_only_verifies_hands_out_none_and_takes_those_of_others(files: Files, start: Start) -> None:
+def test_a_verify_only_member_issues_no_tokens_and_accepts_those_of_others(
+    files: Files, start: Start
+) -> None:
     twins = start(files.verifying("ES256"))
     lock(twins)
     twins.authenticate("root", "root")

@@ -149,7 +149,7 @@ def test_versions_and_suites_are_those_that_were_chosen(both: Both, authority: A
     )
 
 
-def test_a_list_that_cannot_be_read_lets_nobody_with_a_certificate_in(
+def test_an_unreadable_crl_rejects_every_client_certificate(
     both: Both, authority: Authority, tmp_path: Path
 ) -> None:
     bad = tmp_path / "bad.crl"
@@ -176,7 +176,7 @@ def test_revocation_counts_on_split_listeners_too(
     ] * 2
 
 
-def test_who_does_not_finish_a_handshake_is_turned_away_after_ten_seconds(
+def test_a_caller_that_does_not_finish_a_handshake_is_turned_away_after_ten_seconds(
     both: Both, authority: Authority
 ) -> None:
     """Both at once, since it takes its time; whether a word was said or half a record makes no difference."""
@@ -231,7 +231,7 @@ RECORDS = {
 }
 
 
-def test_what_is_no_hello_is_told_of_in_the_same_words(both: Both, authority: Authority) -> None:
+def test_a_malformed_client_hello_is_logged_in_the_same_words(both: Both, authority: Authority) -> None:
     def knocks(server: TlsServer) -> object:
         told = {}
         for count, (name, record) in enumerate(RECORDS.items(), 1):
@@ -250,7 +250,7 @@ def test_what_is_no_hello_is_told_of_in_the_same_words(both: Both, authority: Au
     assert told["a reset"] == "read tcp address->address: read: connection reset by peer"
 
 
-def test_clients_that_offer_or_show_nothing_that_will_do_are_told_of_in_the_same_words(
+def test_unacceptable_tls_offers_and_certificates_are_logged_in_the_same_words(
     both: Both, authority: Authority
 ) -> None:
     authority.issue("expired", days=(-3, -2))

@@ -257,7 +257,7 @@ def test_bytes_that_are_no_request_get_the_same_answers(both: Both) -> None:
     assert both.same(send)
 
 
-def test_whoever_has_no_lease_is_given_one_of_a_minute(both: Both) -> None:
+def test_a_caller_that_has_no_lease_is_given_one_of_a_minute(both: Both) -> None:
     def lock(client: Client) -> tuple[int, bool, int]:
         answers = [
             client.ask(request)
@@ -302,7 +302,7 @@ def test_locks_go_to_those_who_wait_in_the_order_in_which_they_came(both: Both) 
 
 @pytest.mark.parametrize("how", ["cancel", "deadline", "disconnect"])
 @pytest.mark.parametrize("request_type", [LockRequest, CampaignRequest])
-def test_whoever_stops_waiting_leaves_no_key(
+def test_a_caller_that_stops_waiting_leaves_no_key(
     both: Both, how: str, request_type: type[LockRequest] | type[CampaignRequest]
 ) -> None:
     def stop_waiting(client: Client) -> tuple[list[bytes], Answer, int]:
@@ -332,7 +332,7 @@ def test_whoever_stops_waiting_leaves_no_key(
     assert not isinstance(answer, tuple)
 
 
-def test_a_lock_is_not_given_to_whose_lease_has_ended_in_the_meantime(both: Both) -> None:
+def test_a_lock_is_not_given_to_a_waiter_whose_lease_has_ended(both: Both) -> None:
     def outlive(client: Client) -> list[Answer]:
         client.grant(1, 2, 3)
         client.ask(LockRequest(name=b"a", lease=1))
@@ -377,7 +377,7 @@ def test_a_lease_that_runs_out_frees_what_it_held(both: Both) -> None:
     assert isinstance(won, CampaignResponse)
 
 
-def test_an_election_is_won_by_who_waited_even_without_a_lease_by_then(both: Both) -> None:
+def test_a_waiting_candidate_wins_even_if_its_lease_has_ended(both: Both) -> None:
     def outlive(client: Client) -> list[Answer]:
         client.grant(1, 2)
         client.ask(CampaignRequest(name=b"e", lease=1, value=b"one"))
@@ -390,7 +390,7 @@ def test_an_election_is_won_by_who_waited_even_without_a_lease_by_then(both: Bot
     both.same(outlive)
 
 
-def test_who_waits_twice_with_one_lease_has_one_place(both: Both) -> None:
+def test_two_waits_with_one_lease_share_one_key(both: Both) -> None:
     def wait_twice(client: Client) -> list[Answer]:
         client.grant(1, 2)
         client.ask(CampaignRequest(name=b"e", lease=1, value=b"one"))

@@ -107,7 +107,9 @@ def finish(twins: Twins, streams: list[TwinStreams]) -> None:
 
 
 @pytest.mark.parametrize("start", [-1, 0, 1, 2])
-def test_a_watcher_may_start_anywhere_about_now(twins: Twins, stream: TwinStreams, start: int) -> None:
+def test_a_watcher_may_start_at_any_revision_near_the_current_one(
+    twins: Twins, stream: TwinStreams, start: int
+) -> None:
     twins.ask(PutRequest(key=b"a", value=b"before"))
     stream.create(all_keys(start_revision=twins.history.current + start, prev_kv=True))
     for number in range(3):
@@ -162,14 +164,14 @@ def test_odd_creations_are_answered_alike(
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x12\x00", b"\x1a\x00", b"\x0a\x00", b"\x7a\x00"])
-def test_a_request_of_nothing_changes_nothing(twins: Twins, stream: TwinStreams, payload: bytes) -> None:
+def test_an_empty_request_changes_nothing(twins: Twins, stream: TwinStreams, payload: bytes) -> None:
     stream.send(payload)
     if payload == b"\x0a\x00":
         stream.created += 1
     finish(twins, [stream])
 
 
-def test_the_deletions_of_a_lease_are_told_as_one_revision(twins: Twins, stream: TwinStreams) -> None:
+def test_the_deletions_of_a_lease_are_reported_as_one_revision(twins: Twins, stream: TwinStreams) -> None:
     stream.create(all_keys(prev_kv=True))
     twins.ask(LeaseGrantRequest(ID=9, TTL=1000))
     for key in (b"c", b"a", b"b"):
@@ -178,7 +180,9 @@ def test_the_deletions_of_a_lease_are_told_as_one_revision(twins: Twins, stream:
     finish(twins, [stream])
 
 
-def test_what_one_transaction_does_to_a_key_is_told_in_its_order(twins: Twins, stream: TwinStreams) -> None:
+def test_what_one_transaction_does_to_a_key_is_reported_in_its_order(
+    twins: Twins, stream: TwinStreams
+) -> None:
     stream.create(all_keys(prev_kv=True))
     twins.ask(PutRequest(key=b"b", value=b"1"))
     twins.ask(
@@ -219,7 +223,7 @@ def test_large_events_come_in_fragments_if_they_may(
             assert response.fragment <= (len(response.SerializeToString()) < 2 << 20)
 
 
-def test_progress_is_told_when_asked_for(twins: Twins, stream: TwinStreams) -> None:
+def test_progress_is_reported_when_asked_for(twins: Twins, stream: TwinStreams) -> None:
     stream.send(WatchRequest(progress_request=WatchProgressRequest()))  # of no watchers: silence
     stream.create(all_keys())
     stream.create(WatchCreateRequest(key=b"a", start_revision=1 + twins.history.compacted))
@@ -238,7 +242,7 @@ def test_progress_of_a_watcher_of_the_future_is_not_told(twins: Twins, stream: T
     assert not stream.theirs.transcript.notices
 
 
-def test_progress_is_told_by_the_clock_to_those_who_want_it(twins: Twins, stream: TwinStreams) -> None:
+def test_periodic_progress_goes_to_the_watchers_that_asked_for_it(twins: Twins, stream: TwinStreams) -> None:
     """Each server has its own clock, so the numbers of their notices are not compared."""
     for create in (
         all_keys(watch_id=3, progress_notify=True, start_revision=twins.history.current + 1000),
@@ -253,7 +257,7 @@ def test_progress_is_told_by_the_clock_to_those_who_want_it(twins: Twins, stream
         assert side.transcript.watchers[2] == side.transcript.watchers[3] == [created]
 
 
-def test_a_stream_whose_client_says_no_more_goes_on(twins: Twins, stream: TwinStreams) -> None:
+def test_a_half_closed_stream_goes_on(twins: Twins, stream: TwinStreams) -> None:
     stream.create(all_keys())
     stream.ours.half_close()
     stream.theirs.half_close()
@@ -262,7 +266,7 @@ def test_a_stream_whose_client_says_no_more_goes_on(twins: Twins, stream: TwinSt
     assert len(stream.theirs.transcript.watchers[0]) == 2
 
 
-def test_a_message_that_is_none_ends_the_stream(twins: Twins, stream: TwinStreams) -> None:
+def test_a_malformed_message_ends_the_stream(twins: Twins, stream: TwinStreams) -> None:
     stream.create(all_keys())
     stream.send(b"\xff")
     ends = []

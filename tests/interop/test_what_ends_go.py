@@ -76,7 +76,7 @@ def logged(etcd: Etcd) -> int:
     return status.raftIndex
 
 
-def test_what_would_end_real_etcd_is_refused_and_not_logged(etcd: Etcd) -> None:
+def test_a_request_that_would_crash_real_etcd_is_refused_and_not_logged(etcd: Etcd) -> None:
     etcd.put(b"b", b"1")
     before, hashed = logged(etcd), etcd.hash()
     for name, (path, payload, code) in REFUSED.items():
@@ -101,7 +101,7 @@ def test_what_would_end_real_etcd_is_refused_and_not_logged(etcd: Etcd) -> None:
         ),
     ],
 )
-def test_what_only_looks_like_it_is_done(etcd: Etcd, request_: TxnRequest) -> None:
+def test_a_similar_but_harmless_request_is_served(etcd: Etcd, request_: TxnRequest) -> None:
     etcd.put(b"b", b"1")
     answer = etcd.call("KV/Txn", request_, TxnResponse)
     assert isinstance(answer, TxnResponse)

@@ -160,7 +160,7 @@ def told(path: str, outcome: Outcome) -> str:
 
 
 @pytest.mark.parametrize("path", sorted({*UNARY, *STREAMS}))
-def test_an_rpc_is_for_those_the_table_says(locked: Locked, path: str) -> None:
+def test_an_rpc_admits_the_callers_that_the_table_lists(locked: Locked, path: str) -> None:
     need = RPCS[path]
     request = REQUESTS.get(path)
     if path == "/etcdserverpb.Auth/AuthDisable":
@@ -183,7 +183,7 @@ def test_an_rpc_is_for_those_the_table_says(locked: Locked, path: str) -> None:
     assert got == {caller: wanted[caller] for caller in callers}
 
 
-def test_every_rpc_has_a_need_and_every_path_of_the_gateway_an_rpc() -> None:
+def test_every_rpc_has_an_access_rule_and_every_gateway_path_an_rpc() -> None:
     assert {*UNARY, *STREAMS} <= set(RPCS)
     assert set(PATHS.values()) <= set(RPCS)
 
@@ -210,7 +210,7 @@ def test_a_path_of_the_gateway_is_guarded_as_its_rpc(locked: Locked, path: str) 
 
 
 @pytest.mark.parametrize("path", ["/version", "/health", "/livez", "/readyz", "/metrics", "/debug/vars"])
-def test_plain_paths_ask_for_no_name_and_tell_no_key(locked: Locked, path: str) -> None:
+def test_plain_http_paths_need_no_login_and_reveal_no_key(locked: Locked, path: str) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", locked.etcd.port, timeout=SECONDS)
     try:
         connection.request("GET", path)
@@ -256,7 +256,7 @@ HOLES = {
 
 
 @pytest.mark.parametrize("hole", HOLES)
-def test_a_transaction_has_no_hole(locked: Locked, hole: str) -> None:
+def test_a_transaction_bypasses_no_permission(locked: Locked, hole: str) -> None:
     request = HOLES[hole]
     assert locked.ask("/etcdserverpb.KV/Txn", request.SerializeToString(), "low").details == DENIED
     assert locked.ask("/etcdserverpb.KV/Txn", request.SerializeToString(), "root").details == ""
@@ -281,7 +281,7 @@ def test_a_transaction_has_no_hole(locked: Locked, hole: str) -> None:
     ],
     ids=repr,
 )
-def test_what_a_low_user_may_not_do(locked: Locked, path: str, request_: object) -> None:
+def test_what_an_unprivileged_user_may_not_do(locked: Locked, path: str, request_: object) -> None:
     payload = request_.SerializeToString()  # type: ignore[attr-defined]
     assert locked.ask(f"/etcdserverpb.{path}", payload, "low").details == DENIED
 
@@ -295,7 +295,7 @@ def test_a_watch_of_an_own_key_may_not_span_others(locked: Locked, end: bytes) -
     assert response.cancel_reason.endswith(DENIED)
 
 
-def test_what_a_low_user_may_do(locked: Locked) -> None:
+def test_what_an_unprivileged_user_may_do(locked: Locked) -> None:
     for path, request in (
         ("KV/Put", PutRequest(key=b"own", value=b"w", prev_kv=True, lease=OWN_LEASE)),
         ("KV/Range", RangeRequest(key=b"own", range_end=b"owo")),

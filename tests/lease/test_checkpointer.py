@@ -34,7 +34,7 @@ class Log:
         return [(each.ID, each.remaining_TTL) for each in request.checkpoints]
 
 
-def test_a_long_lease_is_noted_every_five_minutes_as_long_as_it_lives() -> None:
+def test_a_long_lease_is_checkpointed_every_five_minutes() -> None:
     log = Log()
     log.world.lessor.grant(1, TTL)
     noted = []
@@ -49,7 +49,7 @@ def test_a_long_lease_is_noted_every_five_minutes_as_long_as_it_lives() -> None:
     assert not log.under_way, "less than an interval is left"
 
 
-def test_many_are_noted_in_one_entry_and_one_entry_is_under_way_at_a_time() -> None:
+def test_checkpoints_are_batched_and_one_entry_is_in_flight_at_a_time() -> None:
     log = Log()
     for number in range(1, 2 * BATCH_MAX + 2):
         log.world.lessor.grant(number, TTL)
@@ -88,7 +88,7 @@ def test_a_checkpoint_is_taken_back_through_the_log_before_a_renewal() -> None:
     assert isinstance(told[-1], errors.TOO_MANY_REQUESTS)
 
 
-def test_a_member_that_does_not_lead_or_has_stopped_notes_nothing() -> None:
+def test_a_follower_or_stopped_member_proposes_no_checkpoints() -> None:
     log = Log()
     log.world.lessor.grant(1, TTL)
     log.world.lessor.demote()

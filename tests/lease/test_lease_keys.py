@@ -11,7 +11,7 @@ from pyetcd.lease.lease import MANY_KEYS, Lease
 
 
 @pytest.mark.parametrize("count", [0, 1, 300, MANY_KEYS, MANY_KEYS + 1, 3 * MANY_KEYS])
-def test_each_key_is_told_once_in_slices(count: int) -> None:
+def test_each_key_is_listed_once_in_slices(count: int) -> None:
     lease = Lease(1, 10)
     keys = [b"%05d" % number for number in range(count)]
     for key in random.Random(count).sample(keys, count):

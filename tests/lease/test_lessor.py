@@ -21,7 +21,7 @@ def ids(world: World, cost_max: int = 1 << 30) -> list[int]:
 # What every member does alike
 
 
-def test_a_grant_is_written_down_with_id_and_ttl() -> None:
+def test_a_grant_is_persisted_with_id_and_ttl() -> None:
     world = World()
     lease = world.lessor.grant(-7, 30)
     assert (lease.id, lease.ttl_seconds) == (-7, 30)
@@ -32,7 +32,7 @@ def test_a_grant_is_written_down_with_id_and_ttl() -> None:
 
 
 @pytest.mark.parametrize("ttl", [0, -5, 1, MIN_TTL])
-def test_a_short_ttl_is_made_as_long_as_two_leaders_need(ttl: int) -> None:
+def test_a_short_ttl_is_raised_to_the_minimum(ttl: int) -> None:
     world = World()
     assert world.lessor.grant(1, ttl).ttl_seconds == MIN_TTL
     assert Record.FromString(world.bucket.rows[(1).to_bytes(8, "big")]).TTL == MIN_TTL
@@ -50,7 +50,7 @@ def test_bad_grants_are_refused_in_the_order_in_which_etcd_looks() -> None:
     assert lessor.granted == 1
 
 
-def test_a_key_hangs_on_the_lease_it_was_attached_to_last() -> None:
+def test_a_key_belongs_to_the_lease_it_was_attached_to_last() -> None:
     lessor = World().lessor
     first, second = lessor.grant(1, 10), lessor.grant(2, 10)
     lessor.attach(1, b"k")
@@ -86,7 +86,7 @@ def test_revoking_deletes_all_keys_at_once_and_forgets_the_lease() -> None:
         world.lessor.revoke(1)
 
 
-def test_keys_whose_deletion_is_settled_later_do_not_hang_on_a_lease_granted_anew() -> None:
+def test_keys_whose_deletion_is_settled_later_do_not_belong_to_a_lease_granted_anew() -> None:
     world = World()
     later: list[bytes] = []
     world.lessor._delete_keys = later.extend
@@ -200,7 +200,7 @@ def test_a_lease_that_has_run_out_cannot_be_renewed_any_more() -> None:
     assert world.lessor.renew(2) is NotRenewed.UNKNOWN
 
 
-def test_who_waits_for_the_end_of_a_lease_is_told_when_it_is_revoked() -> None:
+def test_a_caller_that_waits_for_the_end_of_a_lease_is_told_when_it_is_revoked() -> None:
     world = World()
     told: list[str] = []
     world.promote()
@@ -215,7 +215,7 @@ def test_who_waits_for_the_end_of_a_lease_is_told_when_it_is_revoked() -> None:
     assert told == ["first", "second", "gone already"]
 
 
-def test_who_waits_for_the_end_of_a_lease_is_told_when_this_member_is_no_longer_primary() -> None:
+def test_a_caller_that_waits_for_the_end_of_a_lease_is_told_when_this_member_is_no_longer_primary() -> None:
     world = World()
     told: list[str] = []
     world.promote()
@@ -359,7 +359,7 @@ def test_expired_leases_are_taken_by_cost_and_a_turn_looks_at_a_bounded_number()
 
 
 @pytest.mark.parametrize("count", [0, 5, SLICE_LEASES, 3 * SLICE_LEASES + 7])
-def test_leases_are_listed_by_what_is_left_of_them(count: int) -> None:
+def test_leases_are_listed_by_remaining_ttl(count: int) -> None:
     world = World()
     world.promote()
     for number in range(1, count + 1):
@@ -412,7 +412,7 @@ def test_a_checkpoint_is_what_a_new_primary_goes_by() -> None:
     assert list(world.bucket.rows) == [(1).to_bytes(8, "big")]
 
 
-def test_a_checkpoint_is_not_written_down_where_a_member_would_not_know_it() -> None:
+def test_a_checkpoint_is_not_persisted_where_a_member_would_not_know_it() -> None:
     world = World(persists=False)
     world.lessor.grant(1, 1000)
     world.lessor.checkpoint(1, 400)
@@ -470,7 +470,7 @@ def test_without_the_feature_a_checkpoint_shortens_renewals_as_in_etcd() -> None
     assert ids(world) == [1]
 
 
-def test_long_leases_are_noted_every_interval_and_short_ones_never() -> None:
+def test_long_leases_are_checkpointed_every_interval_and_short_ones_never() -> None:
     world = World(checkpoints=True)
     world.promote()
     world.lessor.grant(1, CHECKPOINT_INTERVAL_SECONDS)
@@ -486,7 +486,7 @@ def test_long_leases_are_noted_every_interval_and_short_ones_never() -> None:
     assert (again.ID, again.remaining_TTL) == (3, 8 * CHECKPOINT_INTERVAL_SECONDS)
 
 
-def test_a_lease_renewed_just_now_has_nothing_to_note_and_comes_again() -> None:
+def test_a_freshly_renewed_lease_skips_its_checkpoint_and_is_rescheduled() -> None:
     world = World(checkpoints=True)
     world.promote()
     world.lessor.grant(1, 1000)
@@ -497,7 +497,7 @@ def test_a_lease_renewed_just_now_has_nothing_to_note_and_comes_again() -> None:
     assert [each.remaining_TTL for each in world.lessor.take_checkpoints(10)] == [700]
 
 
-def test_nothing_is_noted_of_leases_that_are_gone_or_by_a_member_that_does_not_lead() -> None:
+def test_no_checkpoint_is_made_for_a_revoked_lease_or_by_a_follower() -> None:
     world = World(checkpoints=True)
     world.promote()
     world.lessor.grant(1, 1000)

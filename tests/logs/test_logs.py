@@ -133,7 +133,7 @@ def test_console_format_is_zaps(memory: Memory) -> None:
     assert second.endswith("\tbare\n")
 
 
-def test_a_storm_of_one_message_is_thinned(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_flood_of_one_message_is_sampled(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.time_ns", lambda: 5_000_000_000)
     for _ in range(350):
         log.info("again")
@@ -144,7 +144,7 @@ def test_a_storm_of_one_message_is_thinned(memory: Memory, monkeypatch: pytest.M
     assert len(memory.lines) == 104
 
 
-def test_a_room_has_one_log() -> None:
+def test_a_package_has_one_logger() -> None:
     assert logs.get("test") is log
 
 
@@ -482,7 +482,7 @@ def test_bad_integers_are_refused(text: str) -> None:
         gotext.parse_int(text)
 
 
-def test_integers_out_of_range_are_told_apart() -> None:
+def test_integers_out_of_range_have_their_own_error() -> None:
     with pytest.raises(gotext.GoRangeError):
         gotext.parse_uint("4294967296", 32)
     with pytest.raises(gotext.GoRangeError):

@@ -107,7 +107,7 @@ def test_a_voter_that_is_left_alone_is_current_once_all_that_was_committed_is_ap
     asyncio.run(scenario())
 
 
-def test_who_gives_up_waiting_for_the_log_harms_nobody(tmp_path: Path) -> None:
+def test_a_caller_that_gives_up_waiting_for_the_log_harms_nobody(tmp_path: Path) -> None:
     async def scenario() -> None:
         failures: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: failures.append(context))
@@ -124,7 +124,7 @@ def test_who_gives_up_waiting_for_the_log_harms_nobody(tmp_path: Path) -> None:
     virtual_time.run(scenario())
 
 
-def test_who_gives_up_waiting_for_the_log_harms_nobody_when_time_is_over(tmp_path: Path) -> None:
+def test_a_caller_that_gives_up_waiting_for_the_log_harms_nobody_when_time_is_over(tmp_path: Path) -> None:
     async def scenario() -> None:
         failures: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: failures.append(context))
@@ -175,7 +175,7 @@ def test_after_a_pause_only_the_leader_asks_a_quorum_before_it_handles_a_renewal
     virtual_time.run(scenario())
 
 
-def test_who_waits_for_a_primary_asks_elsewhere_when_another_member_leads(
+def test_a_caller_that_waits_for_a_primary_asks_elsewhere_when_another_member_leads(
     tmp_path: Path,
 ) -> None:
     async def scenario() -> None:
@@ -190,7 +190,7 @@ def test_who_waits_for_a_primary_asks_elsewhere_when_another_member_leads(
     asyncio.run(scenario())
 
 
-def test_a_member_that_stops_tells_who_waits_for_its_leases(tmp_path: Path) -> None:
+def test_a_stopping_member_fails_the_calls_that_wait_for_its_leases(tmp_path: Path) -> None:
     async def scenario() -> None:
         told: list[str] = []
         async with applying(tmp_path) as (member, gate):

@@ -41,7 +41,7 @@ def test_a_callback_that_fails_keeps_no_other_job_from_its_end() -> None:
     assert len(failed) == MAX_RUNNING
 
 
-def test_what_the_log_waits_for_does_not_wait_for_clients() -> None:
+def test_jobs_that_block_apply_do_not_wait_for_client_jobs() -> None:
     def endless() -> Job[None]:
         while True:
             yield

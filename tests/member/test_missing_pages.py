@@ -385,7 +385,9 @@ def test_a_received_database_is_opened_and_read_without_waiting(filled: Path, tm
     asyncio.run(run())
 
 
-def test_while_all_pages_are_there_nobody_asks(filled: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_page_checks_are_off_while_all_pages_are_resident(
+    filled: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(paging_module, "ROUND_SECONDS", 0.001)
     monkeypatch.setattr(paging_module, "LOOK_PAGES", 10)  # so that a round takes several looks
 

@@ -204,7 +204,7 @@ def test_a_long_backlog_of_entries(tmp_path: Path, steps: Steps) -> None:
         runner.run(work())
 
 
-def test_no_put_is_long_and_no_collection(tmp_path: Path, steps: Steps) -> None:
+def test_no_put_and_no_garbage_collection_is_a_long_step(tmp_path: Path, steps: Steps) -> None:
     """Where containers grow."""
     config = calm(tmp_path)
 

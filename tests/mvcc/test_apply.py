@@ -173,7 +173,7 @@ def test_watchers_are_told_what_changed_and_can_ask_what_was_before() -> None:
     assert [store.previous_record(change) for change in read] == [first, second, third]
 
 
-def test_answers_within_an_answer_have_a_header_with_the_revision_as_it_was_then() -> None:
+def test_nested_responses_carry_the_revision_at_their_operation() -> None:
     member = Member()
     inner = TxnRequest(success=[put(b"n")])
     read = RequestOp(request_range=RangeRequest(key=b"k"))

@@ -50,7 +50,7 @@ def test_a_compaction_is_refused_below_the_last_one_and_above_the_present() -> N
     asyncio.run(run())
 
 
-def test_it_takes_as_many_pauses_as_batches() -> None:
+def test_a_compaction_pauses_once_for_each_batch() -> None:
     async def run() -> None:
         backend, store = filled()
         began = asyncio.get_running_loop().time()

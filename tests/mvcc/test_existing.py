@@ -20,7 +20,7 @@ def found_in(existing: Existing) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_only_those_that_exist_are_found_each_once_and_in_order(seed: int) -> None:
+def test_only_existing_keys_are_found_each_once_and_in_order(seed: int) -> None:
     chance = random.Random(seed)
     keys = [b"%03d" % number for number in range(60)]
     leased = chance.sample(keys, chance.randrange(60))

@@ -333,7 +333,7 @@ def test_reading_a_certificate_takes_no_step_for_each_pair_of_extensions() -> No
 
 
 @pytest.mark.parametrize("which", [ec.SECP256R1, ec.SECP384R1, ec.SECP521R1])
-def test_keys_of_curves_need_no_public_half(
+def test_an_ec_private_key_needs_no_public_key(
     server: Harness, client: Harness, which: type[ec.EllipticCurve]
 ) -> None:
     """`openssl ec -no_public` and Java leave it out."""

@@ -98,7 +98,7 @@ def test_clients_reach_members_through_a_proxy(member: Harness, proxy: Proxy, se
     assert len(proxy.asked) == 1
 
 
-def test_whom_no_proxy_names_and_this_machine_are_reached_directly(
+def test_hosts_in_no_proxy_and_loopback_are_dialled_directly(
     member: Harness, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     address = f"127.0.0.1:{listen_tcp(member.server)}"

@@ -78,7 +78,7 @@ def test_without_checksums_no_page_does_harm(items: dict[bytes, bytes], data: st
 
 
 @given(ITEMS, st.integers(0, (1 << 64) - 1))
-def test_a_root_that_is_none_is_no_answer(items: dict[bytes, bytes], root: int) -> None:
+def test_an_invalid_root_page_gives_no_result(items: dict[bytes, bytes], root: int) -> None:
     tree = Tree(items)
     if not 2 <= root < len(tree.pages) // PAGE:
         assert tree.find(list(items), root=root) is None

@@ -56,7 +56,7 @@ def test_it_grows_with_the_file_which_it_leaves_alone(file: int) -> None:
     assert os.fstat(file).st_ctime_ns == changed
 
 
-def test_it_stays_where_it_is_while_somebody_looks_at_it(file: int) -> None:
+def test_the_map_does_not_move_while_a_buffer_is_exported(file: int) -> None:
     map = Map(file, 2 * PAGE)
     view = memoryview(map)
     assert view.readonly
@@ -101,7 +101,7 @@ def test_it_tells_which_pages_are_absent_and_fetches_them(tmp_path: Path) -> Non
     os.close(fd)
 
 
-def test_pages_far_beyond_the_map_are_nobodys_business(file: int) -> None:
+def test_pages_far_beyond_the_map_are_ignored(file: int) -> None:
     """A damaged page may name any; who reads it finds that out."""
     assert Map(file, 2 * PAGE).absent([2, 1 << 62, (1 << 64) - 1], PAGE) == []
 

@@ -66,7 +66,7 @@ def dial(harness: Harness, tmp_path_factory: pytest.TempPathFactory) -> dict[str
 
 @pytest.mark.parametrize("way", ["TCP", "TLS", "Unix"])
 @pytest.mark.parametrize("who", AUTHORITIES)
-def test_a_client_is_served_whatever_it_calls_us(
+def test_a_client_is_served_with_any_authority_header(
     harness: Harness, dial: dict[str, Callable[[], Raw]], who: str, way: str
 ) -> None:
     authority = AUTHORITIES[who]

@@ -174,7 +174,7 @@ def test_a_unary_call_without_a_whole_message_fails_as_in_go(harness, data, text
         ("0n", ("4", "context deadline exceeded")),
     ],
 )
-def test_bad_timeouts_are_told_as_in_go(harness, timeout, status):
+def test_bad_timeouts_are_reported_as_in_go(harness, timeout, status):
     raw = Raw(harness.port)
     raw.request(1, grpc_timeout=timeout)
     assert raw.status(1) == status
@@ -245,7 +245,7 @@ def test_a_stream_may_end_badly_after_messages_and_without_any(harness, channel)
         harness.seen.clear()
 
 
-def test_a_fanout_reaches_every_stream_and_tells_the_dead(harness, channel):
+def test_a_fanout_reaches_every_stream_and_reports_the_closed_ones(harness, channel):
     drip = channel.stream_stream("/test.Echo/Drip")
     calls = [drip(iter([])) for _ in range(10)]
     opened = [event.call for event in harness.wait("OPEN", 10)]
@@ -257,7 +257,7 @@ def test_a_fanout_reaches_every_stream_and_tells_the_dead(harness, channel):
     harness.server.finish_many([(call, 0, "") for call in opened])
 
 
-def test_a_cancelled_call_is_told_exactly_once(harness, channel):
+def test_a_cancelled_call_is_reported_exactly_once(harness, channel):
     hold = channel.unary_unary("/test.Echo/Hold")
     futures = [hold.future(b"") for _ in range(20)]
     calls = {event.call for event in harness.wait("UNARY", 20)}

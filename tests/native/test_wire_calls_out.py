@@ -112,12 +112,12 @@ def test_many_calls_are_under_way_at_once_and_each_gets_its_own_answer(
     assert caller.calls.under_way() == 0
 
 
-def test_a_failure_is_told_with_its_code_and_text(caller: Caller, channel: Channel) -> None:
+def test_a_failure_is_reported_with_its_code_and_text(caller: Caller, channel: Channel) -> None:
     call = caller.calls.unary(channel, "/s/Fail", b"no such thing")
     assert caller.next() == (call, None, 5, "no such thing")
 
 
-def test_a_call_that_has_never_left_is_told_from_one_that_was_lost(caller: Caller) -> None:
+def test_an_unsent_call_is_distinguished_from_a_lost_one(caller: Caller) -> None:
     """Whatever the texts say: a proxy passes on those of others."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         channel = Channel(f"127.0.0.1:{listener.getsockname()[1]}")
@@ -137,7 +137,7 @@ def test_a_call_that_has_never_left_is_told_from_one_that_was_lost(caller: Calle
     assert refused.value.unsent
 
 
-def test_what_is_past_its_time_ends_and_what_was_given_up_is_not_told(
+def test_a_call_ends_at_its_deadline_and_a_cancelled_one_is_not_reported(
     caller: Caller, channel: Channel
 ) -> None:
     given_up = caller.calls.unary(channel, "/s/Hang", b"")

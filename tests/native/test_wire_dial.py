@@ -123,7 +123,7 @@ def test_a_unix_socket_is_dialled(harness, peer, tmp_path):
         ("GET", "/", [("x", "\n")]),
     ],
 )
-def test_what_no_request_can_be_made_of_is_told_at_once(harness, method, path, headers):
+def test_invalid_request_arguments_raise_at_once(harness, method, path, headers):
     with pytest.raises(ValueError, match="bad"):
         harness.server.dial("127.0.0.1:1", method, path, headers)
 
@@ -263,7 +263,7 @@ def test_an_upload_that_waits_for_python_is_not_idle(harness, peer):
     assert reason(harness).endswith("i/o timeout")
 
 
-def test_an_upload_to_one_who_does_not_read_is_left(harness):
+def test_an_upload_to_a_peer_that_does_not_read_is_aborted(harness):
     with scripted(b"", close=False) as (target, _heads):
         call = harness.server.dial(target, "POST", "/", [], bytes(32 << 20), upload=True, idle_timeout=0.2)
         assert reason(harness).endswith("i/o timeout")
@@ -333,7 +333,7 @@ def test_a_connection_that_was_closed_while_it_was_idle_costs_no_request(harness
     assert not harness.events("FAILED")
 
 
-def test_a_kept_connection_that_breaks_within_an_answer_is_not(harness):
+def test_a_request_is_not_retried_if_its_reused_connection_breaks_within_the_response(harness):
     with scripted([OK, b"HTTP/1.1 2"], OK) as (target, _heads):
         harness.server.dial(target, "POST", "/raft", [])
         assert answer(harness) == (200, b"ok")
@@ -386,7 +386,7 @@ UNTRUSTED = "tls: failed to verify certificate: x509: "
         ),
     ],
 )
-def test_a_failed_handshake_is_told_in_gos_words(harness, peer, tls, text):
+def test_a_failed_handshake_is_reported_in_gos_words(harness, peer, tls, text):
     harness.server.dial(f"localhost:{tls_port(peer)}", "GET", "/", [], tls=tls())
     assert reason(harness) == text
 
@@ -405,7 +405,7 @@ def test_a_tls_server_closes_on_plain_text(harness, peer):
 
 
 @pytest.mark.parametrize("bad", [{"ca": b"x"}, {"cert": b"x"}, {"cert": b"x", "key": b"y"}])
-def test_bad_certificates_are_told_at_once(bad):
+def test_bad_certificates_are_reported_at_once(bad):
     with pytest.raises(ValueError, match=r"\w"):
         ClientTls(**bad)
 
@@ -510,7 +510,7 @@ def test_the_idle_timeout_begins_anew_with_every_byte(harness, peer):
     assert time.monotonic() - sent_at[len(parts_of(harness, call))] > 0.15
 
 
-def test_a_peer_that_drips_is_left_at_the_deadline(harness, peer):
+def test_a_trickling_peer_is_dropped_at_the_deadline(harness, peer):
     def has_failed():
         peer.server.send_many([(event.call, b".") for event in peer.events("HTTP")])
         return harness.events("FAILED")

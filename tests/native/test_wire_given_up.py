@@ -69,7 +69,7 @@ def test_a_call_whose_time_was_over_while_the_loop_was_busy_is_never_told(harnes
     assert [event.kind for event in harness.seen] == ["UNARY"]
 
 
-def test_news_behind_what_is_none_any_more_is_told_at_once(harness: Harness, raw: Raw) -> None:
+def test_events_behind_those_of_a_cancelled_call_are_delivered_at_once(harness: Harness, raw: Raw) -> None:
     streams = range(1, 11, 2)
     for stream in streams:
         raw.request(stream, "/test.Echo/Hold")
@@ -83,7 +83,7 @@ def test_news_behind_what_is_none_any_more_is_told_at_once(harness: Harness, raw
 
 
 @pytest.mark.parametrize("body", [b"", b"content-length: 2\r\n"])
-def test_a_post_ends_with_its_clients_half(harness: Harness, body: bytes) -> None:
+def test_a_post_is_cancelled_when_its_client_half_closes(harness: Harness, body: bytes) -> None:
     """A half-closed GET is waited for. If a POST were too, it could not end before an earlier GET."""
 
     def half_close(client: Raw, request: bytes) -> int:

@@ -26,7 +26,7 @@ def harness() -> Iterator[Harness]:
         yield running
 
 
-def test_requests_sent_before_the_goodbye_is_heard_are_served(harness: Harness) -> None:
+def test_requests_sent_before_the_goaway_arrives_are_served(harness: Harness) -> None:
     raw = Raw(harness.port)
     raw.request(1, "/test.Echo/Hold")
     call = harness.wait("UNARY")[0].call
@@ -46,7 +46,7 @@ def test_requests_sent_before_the_goodbye_is_heard_are_served(harness: Harness) 
     until(harness.server.is_settled)
 
 
-def test_what_a_client_begins_after_the_goodbye_harms_none_of_its_calls(harness: Harness) -> None:
+def test_a_stream_opened_after_goaway_harms_no_other_call(harness: Harness) -> None:
     raw = Raw(harness.port)
     raw.request(1, "/test.Echo/Hold")
     call = harness.wait("UNARY")[0].call

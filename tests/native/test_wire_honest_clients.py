@@ -158,7 +158,7 @@ def test_deadlines_are_kept_whatever_their_order(harness: Harness, raw: Raw) -> 
     assert raw.until(DATA, 1).payload == message(b"in time")
 
 
-def test_a_probe_that_closes_its_half_is_answered(harness: Harness) -> None:
+def test_a_probe_that_half_closes_is_answered(harness: Harness) -> None:
     """`printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' | nc -N host port`"""
 
     def ask() -> None:
@@ -182,7 +182,7 @@ def test_a_half_closed_client_is_not_waited_for_without_end(harness: Harness) ->
     until(lambda: harness.server.connections() == 0)
 
 
-def test_both_ends_of_a_silent_connection_are_asked_whether_they_are_there(harness: Harness) -> None:
+def test_both_ends_of_a_connection_have_tcp_keepalive(harness: Harness) -> None:
     harness.server.dial(f"127.0.0.1:{harness.port}", "GET", "/hold", [])
     harness.wait("HTTP")
     port = f"{harness.port:04X}"

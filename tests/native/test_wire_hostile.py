@@ -430,7 +430,7 @@ def refused(harness, reason):
     return sum(count for why, count, _ in harness.server.refusals() if why == reason)
 
 
-def test_what_is_refused_is_told_with_the_client(harness):
+def test_a_refusal_is_reported_with_its_client(harness):
     raw = Raw(harness.port)
     raw.send(frame(HEADERS, END_HEADERS, 1, raw.encoder.encode([(":method", "GET")])))
     raw.until(RST_STREAM, 1)

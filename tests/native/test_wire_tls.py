@@ -131,7 +131,7 @@ def test_plaintext_to_a_tls_port_and_stalled_handshakes_are_cut_off(harness):
         ("server.pem", "server.key", b"x"),
     ],
 )
-def test_bad_certificates_are_told_at_once(chain, key, ca):
+def test_bad_certificates_are_reported_at_once(chain, key, ca):
     def read(value):
         return pem(value) if isinstance(value, str) else value
 

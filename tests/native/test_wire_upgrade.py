@@ -88,7 +88,7 @@ def test_what_is_sent_right_behind_the_request_is_not_lost(harness):
     connection.close()
 
 
-def test_a_client_that_goes_away_is_told_of(harness):
+def test_a_client_that_goes_away_is_reported(harness):
     connection, call = upgraded(harness)
     connection.close()
     assert harness.wait("HALF_CLOSE")[0].call == call
@@ -165,7 +165,7 @@ def test_shutting_down_does_not_wait_for_an_open_connection(harness):
         pass
 
 
-def test_a_description_can_be_made_by_hand():
+def test_meta_can_be_constructed_in_python():
     meta = Meta(
         peer="127.0.0.1:9",
         authority="a",
@@ -180,7 +180,7 @@ def test_a_description_can_be_made_by_hand():
 
 
 @pytest.mark.parametrize("header", [("a b", "x"), ("a", "x\n"), ("a", "\u0100")])
-def test_what_no_header_can_be_is_refused(header):
+def test_an_invalid_header_is_refused(header):
     with pytest.raises(ValueError, match="of header"):
         Meta(peer="", authority="", headers=[header])
 

@@ -43,7 +43,7 @@ def test_a_secure_address_takes_no_plain_text(bound: list[Entrance]) -> None:
     assert [(each.plain, each.grpc, each.http) for each in bound] == [(False, True, False)]
 
 
-def test_a_port_that_somebody_has_is_told_in_etcds_words_and_the_others_are_let_go() -> None:
+def test_a_port_in_use_gets_etcds_error_and_the_other_listeners_are_closed() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken, socket.create_server(("127.0.0.1", 0)) as free:
         busy, other = taken.getsockname()[1], free.getsockname()[1]
         free.close()
@@ -55,12 +55,12 @@ def test_a_port_that_somebody_has_is_told_in_etcds_words_and_the_others_are_let_
         socket.create_server(("127.0.0.1", other)).close()
 
 
-def test_an_address_of_another_machine_is_told_in_etcds_words() -> None:
+def test_an_address_of_another_machine_is_reported_in_etcds_words() -> None:
     with pytest.raises(OSError, match=r"^listen tcp 192\.0\.2\.1:1: bind: cannot assign requested address$"):
         Sockets().bind(urls("http://192.0.2.1:1"))
 
 
-def test_a_port_that_there_cannot_be_is_told_in_etcds_words() -> None:
+def test_an_invalid_port_gets_etcds_error() -> None:
     with pytest.raises(OSError, match=r"^listen tcp: address 99999: invalid port$"):
         Sockets().bind(urls("http://127.0.0.1:99999"))
 
@@ -81,7 +81,7 @@ def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
 
 
 @pytest.mark.parametrize("host", ["", "[::]", "0.0.0.0", "localhost", "127.0.0.1"])
-def test_a_host_that_includes_it_is_reached_over_ipv4(bound: list[Entrance], host: str) -> None:
+def test_a_listen_host_that_covers_ipv4_is_reached_over_ipv4(bound: list[Entrance], host: str) -> None:
     bound += Sockets().bind(urls(f"http://{host}:0"))
     with socket.create_connection(("127.0.0.1", bound[0].socket.getsockname()[1]), timeout=10):
         pass

@@ -97,7 +97,9 @@ def append_of(size: int) -> bytes:
         (Sender(STRANGER), "/raft/snapshot", 503),
     ],
 )
-def test_who_is_refused_by_the_head_is_not_read(sender: Sender, path: str, status: int) -> None:
+def test_the_body_of_a_request_refused_by_its_headers_is_not_read(
+    sender: Sender, path: str, status: int
+) -> None:
     async def work(member: Member) -> None:
         await sender.post(member, path, LONG)
         assert await sender.status() == status
@@ -105,7 +107,7 @@ def test_who_is_refused_by_the_head_is_not_read(sender: Sender, path: str, statu
     play(work)
 
 
-def test_a_stranger_can_say_little_and_a_member_much() -> None:
+def test_the_body_limit_is_small_for_unknown_senders_and_large_for_members() -> None:
     async def work(member: Member) -> None:
         stranger = Sender(STRANGER)
         await stranger.post(member, "/raft", LONG)
@@ -135,7 +137,7 @@ def test_other_requests_are_short(path: str) -> None:
     play(work)
 
 
-def test_all_that_comes_at_once_has_a_bound_and_is_given_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_memory_of_concurrent_bodies_is_bounded_and_released(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(message_in, "GATHERED_BYTES_MAX", 6 << 20)
 
     async def work(member: Member) -> None:

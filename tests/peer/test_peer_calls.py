@@ -46,7 +46,7 @@ def straight(member: FakeMember) -> Calls:
 # One side asks the other
 
 
-def test_who_asks_whether_it_is_known_gets_no_answer_of_a_member_that_is_behind() -> None:
+def test_a_lagging_member_does_not_say_whether_a_peer_is_known() -> None:
     member = FakeMember()
     member.behind = True
     assert run(straight(member).is_known([URL], 1, 1)) is None
@@ -108,7 +108,7 @@ def test_a_promotion_carries_the_clients_token() -> None:
 @pytest.mark.parametrize(
     "error", [errors.MEMBER_NOT_FOUND, errors.MEMBER_NOT_LEARNER, errors.LEARNER_NOT_READY]
 )
-def test_the_reasons_against_a_promotion_survive_the_way(error: type[EtcdError]) -> None:
+def test_promotion_errors_survive_forwarding(error: type[EtcdError]) -> None:
     member = FakeMember()
     member.error = error()  # type: ignore[call-arg]
     with pytest.raises(error):
@@ -173,7 +173,7 @@ def test_a_member_that_does_not_lead_or_is_behind_cannot_say_much_of_leases() ->
         run(straight(member).time_to_live(URL, 5, True, 1))
 
 
-def test_many_keys_may_hang_on_a_lease() -> None:
+def test_many_keys_may_belong_to_a_lease() -> None:
     member = FakeMember()
     member.life = LeaseLife(1, 2, [b"%060d" % number for number in range(50_000)])
     found = run(straight(member).time_to_live(URL, 5, True, 1))
@@ -196,7 +196,7 @@ def test_hashes() -> None:
         run(straight(member).hash_kv(URL, 0xC1, 8, 1))
 
 
-def test_what_is_asked_is_as_etcd_asks() -> None:
+def test_requests_have_the_form_of_etcds() -> None:
     wire = says(500, b"")
     for call in (
         Calls(wire).hash_kv(URL, 0xC1, 5, 1),
@@ -216,7 +216,7 @@ def test_what_is_asked_is_as_etcd_asks() -> None:
 # What cannot be believed
 
 
-def test_a_member_that_cannot_be_reached_is_told_in_gos_words() -> None:
+def test_a_member_that_cannot_be_reached_is_reported_in_gos_words() -> None:
     text = r'Get "http://127\.0\.0\.1:2380/members": dial tcp 127\.0\.0\.1:2380: connect: connection refused'
     with pytest.raises(CallFailed, match=text):
         run(Calls(silent()).members(URL, 1))
@@ -243,13 +243,13 @@ def test_a_member_that_cannot_be_reached_is_told_in_gos_words() -> None:
         to_json(Member(1)),
     ],
 )
-def test_a_list_of_members_that_is_none(body: bytes) -> None:
+def test_a_malformed_member_list_is_refused(body: bytes) -> None:
     with pytest.raises(CallFailed):
         run(Calls(says(200, body, IN)).members(URL, 1))
 
 
 @pytest.mark.parametrize("header", ["", "xyz", "-1", "0x1", "1_0", "1" * 17, " 1"])
-def test_a_cluster_whose_id_is_none(header: str) -> None:
+def test_a_malformed_cluster_id_is_refused(header: str) -> None:
     with pytest.raises(BadClusterId, match=r"strconv.ParseUint: parsing") as caught:
         run(Calls(says(200, b"[]", ("x-etcd-cluster-id", header))).members(URL, 1))
     assert caught.value.header == header
@@ -269,7 +269,7 @@ def test_members_of_a_newer_etcd_are_understood() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"etcdserver": 1}', b"null", b" " * (65 << 10)])
-def test_versions_that_are_none(body: bytes) -> None:
+def test_malformed_versions_are_refused(body: bytes) -> None:
     with pytest.raises(CallFailed):
         run(Calls(says(200, body)).version(URL, 1))
 
@@ -277,7 +277,7 @@ def test_versions_that_are_none(body: bytes) -> None:
 @pytest.mark.parametrize(
     "body", [b"", b'{"hash": -1}', b'{"hash": 4294967296}', b'{"header": []}', b'{"header": 1}', b"[]"]
 )
-def test_hashes_that_are_none(body: bytes) -> None:
+def test_malformed_hashes_are_refused(body: bytes) -> None:
     with pytest.raises(CallFailed):
         run(Calls(says(200, body)).hash_kv(URL, 1, 1, 1))
 
@@ -337,7 +337,7 @@ def test_a_member_is_asked_at_one_url_after_another() -> None:
     assert [url for url, _ in wire.asked] == ["http://a:2380", "http://b:2380"]
 
 
-def test_what_the_last_url_said_is_the_reason(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_error_of_the_last_url_is_reported(capfd: pytest.CaptureFixture[str]) -> None:
     member = Member(7, ("http://a:2380", "http://b:2380"))
     with pytest.raises(CallFailed, match="http://b:2380/version"):
         run(Calls(silent()).version_of(member, 1))

@@ -297,7 +297,7 @@ def test_appends_are_etcds_bytes_and_come_back_whole(sent: list[Message], sizes:
 
 
 @given(logs(), st.lists(st.booleans(), min_size=6, max_size=6))
-def test_one_memory_of_batches_serves_several_streams(sent: list[Message], shared: list[bool]) -> None:
+def test_one_batch_cache_serves_several_streams(sent: list[Message], shared: list[bool]) -> None:
     batches = Batches()
     streams = [MsgAppV2Encoder(batches), MsgAppV2Encoder(batches)]
     written = [b"", b""]
@@ -353,7 +353,7 @@ def test_any_bytes_are_no_more_than_a_bad_stream(chunks: list[bytes]) -> None:
         (b"\x02" + struct.pack(">Q", 2**40), frames.LIMIT_EXCEEDED),
     ],
 )
-def test_what_cannot_be_is_refused_at_once(raw: bytes, text: str) -> None:
+def test_an_invalid_frame_is_refused_at_once(raw: bytes, text: str) -> None:
     with pytest.raises(BadStream, match=text):
         MsgAppV2Decoder(LOCAL, REMOTE).feed(raw)
 

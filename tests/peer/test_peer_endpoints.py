@@ -93,7 +93,7 @@ def test_a_member_that_stops_says_so() -> None:
     assert ask(member, Request("POST", "/leases", body=b"\x08\x01"))[0] == 503
 
 
-def test_a_question_without_a_question_is_refused() -> None:
+def test_a_lease_request_without_a_body_is_refused() -> None:
     assert ask(FakeMember(), Request("POST", "/leases/internal"))[0] == 400
 
 

@@ -89,7 +89,7 @@ def test_a_message_is_processed_and_acknowledged(net: Net) -> None:
     ("method", "path"),
     [("POST", "/raft"), ("POST", "/raft/snapshot"), ("GET", "/raft/stream/msgapp/2")],
 )
-def test_who_does_not_fit_is_refused(
+def test_an_incompatible_sender_is_refused(
     net: Net, method: str, path: str, changed: dict[str, str | None], text: bytes
 ) -> None:
     async def work() -> None:
@@ -139,7 +139,7 @@ def test_methods_are_etcds(net: Net, method: str, path: str, allowed: str) -> No
         (HEARTBEAT, {"x_server_from": "1" * 40}, 400, b"from field mismatch\n"),
     ],
 )
-def test_a_message_that_cannot_be_is_refused(
+def test_an_invalid_message_is_refused(
     net: Net, body: bytes, changed: dict[str, str | None], status: int, text: bytes
 ) -> None:
     async def work() -> None:
@@ -158,7 +158,7 @@ def test_a_message_that_cannot_be_is_refused(
         (False, 503, b"cannot process message from unknown member\n"),
     ],
 )
-def test_what_only_members_may_send_is_refused_others_with_what_ends_only_removed_ones(
+def test_raft_traffic_of_non_members_is_refused_with_403_only_if_they_were_removed(
     net: Net, removed: bool, status: int, text: bytes
 ) -> None:
     """Whoever reads 403 takes itself for removed."""
@@ -177,7 +177,7 @@ def test_what_only_members_may_send_is_refused_others_with_what_ends_only_remove
     run(work())
 
 
-def test_who_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net) -> None:
+def test_a_peer_that_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net) -> None:
     async def work() -> None:
         one = Member(1)
         one.knows(Member(2))
@@ -241,7 +241,7 @@ def test_streams_are_refused_as_etcd_refuses_them(
     run(work())
 
 
-def test_a_stranger_is_told_of_until_it_is_known(net: Net) -> None:
+def test_an_unknown_sender_is_reported_until_it_is_known(net: Net) -> None:
     async def work() -> None:
         one, two = Member(1), Member(2)
         await asked(one, "POST", "/raft", HEARTBEAT)

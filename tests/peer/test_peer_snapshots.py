@@ -454,7 +454,7 @@ def test_a_silent_sender_is_given_up(net: Net) -> None:
     run(work())
 
 
-def test_a_refusal_of_the_member_is_told_as_etcd_tells_it(net: Net) -> None:
+def test_a_refusal_of_the_member_is_reported_as_etcd_tells_it(net: Net) -> None:
     async def work() -> None:
         one, two = await pair()
         two.raft.raises = PeerRefusal(403, "cannot process message to mismatch member")

@@ -381,7 +381,9 @@ def test_a_snapshot_message_without_its_database_is_refused_and_reported(net: Ne
     scene(work())
 
 
-def test_probes_measure_the_way_and_say_when_there_is_none(net: Net, printed: Callable[[], str]) -> None:
+def test_probes_measure_the_round_trip_and_report_an_unreachable_peer(
+    net: Net, printed: Callable[[], str]
+) -> None:
     async def work() -> None:
         one, two = await pair()
         await asyncio.sleep(5.5)
@@ -401,7 +403,7 @@ def test_probes_measure_the_way_and_say_when_there_is_none(net: Net, printed: Ca
     assert "connect: connection refused" in lines
 
 
-def test_the_lines_people_look_for_are_etcds(net: Net, printed: Callable[[], str]) -> None:
+def test_the_well_known_log_lines_match_etcds(net: Net, printed: Callable[[], str]) -> None:
     async def work() -> None:
         one, two = await pair()
         one.transport.remove_peer(2)
@@ -445,7 +447,7 @@ def test_the_bounds_are_those_of_the_docstring() -> None:
         ("cannot process message to mismatch member", 0),
     ],
 )
-def test_only_a_removal_is_taken_for_one(net: Net, text: str, removed: int) -> None:
+def test_only_a_403_with_the_removal_text_counts_as_a_removal(net: Net, text: str, removed: int) -> None:
     async def work() -> None:
         one, two = Member(1), Member(2)
         two.raft.raises = PeerRefusal(403, text)
@@ -458,7 +460,7 @@ def test_only_a_removal_is_taken_for_one(net: Net, text: str, removed: int) -> N
     scene(work())
 
 
-def test_who_relays_a_proposal_of_a_removed_member_is_not_removed(net: Net) -> None:
+def test_a_peer_that_relays_a_proposal_of_a_removed_member_is_not_removed(net: Net) -> None:
     async def work() -> None:
         one, two = Member(1), Member(2)
         two.raft.raises = PeerRefusal(403, "cannot process message from removed member")

@@ -25,6 +25,6 @@ assert KeyValue(key=b"a", version=3).SerializeToString() == b"\\x0a\\x01a\\x20\\
 
 
 @pytest.mark.parametrize("program", [THEIRS + OURS, OURS + THEIRS], ids=["they come first", "we come first"])
-def test_they_are_imported_in_either_order(program: str) -> None:
+def test_pyetcd_and_other_etcd_clients_import_in_either_order(program: str) -> None:
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert ran.returncode == 0, ran.stderr

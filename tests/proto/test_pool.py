@@ -5,7 +5,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest, WatchProgressRequest
 from pyetcd.proto.version_pb2 import etcd_version_field, etcd_version_msg
 
 
-def test_they_are_read_where_there_are_any() -> None:
+def test_version_options_are_read_where_they_are_set() -> None:
     fields = RangeRequest.DESCRIPTOR.fields_by_name
     assert option(fields["min_mod_revision"], etcd_version_field) == "3.1"
     assert option(fields["key"], etcd_version_field) == ""

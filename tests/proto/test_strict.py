@@ -112,7 +112,7 @@ def test_unknown_fields_and_long_varints_do_not_get_into_the_log() -> None:
     assert request == plain
 
 
-def test_looking_closely_ends_early() -> None:
+def test_strict_validation_ends_early() -> None:
     for hostile in (TOO_BIG[:9] + b"\x50\x01" * 700_000, b"\x53" * 1_400_000, LONG_TAG * 100_000):
         with pytest.raises(DecodeError):
             strict.parse(PutRequest, hostile)

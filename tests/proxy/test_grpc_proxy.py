@@ -120,7 +120,7 @@ def test_errors_are_the_clusters(channel: grpc.Channel, either: Server) -> None:
     assert told[0] == told[1]
 
 
-def test_what_the_proxy_does_not_have_it_says_as_etcds(channel: grpc.Channel) -> None:
+def test_unsupported_calls_fail_as_in_etcds_proxy(channel: grpc.Channel) -> None:
     call = channel.unary_stream("/etcdserverpb.KV/RangeStream")
     with pytest.raises(grpc.RpcError) as refused:
         next(call(b"", timeout=SECONDS))

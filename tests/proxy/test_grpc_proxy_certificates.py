@@ -164,7 +164,7 @@ def test_what_the_proxy_dials_with_follows_its_files_and_kept_connections_stay(
     assert status(started, "/metrics") == 200
 
 
-def test_files_that_do_not_fit_leave_what_was_there(
+def test_invalid_certificate_files_leave_the_old_ones_in_use(
     started: Proxy, server: TlsServer, authority: Authority, load: Load
 ) -> None:
     authority.issue("name", file="dial")  # a name would make the proxy that user, to the member

@@ -29,7 +29,7 @@ def holds(key: bytes, end: bytes, one: bytes) -> bool:
 
 
 @given(st.lists(st.tuples(KEYS, ENDS), max_size=20), KEYS)
-def test_a_write_makes_every_range_that_has_its_key_forgotten_and_no_other(
+def test_a_write_invalidates_exactly_the_cached_ranges_that_contain_its_key(
     ranges: list[tuple[bytes, bytes]], written: bytes
 ) -> None:
     cache = RangeCache()
@@ -63,7 +63,7 @@ def test_an_answer_older_than_a_write_is_not_kept() -> None:
     assert cache.get(RangeRequest(key=b"k", serializable=True), "") == b"new"
 
 
-def test_what_is_compacted_is_said_to_be() -> None:
+def test_a_compacted_revision_is_reported_as_compacted() -> None:
     cache = RangeCache()
     old = RangeRequest(key=b"k", revision=3)
     cache.add(old, "", b"x", 9)

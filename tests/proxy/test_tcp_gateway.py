@@ -128,7 +128,7 @@ def test_both_ends_learn_that_one_is_gone(servers: list[Named], tmp_path: Path) 
             pass
 
 
-def test_both_ends_are_asked_whether_they_are_there(servers: list[Named], tmp_path: Path) -> None:
+def test_both_connections_have_tcp_keepalive(servers: list[Named], tmp_path: Path) -> None:
     with (
         proxy("gateway", tmp_path, f"--endpoints={addresses(servers[:1])}") as gateway,
         socket.create_connection(("127.0.0.1", gateway.port), SECONDS) as client,

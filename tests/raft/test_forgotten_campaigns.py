@@ -44,7 +44,7 @@ def forget_a_campaign(world: World) -> None:
     exchange(world, 3)
 
 
-def test_a_campaign_that_is_forgotten_was_never_heard_of() -> None:
+def test_a_campaign_that_was_not_persisted_reached_no_peer() -> None:
     world = World(THREE_FOUNDERS)
     forget_a_campaign(world)
     assert world.watch.leaders == {2: 1}

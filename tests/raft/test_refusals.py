@@ -93,7 +93,7 @@ def seen(node: Node) -> object:
     ],
     ids=lambda value: value.type.name if isinstance(value, Message) else value.name,
 )
-def test_a_message_that_cannot_be_is_refused_and_changes_nothing(message: Message, role: Role) -> None:
+def test_an_invalid_message_is_refused_and_changes_nothing(message: Message, role: Role) -> None:
     target = node(role)
     before = seen(target)
     with pytest.raises(InvalidMessage):

@@ -14,7 +14,7 @@ STEPS = 5000
 
 
 @pytest.mark.parametrize("first", range(0, SCHEDULES, BATCH))
-def test_no_schedule_breaks_a_promise_and_every_cluster_comes_to_rest(first: int) -> None:
+def test_no_schedule_violates_safety_and_every_cluster_converges(first: int) -> None:
     applied = reads = stuck = 0
     for seed in range(first, first + BATCH):
         world = World(seed)

@@ -56,7 +56,7 @@ def send_before_writing(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("broken", "world"), [(forget_votes, electing), (lose_entries, World), (send_before_writing, World)]
 )
-def test_a_broken_promise_is_seen(
+def test_a_safety_violation_is_detected(
     broken: Callable[[pytest.MonkeyPatch], None],
     world: Callable[[int], World],
     monkeypatch: pytest.MonkeyPatch,

@@ -25,7 +25,9 @@ def config(gate: bool, *urls: str) -> ServerConfig:
         (("http://member.example:2380",), None),
     ],
 )
-def test_it_is_the_first_that_others_could_reach(urls: tuple[str, ...], address: str | None) -> None:
+def test_the_local_address_is_the_first_that_peers_could_reach(
+    urls: tuple[str, ...], address: str | None
+) -> None:
     assert local_address(config(True, *urls)) == address
 
 

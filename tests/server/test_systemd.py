@@ -60,7 +60,7 @@ def test_a_socket_that_is_not_there_is_an_error_in_the_log_and_no_more(
     assert last["error"] == f"dial unixgram {path}: connect: no such file or directory"
 
 
-def test_a_member_says_so_when_it_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_notifies_systemd_when_it_is_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with manager(str(tmp_path / "notify")) as channel:
         monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
         member = Etcd(tmp_path)

@@ -384,7 +384,7 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
         runner.run(work())
 
 
-def test_pages_and_syncs_are_the_executors_business(tmp_path: Path) -> None:
+def test_page_writes_and_syncs_run_in_the_executor(tmp_path: Path) -> None:
     names: set[str] = set()
 
     class Watching(OsFiles):

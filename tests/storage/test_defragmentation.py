@@ -295,7 +295,7 @@ def test_a_disk_that_fails_anywhere_leaves_the_old_one_in_use(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("turns", [0, 1, 2, 3, 5, 8, 13, 30, 60, 100, 150])
-def test_one_that_is_given_up_leaves_nothing_behind(turns: int, tmp_path: Path) -> None:
+def test_a_cancelled_defragmentation_leaves_nothing_behind(turns: int, tmp_path: Path) -> None:
     async def work() -> None:
         backend = opened(tmp_path / "db")
         writer = Writer(backend, random.Random(turns))

@@ -32,7 +32,7 @@ def test_the_first_to_lock_a_file_has_it_also_where_the_kernel_lacks_the_kind_of
     assert not OsFiles().lock(opened[1])
 
 
-def test_room_is_reserved(opened: tuple[int, int]) -> None:
+def test_preallocation_reserves_space(opened: tuple[int, int]) -> None:
     OsFiles().preallocate(opened[0], 1 << 20)
     assert os.fstat(opened[0]).st_size == 1 << 20
     assert os.fstat(opened[0]).st_blocks * 512 >= 1 << 20
@@ -40,7 +40,7 @@ def test_room_is_reserved(opened: tuple[int, int]) -> None:
     assert os.fstat(opened[0]).st_size == 1 << 20
 
 
-def test_why_no_room_can_be_reserved_is_told_by_number() -> None:
+def test_a_failed_preallocation_raises_its_errno() -> None:
     ends = os.pipe()
     with pytest.raises(OSError, match="Illegal seek") as refused:
         OsFiles().preallocate(ends[1], 1)

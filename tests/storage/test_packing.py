@@ -37,7 +37,7 @@ def packed(path: Path, target: Path) -> int:
 
 @pytest.mark.parametrize("key_bytes", [8, 300, 1000, 5000])
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4, 5, 9, 10, 28, 200])
-def test_all_is_there_and_nothing_is_free(tmp_path: Path, count: int, key_bytes: int) -> None:
+def test_a_packed_database_has_all_data_and_no_free_page(tmp_path: Path, count: int, key_bytes: int) -> None:
     chance = random.Random(f"{count} {key_bytes}")
     values: dict[bytes, bytes | None] = {
         str(number).encode().rjust(key_bytes, b"k"): chance.randbytes(chance.choice((0, 9, 900, 9000)))

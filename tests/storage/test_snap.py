@@ -48,7 +48,7 @@ def test_the_newest_is_loaded_first_and_only_a_wanted_one(snapshots: Snapshots) 
     assert snapshots.load({(20, 3)}) is None
 
 
-def test_no_snapshot_is_none(snapshots: Snapshots) -> None:
+def test_loading_without_a_snapshot_returns_none(snapshots: Snapshots) -> None:
     assert snapshots.load() is None
 
 
@@ -87,7 +87,7 @@ def test_databases_of_older_snapshots_are_released(snapshots: Snapshots, tmp_pat
     assert sorted(path.name[:16] for path in tmp_path.iterdir()) == [f"{index:016x}" for index in (2, 3)]
 
 
-def test_only_so_many_are_kept(snapshots: Snapshots) -> None:
+def test_the_number_of_snapshot_files_is_bounded(snapshots: Snapshots) -> None:
     for index in range(1, 8):
         snapshots.save(snapshot(index))
     assert len(snapshots.purge(5)) == 2

@@ -97,7 +97,7 @@ def test_a_server_that_cannot_start_says_what_it_printed(tmp_path: Path) -> None
         Server(tmp_path / "data", nope=1).start()
 
 
-def test_a_server_that_ended_unasked_is_told_apart_from_one_that_runs(tmp_path: Path) -> None:
+def test_a_server_that_ended_unasked_is_distinguished_from_one_that_runs(tmp_path: Path) -> None:
     server = Server(tmp_path / "data").start()
     os.kill(server.pid, signal.SIGKILL)
     os.waitid(os.P_PID, server.pid, os.WEXITED | os.WNOWAIT)

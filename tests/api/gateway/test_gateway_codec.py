@@ -129,7 +129,7 @@ def test_fields_that_come_in_any_order_and_twice_are_written_as_go_would() -> No
     assert b"".join(finish(json_of(table_of(RangeResponse.DESCRIPTOR, {}), unknown))) == text
 
 
-def test_within_a_stream_texts_are_fit_for_html() -> None:
+def test_strings_in_a_stream_are_html_escaped() -> None:
     response = WatchResponse(cancel_reason="<a&b>\u2028")
     assert written(response, html=True) == b'{"cancel_reason":"\\u003ca\\u0026b\\u003e\\u2028"}'
     assert written(response) == '{"cancel_reason":"<a&b>\u2028"}'.encode()
@@ -162,7 +162,7 @@ def test_numbers_names_and_alphabets_are_taken_in_any_form() -> None:
         ('{"key":"\\ud800"}', "proto: unexpected EOF"),
     ],
 )
-def test_what_does_not_fit_is_refused_in_protojsons_words(text: str, reason: str) -> None:
+def test_json_that_violates_the_schema_gets_the_error_of_protojson(text: str, reason: str) -> None:
     with pytest.raises(UnfitValue) as refused:
         read(RangeRequest, text)
     assert str(refused.value) == reason
@@ -184,7 +184,7 @@ def test_what_does_not_fit_is_refused_in_protojsons_words(text: str, reason: str
         (b"[" * 10_001, "invalid character '[' exceeded max depth"),
     ],
 )
-def test_what_is_no_json_is_refused_in_encoding_jsons_words(text: bytes, reason: str) -> None:
+def test_invalid_json_is_refused_in_encoding_jsons_words(text: bytes, reason: str) -> None:
     with pytest.raises(BadJson) as bad:
         finish(value_end(text, 0))
     assert str(bad.value) == reason
@@ -236,7 +236,7 @@ def _field(tag: int, body: bytes) -> bytes:
         "inner-space",
     ],
 )
-def test_no_text_holds_the_loop(text: bytes) -> None:
+def test_decoding_large_json_does_not_block_the_loop(text: bytes) -> None:
     work = Work()
     with suppress(BadJson, UnfitValue):
         end = work.run(value_end(text, 0))
@@ -245,7 +245,7 @@ def test_no_text_holds_the_loop(text: bytes) -> None:
     assert work.steps > (text.count(b",") + text.count(b"\\")) / SLICE_PARTS_MAX
 
 
-def test_no_answer_holds_the_loop() -> None:
+def test_encoding_a_large_response_does_not_block_the_loop() -> None:
     response = RangeResponse(kvs=[KeyValue(key=b"k%d" % at, value=b"v" * 50) for at in range(MANY)])
     job = json_of(table_of(RangeResponse.DESCRIPTOR, {}), response.SerializeToString())
     work = Work()

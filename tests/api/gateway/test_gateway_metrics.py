@@ -77,7 +77,7 @@ def slow(tmp_path: Path) -> Iterator[Etcd]:
     server.close()
 
 
-def test_slow_calls_of_the_gateway_are_told_of(slow: Etcd) -> None:
+def test_slow_gateway_calls_are_logged(slow: Etcd) -> None:
     assert post(slow, "/v3/kv/put", {"key": "YQ==", "value": "YQ=="}) == 200
     slow.stop()
     lines = [line for line in slow.printed.text().splitlines() if '"request stats"' in line]

@@ -207,7 +207,7 @@ def test_readyz_always_says_why_not() -> None:
     assert 'etcd_server_healthchecks_total{name="serializable_read",status="success",type="readyz"} 1' in text
 
 
-def test_a_lack_of_space_leaves_the_probes_well() -> None:
+def test_probes_pass_during_a_nospace_alarm() -> None:
     port = Port(Member(alarms=["NOSPACE"]))
     assert port.ask("/livez")[0] == port.ask("/readyz")[0] == 200
 
@@ -274,7 +274,7 @@ def test_escapes_and_whole_urls_are_understood_as_by_go(target: str, method: str
     assert Port().ask(target, method)[0] == status
 
 
-def test_a_star_is_no_path() -> None:
+def test_an_asterisk_is_not_served_as_a_path() -> None:
     assert Port().ask("*") == (400, CORS, b"")
     assert Port().ask("*", "OPTIONS") == (200, [], b"")
 

@@ -97,7 +97,7 @@ def test_other_methods_are_answered_alike(pair: Pair, method: str) -> None:
 
 
 @pytest.mark.parametrize("header", HEADERS, ids=lambda header: header.split(":")[0])
-def test_headers_are_minded_or_not_alike(pair: Pair, header: str) -> None:
+def test_the_same_headers_are_honoured_or_ignored(pair: Pair, header: str) -> None:
     assert ask(pair.ours, request("/version", header=header)) == ask(
         pair.go, request("/version", header=header)
     )
@@ -107,7 +107,7 @@ def test_headers_are_minded_or_not_alike(pair: Pair, header: str) -> None:
     ("header", "body"),
     [("Content-Length: 5", b"hello"), ("Transfer-Encoding: chunked", b"5\r\nhello\r\n0\r\n\r\n")],
 )
-def test_a_body_nobody_wants_harms_nothing(pair: Pair, header: str, body: bytes) -> None:
+def test_an_unexpected_request_body_is_ignored(pair: Pair, header: str, body: bytes) -> None:
     for method in ("GET", "POST"):
         head = request("/version", method, header)
         assert ask(pair.ours, head, body) == ask(pair.go, head, body)

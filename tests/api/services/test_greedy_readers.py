@@ -80,7 +80,7 @@ def listed(member):
 
 
 @pytest.mark.parametrize("kind", GREEDY)
-def test_it_holds_no_more_than_the_budget_and_others_get_a_list_larger_than_that(member, kind):
+def test_a_greedy_reader_stays_within_the_budget_and_others_still_get_a_larger_list(member, kind):
     path, request = GREEDY[kind]
     host, port = member.client_url.removeprefix("http://").split(":")
     client, message = H2Connection(), request.SerializeToString()

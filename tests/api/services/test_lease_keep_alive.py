@@ -188,7 +188,7 @@ def test_each_lease_is_renewed_and_answered_with_its_ttl_and_a_header() -> None:
     assert not line.proposals
 
 
-def test_a_lease_there_is_not_has_a_ttl_of_0() -> None:
+def test_an_unknown_lease_has_a_ttl_of_0() -> None:
     line = primary()
     line.ask(7, 0)
     assert line.answers == [(7, 0), (0, 0)]

@@ -28,7 +28,7 @@ def test_lines_come_out_in_order_however_many_batches_it_takes(tmp_path: Path) -
     assert [int(line) for line in path.read_text().splitlines()] == list(range(5000))
 
 
-def test_what_does_not_fit_is_counted_in_the_file(tmp_path: Path) -> None:
+def test_dropped_audit_lines_are_counted_in_the_file(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
 
     async def write() -> int:

@@ -53,7 +53,7 @@ def test_connections_have_series_by_address_while_they_are_open() -> None:
     }
 
 
-def test_those_that_wait_are_listed_beside_the_heaviest_and_both_are_few() -> None:
+def test_a_bounded_number_of_waiting_and_of_heavy_connections_is_listed() -> None:
     heavy = [(number, f"heavy:{number}", 0, 0, 10**6, 0, 0) for number in range(100)]
     held_back = [(number, f"light:{number}", 0, 0, 0, 0, 1) for number in range(100, 105)]
     others = [(number, f"light:{number}", 0, 0, 0, 0, 0) for number in range(105, 200)]

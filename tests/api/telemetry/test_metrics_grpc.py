@@ -71,7 +71,7 @@ def test_a_unary_call_counts_an_answer_also_when_it_fails() -> None:
     assert wire.lines("grpc_server_handled_total", PUT, '"OutOfRange"') == ["1"]
 
 
-def test_a_message_that_is_none_never_reached_an_interceptor() -> None:
+def test_a_malformed_message_counts_as_not_having_reached_an_interceptor() -> None:
     wire = Wire()
     wire.rows[0] = wire.row(started=3, received=3, sent=1, OK=1, Internal=2)
     wire.malformed[0] = 2
@@ -98,7 +98,7 @@ def test_a_server_stream_receives_one_message_whatever_comes() -> None:
     assert wire.lines("grpc_server_msg_received_total", STREAM) == ["4"]
 
 
-def test_durations_are_the_wires() -> None:
+def test_durations_come_from_the_wire() -> None:
     wire = Wire()
     wire.rows[0] = wire.row(OK=2)
     assert wire.lines("grpc_server_handling_seconds_sum", PUT, extensive=True) == ["120"]
@@ -106,7 +106,7 @@ def test_durations_are_the_wires() -> None:
     assert wire.lines("grpc_server_handling_seconds_count", PUT, extensive=True) == ["2"]
 
 
-def test_callers_are_told_apart_by_the_version_of_their_api() -> None:
+def test_callers_are_distinguished_by_the_version_of_their_api() -> None:
     wire = Wire()
     wire.callers = [("3.7", 4, 0), ("unknown", 1, 2)]
     versions = "etcd_server_client_requests_total"

@@ -115,7 +115,7 @@ def logged(member: Etcd, message: str, about: str = "", **fields: object) -> dic
         ("Maintenance/Status", b"", (-1, -1, -1), ""),
     ],
 )
-def test_a_slow_unary_request_is_told_with_what_was_asked(
+def test_a_slow_unary_call_is_logged_with_its_request(
     curious: Etcd, path: str, request_: PutRequest, numbers: tuple[int, int, int], content: str
 ) -> None:
     unary(curious, path, request_)
@@ -129,7 +129,7 @@ def test_a_slow_unary_request_is_told_with_what_was_asked(
     assert str(entry["start time"]) < str(entry["ts"])
 
 
-def test_an_entry_that_takes_long_is_told_and_counted(curious: Etcd) -> None:
+def test_a_slow_apply_is_logged_and_counted(curious: Etcd) -> None:
     before = scrape(curious).values["etcd_server_slow_apply_total"]
     curious.put(b"slow", b"12345")
     about = 'put:<key:"slow" value_size:5>'
@@ -142,7 +142,7 @@ def test_an_entry_that_takes_long_is_told_and_counted(curious: Etcd) -> None:
     assert scrape(curious).values["etcd_server_slow_apply_total"] == before + 2
 
 
-def test_an_entry_that_fails_is_told_and_counted(curious: Etcd) -> None:
+def test_a_failed_apply_is_logged_and_counted(curious: Etcd) -> None:
     assert unary(curious, "KV/Put", PutRequest(key=b"f", lease=5))[0] == "NOT_FOUND"
     entry = logged(curious, "failed to apply request")
     assert entry["error"] == "etcdserver: requested lease not found"
@@ -189,7 +189,7 @@ def test_metrics_and_clients_http_can_have_ports_of_their_own(tmp_path: Path) ->
         member.close()
 
 
-def test_callers_are_told_apart_by_the_version_of_their_api(etcd: Etcd) -> None:
+def test_callers_are_distinguished_by_the_version_of_their_api(etcd: Etcd) -> None:
     call = etcd.channel.unary_unary("/etcdserverpb.Maintenance/Status")
     for version in ("3.7", "3.6", "3.7"):
         call(b"", timeout=10, metadata=(("client-api-version", version),))

@@ -11,7 +11,7 @@ from tests.interop.servers import Etcd
 MALFORMED = "a malformed HTTP/1.1 request"
 
 
-def test_who_sends_what_no_server_takes_is_counted_and_named(etcd: Etcd) -> None:
+def test_a_client_that_violates_the_protocol_is_counted_and_named(etcd: Etcd) -> None:
     for _ in range(3):
         with socket.create_connection(("127.0.0.1", etcd.port), 10) as client:
             client.sendall(b"\0\1\2\3 no request\r\n\r\n")

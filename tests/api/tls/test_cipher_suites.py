@@ -18,7 +18,7 @@ WITH_GCM = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
 
 
 @pytest.mark.parametrize("highest", ["", "TLS1.2"])
-def test_nothing_is_served_where_none_of_the_suites_can_be_had(highest: str) -> None:
+def test_nothing_is_served_if_no_configured_cipher_suite_is_supported(highest: str) -> None:
     """Else all others would be served, which nobody has asked for."""
     config = replace(ServerConfig(), cipher_suites=(WITH_CBC,), tls_max_version=highest)
     certificates = Certificates(OsFiles(), config)
@@ -28,6 +28,6 @@ def test_nothing_is_served_where_none_of_the_suites_can_be_had(highest: str) -> 
         certificates.dial(SIDE, "", lambda tls: None)
 
 
-def test_those_that_can_be_had_are_served() -> None:
+def test_the_supported_cipher_suites_are_served() -> None:
     config = replace(ServerConfig(), cipher_suites=(WITH_CBC, WITH_GCM))
     assert Certificates(OsFiles(), config).serve(SIDE, check_address=False)

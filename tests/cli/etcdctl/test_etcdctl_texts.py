@@ -69,7 +69,7 @@ def test_the_global_flags_are_listed_by_options(ctl: Etcdctl) -> None:
     assert "(default 5s)\n" in ran.text
 
 
-def test_an_unknown_command_is_answered_with_what_it_may_have_been(ctl: Etcdctl) -> None:
+def test_an_unknown_command_gets_suggestions(ctl: Etcdctl) -> None:
     ran = ctl("getx")
     assert (ran.code, ran.out) == (1, b"")
     assert ran.err.decode() == (
@@ -82,7 +82,7 @@ def test_an_unknown_command_is_answered_with_what_it_may_have_been(ctl: Etcdctl)
     )
 
 
-def test_what_may_have_been_meant_comes_in_etcds_order_and_never_help(ctl: Etcdctl) -> None:
+def test_suggestions_come_in_etcds_order_and_omit_help(ctl: Etcdctl) -> None:
     suggested = ctl("a").err.decode().partition("Did you mean this?\n")[2].partition("\n\n")[0].split()
     assert suggested == ["alarm", "auth"]
     suggested = ctl("al").err.decode().partition("Did you mean this?\n")[2].partition("\n\n")[0].split()
@@ -133,7 +133,7 @@ def test_other_shells_scripts_hold_every_command_and_the_values_of_flags(ctl: Et
     assert [name for name in names if name not in text] == []
 
 
-def test_a_command_may_be_shortened_while_it_is_the_only_one(ctl: Etcdctl) -> None:
+def test_a_command_may_be_abbreviated_to_a_unique_prefix(ctl: Etcdctl) -> None:
     assert ctl("ver").text == ctl("version").text
     assert ctl("lease", "gr").err == b"Error: lease grant command needs TTL argument\n"
 
@@ -177,7 +177,7 @@ def test_a_bad_flag_is_named_and_followed_by_the_usage(
     assert ran.err.endswith(b"(RangeStream)\n\n")
 
 
-def test_an_unknown_help_topic_is_told(ctl: Etcdctl) -> None:
+def test_an_unknown_help_topic_is_reported(ctl: Etcdctl) -> None:
     ran = ctl("help", "nonsense")
     assert ran.code == 0
     assert ran.err.startswith(b"Unknown help topic [`nonsense`]\nUsage:\n  etcdctl [command]\n")
@@ -239,7 +239,7 @@ def test_output_that_cannot_be_written_is_an_error(ctl: Etcdctl, arguments: str)
         ("put a", "<&-", 128),
     ],
 )
-def test_what_was_closed_is_done_without(ctl: Etcdctl, arguments: str, how: str, code: int) -> None:
+def test_closed_standard_streams_are_tolerated(ctl: Etcdctl, arguments: str, how: str, code: int) -> None:
     ran = redirected(ctl, arguments, how)
     assert ran.returncode == code
     assert "Traceback" not in ran.stderr

@@ -98,7 +98,7 @@ def _masked(text: str) -> str:
     return TOOK.sub('"took": T', STAMP.sub(r"T\t\1\t", "\n".join(shape(text))))
 
 
-def test_the_same_command_lines_have_the_same_ends(
+def test_the_same_command_lines_have_the_same_outcome(
     utl: Utl, made: Made, go_etcdutl: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for side in ("ours", "theirs"):

@@ -40,7 +40,7 @@ def defragment_at(database: Path, files: OsFiles) -> None:
         backend.discard()
 
 
-def test_all_is_there_in_less_space(utl: Utl, database: Path) -> None:
+def test_defrag_keeps_all_data_in_a_smaller_file(utl: Utl, database: Path) -> None:
     before, size = content(database), database.stat().st_size
     ran = utl("defrag", "--data-dir", "data")
     assert (ran.code, ran.out) == (0, "")
@@ -62,7 +62,7 @@ def test_buckets_stay_even_the_empty_ones(utl: Utl, database: Path) -> None:
     assert content(database)[b"empty"] == {}
 
 
-def test_the_old_checksums_accuse_nobody_and_new_ones_follow(database: Path) -> None:
+def test_stale_checksums_report_no_damage_and_are_replaced(database: Path) -> None:
     defragment_at(database, OsFiles())
     backend = Backend.open(OsFiles(), str(database), None)
     backend.put(META, b"term", bytes(7) + b"\1")
@@ -84,7 +84,7 @@ def test_killed_at_any_step_it_leaves_the_database_or_its_copy(database: Path) -
     assert not (database.parent / (PREFIX + "defrag")).exists(), "what was left behind is cleared away"
 
 
-def test_the_copy_is_on_disk_before_it_takes_the_name(database: Path) -> None:
+def test_the_copy_is_synced_before_it_is_renamed(database: Path) -> None:
     steps = steps_of(lambda files: defragment_at(database, files))
     copy = str(database.parent / (PREFIX + "defrag"))
     renamed = steps.index(("rename", str(database)))

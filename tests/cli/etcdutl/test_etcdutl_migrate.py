@@ -113,7 +113,7 @@ def test_a_log_with_newer_entries_keeps_the_version_up(utl: Utl, data: Path) -> 
     assert version_in(data) == b"3.6.0"
 
 
-def test_what_a_log_needs_is_the_newest_thing_in_it() -> None:
+def test_the_minimum_version_of_a_log_is_that_of_its_newest_feature() -> None:
     assert needed_version(OLD) is None, "all versions know a put"
     agreed = InternalRaftRequest(cluster_version_set=ClusterVersionSetRequest(ver="3.7.0"))
     assert needed_version([*OLD, *requests(agreed)]) == Version(3, 5)

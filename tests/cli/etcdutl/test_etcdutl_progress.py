@@ -52,7 +52,7 @@ def test_restore_and_defrag_draw_a_bar_where_it_can_be_drawn(
         assert all(line.startswith("20") for line in lines), lines
 
 
-def test_a_pipe_has_nothing_of_it(made: Made, tmp_path: Path) -> None:
+def test_a_pipe_gets_no_progress_bar(made: Made, tmp_path: Path) -> None:
     environment = {"PATH": os.environ["PATH"], "TERM": "xterm"}
     command = [str(ETCDUTL), "snapshot", "restore", str(made.path), "--data-dir=data"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=60)

@@ -52,7 +52,7 @@ def tree(directory: Path) -> list[str]:
     return sorted(str(path.relative_to(directory)) for path in directory.rglob("*"))
 
 
-def test_the_directory_is_a_whole_members(utl: Utl, made: Made, tmp_path: Path) -> None:
+def test_restore_creates_a_complete_data_directory(utl: Utl, made: Made, tmp_path: Path) -> None:
     ran = utl("snapshot", "restore", str(made.path), "--data-dir", "new")
     assert (ran.code, ran.out) == (0, "")
     assert tree(tmp_path / "new") == [

@@ -69,9 +69,7 @@ def test_the_status_comes_in_four_formats(utl: Utl, tmp_path: Path) -> None:
     assert (ran.code, ran.error) == (4, "protobuf not supported as output format")
 
 
-def test_looking_changes_neither_the_file_nor_what_lies_beside_it(
-    utl: Utl, made: Made, tmp_path: Path
-) -> None:
+def test_status_modifies_neither_the_file_nor_its_neighbours(utl: Utl, made: Made, tmp_path: Path) -> None:
     path = Path(made.copy(tmp_path / "snapshot.db"))
     path.chmod(0o400)
     before, stat = path.read_bytes(), path.stat()
@@ -123,9 +121,7 @@ def test_a_compaction_under_way_counts_as_done(utl: Utl, made: Made, tmp_path: P
 
 
 @pytest.mark.parametrize("command", [["snapshot", "status"], ["hashkv"]])
-def test_what_is_no_good_database_is_refused(
-    utl: Utl, made: Made, tmp_path: Path, command: list[str]
-) -> None:
+def test_an_invalid_database_is_refused(utl: Utl, made: Made, tmp_path: Path, command: list[str]) -> None:
     good = made.path.read_bytes()
     (tmp_path / "garbage").write_bytes(bytes(range(256)) * 64)
     ran = utl(*command, "garbage")
@@ -141,7 +137,7 @@ def test_what_is_no_good_database_is_refused(
     assert ran.error.startswith("zeroed: page ")
 
 
-def test_records_that_are_none_are_named(utl: Utl, tmp_path: Path) -> None:
+def test_malformed_records_are_named(utl: Utl, tmp_path: Path) -> None:
     path = make_database(tmp_path / "db", {KEY: {b"no revision": b"x"}})
     ran = utl("snapshot", "status", path)
     assert (ran.code, ran.out) == (1, "")

@@ -46,7 +46,7 @@ def test_a_commands_flags_are_shown_with_their_defaults(utl: Utl) -> None:
         assert f" (default {default})\n" in text
 
 
-def test_an_unknown_command_is_told_twice(utl: Utl) -> None:
+def test_an_unknown_command_is_reported_twice(utl: Utl) -> None:
     ran = utl("nonsense")
     unknown = 'Error: unknown command "nonsense" for "etcdutl"\n'
     assert (ran.code, ran.out) == (1, "")
@@ -71,7 +71,7 @@ def test_an_unknown_command_is_told_twice(utl: Utl) -> None:
         ),
     ],
 )
-def test_a_mistake_is_told_around_the_usage(utl: Utl, arguments: list[str], error: str) -> None:
+def test_a_mistake_is_reported_around_the_usage(utl: Utl, arguments: list[str], error: str) -> None:
     ran = utl(*arguments)
     assert (ran.code, ran.out) == (1, "")
     assert ran.err.startswith(f"Error: {error}\nUsage:\n  etcdutl {arguments[0]} ")

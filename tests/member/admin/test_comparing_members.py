@@ -125,7 +125,7 @@ def test_a_member_that_was_stopped_amid_a_compaction_starts_again(tmp_path: Path
     run(work())
 
 
-def test_it_does_not_where_it_holds_something_else(tmp_path: Path) -> None:
+def test_a_member_stopped_amid_a_compaction_does_not_start_if_its_data_differs(tmp_path: Path) -> None:
     async def work() -> None:
         async with half_compacted(tmp_path, leaves_keys=True) as (network, start):
             changed_behind_its_back(tmp_path / "2")

@@ -130,7 +130,7 @@ def test_a_hash_over_more_history_confirms_an_equal_one(hash, refusal) -> None:
     assert raised.type is refusal
 
 
-def test_who_found_nobody_at_its_start_is_compared_later() -> None:
+def test_a_member_that_reached_no_peer_at_its_start_is_compared_later() -> None:
     refused = [CallFailed("refused")]
     compared = Compared(*refused)
     compared.by_time = [(95.0, refused), (170.0, [told(8)]), (1e9, [told(7)])]
@@ -193,7 +193,7 @@ def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     assert (compared.failures, compared.alarms) == ([], [0])
 
 
-def test_a_difference_that_has_passed_a_moment_later_is_none() -> None:
+def test_a_transient_difference_is_not_corruption() -> None:
     """Such as a member tells that is being put right just then."""
     compared = Compared(told(8), told(7))
     compared.by_time = [(0.5, [told(8), told(7)]), (1e9, [told(7), told(7)])]
@@ -224,7 +224,7 @@ def test_a_follower_that_is_behind_the_last_compaction_is_not_compared() -> None
     assert compared.now() == []
 
 
-def test_a_hash_of_which_there_are_two_proves_nothing() -> None:
+def test_an_ambiguous_hash_proves_nothing() -> None:
     """No key exists at the revision."""
     compared = Compared(told(8), told(8))
     compared.own = [KeyValueHash(7, 3, REVISION, certain=False)]

@@ -30,7 +30,7 @@ def hash_at(member: Member, revision: int) -> int:
     return crc
 
 
-def test_a_hash_is_told_with_the_revision_it_holds_for(tmp_path: Path) -> None:
+def test_a_hash_is_reported_with_the_revision_it_holds_for(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(configured(tmp_path), UnsyncedFiles()) as member:
             await put(member, b"first", b"value")

@@ -234,7 +234,7 @@ def test_a_learner_may_always_be_removed() -> None:
     assert remove(world, LEARNER.id) == ""
 
 
-def test_who_is_no_member_is_found_out_when_the_change_is_applied() -> None:
+def test_an_unknown_member_is_detected_when_the_change_is_applied() -> None:
     world = trio()
     world.refusal = errors.MEMBER_NOT_FOUND()
     assert remove(world, 77) == errors.MEMBER_NOT_FOUND.message
@@ -289,7 +289,7 @@ def test_a_learner_in_step_is_promoted() -> None:
 
 
 @pytest.mark.parametrize("strict", [True, False])
-def test_a_learner_that_is_behind_is_not(strict: bool) -> None:
+def test_a_lagging_learner_is_not_promoted(strict: bool) -> None:
     world = led(member(1), LEARNER, strict=strict)
     world.node.matches[LEARNER.id] = 899
     assert promote(world) == errors.LEARNER_NOT_READY.message
@@ -299,7 +299,7 @@ def test_a_learner_that_is_behind_is_not(strict: bool) -> None:
     assert world.changing.failed_promotions == {errors.LEARNER_NOT_READY.message: 2}
 
 
-def test_only_the_leader_can_tell() -> None:
+def test_only_the_leader_can_judge_whether_a_learner_is_ready() -> None:
     world = World(member(1), LEARNER)
     assert promote(world) == errors.NOT_LEADER.message
     world.node.matches = {LEARNER.id: 1000}  # it leads, and has just been removed
@@ -307,14 +307,14 @@ def test_only_the_leader_can_tell() -> None:
     assert world.changing.failed_promotions == {}
 
 
-def test_a_leader_whose_log_is_not_applied_cannot_tell_either() -> None:
+def test_a_leader_with_unapplied_entries_cannot_judge_whether_a_learner_is_ready() -> None:
     world = led(member(1), LEARNER)
     world.behind = errors.TIMEOUT_WAIT_APPLIED_INDEX()
     assert promote(world) == errors.TIMEOUT_WAIT_APPLIED_INDEX.message
     assert world.proposed == []
 
 
-def test_who_is_unknown_to_the_leader_is_not_promoted() -> None:
+def test_a_learner_unknown_to_the_leader_is_not_promoted() -> None:
     world = led(member(1), LEARNER)
     assert promote(world, 77) == errors.MEMBER_NOT_FOUND.message
     assert world.changing.failed_promotions == {"membership: ID not found": 1}, "the metric's label is etcd's"
@@ -348,7 +348,7 @@ def test_a_change_waits_for_a_leader() -> None:
 
 
 @pytest.mark.parametrize("dropping", [True, False])
-def test_a_change_that_is_not_applied_ends_in_time_and_a_late_one_is_nobodys(dropping: bool) -> None:
+def test_an_unapplied_change_times_out_and_its_late_result_is_dropped(dropping: bool) -> None:
     world = trio()
     world.applies, world.dropping = False, dropping
 
@@ -362,7 +362,7 @@ def test_a_change_that_is_not_applied_ends_in_time_and_a_late_one_is_nobodys(dro
     assert play(scenario) == pytest.approx(world.timeout_seconds)
 
 
-def test_changes_that_are_applied_in_another_order_are_told_to_their_own() -> None:
+def test_changes_applied_out_of_order_answer_their_own_callers() -> None:
     world = trio()
     world.applies = False
 
@@ -382,7 +382,7 @@ def test_changes_that_are_applied_in_another_order_are_told_to_their_own() -> No
 
 
 @pytest.mark.parametrize("dropping", [True, False])
-def test_a_stop_tells_who_waits(dropping: bool) -> None:
+def test_a_stop_fails_the_waiting_callers(dropping: bool) -> None:
     world = trio()
     world.applies, world.dropping = False, dropping
 

@@ -182,7 +182,7 @@ def test_a_member_that_fails_at_an_entry_ends_instead_of_going_on_without_it(tmp
     virtual_time.run(scenario())
 
 
-def test_how_many_learners_there_may_be_is_said_by_who_adds_one(tmp_path: Path) -> None:
+def test_the_learner_limit_is_that_of_the_member_that_adds_one(tmp_path: Path) -> None:
     log = Log()
     for port, allowed in ((4000, 2), (4001, 2), (4002, 2), (4003, 3)):
         added = new_member("", [f"http://127.0.0.1:{port}"], "", is_learner=True)

@@ -30,13 +30,15 @@ def request(method: str, path: str, value: str) -> bytes:
         ("DELETE", "/0/version", False),
     ],
 )
-def test_they_are_told_from_each_other(method: str, path: str, is_of_etcd: bool) -> None:
+def test_etcds_own_v2_requests_are_distinguished_from_those_of_clients(
+    method: str, path: str, is_of_etcd: bool
+) -> None:
     found = v2_request(request(method, path, "3.5.0"))
     assert found == V2Request(method, path)
     assert found.is_of_etcd == is_of_etcd
 
 
-def test_other_entries_are_none() -> None:
+def test_other_entries_are_not_v2_requests() -> None:
     put = InternalRaftRequest(ID=7, put=PutRequest(key=b"/a", value=b"PUT"))
     assert v2_request(put.SerializeToString()) is None
     assert v2_request(b"\x08") is None

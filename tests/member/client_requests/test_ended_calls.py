@@ -100,7 +100,7 @@ def test_nothing_given_up_without_a_leader_happens(tmp_path: Path, says_so: bool
     run(work())
 
 
-def test_who_said_how_long_it_waits_is_told_when_that_is_over(tmp_path: Path) -> None:
+def test_a_call_with_a_deadline_fails_when_it_passes(tmp_path: Path) -> None:
     async def work() -> None:
         async with three_members(tmp_path) as three:
             alone = await three.cut_off_a_follower()
@@ -115,7 +115,7 @@ def test_who_said_how_long_it_waits_is_told_when_that_is_over(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("count", [1, 2000])
-def test_requests_whose_end_is_there_already_are_not_begun(tmp_path: Path, count: int) -> None:
+def test_requests_that_are_already_cancelled_are_not_begun(tmp_path: Path, count: int) -> None:
     """As when a member wakes up, or has more to do than it can; of many, one turn sees only some."""
 
     async def work() -> None:
@@ -135,7 +135,7 @@ def test_requests_whose_end_is_there_already_are_not_begun(tmp_path: Path, count
     run(work())
 
 
-def test_a_member_that_has_stood_still_hears_first_who_has_given_up(tmp_path: Path) -> None:
+def test_a_member_that_was_paused_handles_cancellations_first(tmp_path: Path) -> None:
     """The wire reads requests and their ends one after the other, while the loop runs already."""
 
     async def work() -> None:

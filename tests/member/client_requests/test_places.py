@@ -78,7 +78,7 @@ def others(three: Three, *members: Served) -> list[Served]:
 
 
 @SERVICES
-def test_a_place_asked_for_without_a_leader_and_given_up_is_never_taken(
+def test_a_lock_request_cancelled_without_a_leader_never_creates_its_key(
     tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
 ) -> None:
     async def work() -> None:
@@ -199,7 +199,7 @@ def test_a_call_that_comes_late_leaves_the_place_to_the_one_that_waits_there(
 
 
 @SERVICES
-def test_who_has_lost_its_key_while_waiting_does_not_win(
+def test_a_caller_that_has_lost_its_key_while_waiting_does_not_win(
     tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
 ) -> None:
     async def work() -> None:
@@ -337,7 +337,9 @@ def test_a_retry_that_compares_the_mod_revision_keeps_its_key(tmp_path: Path) ->
     run(work())
 
 
-def test_who_gives_up_waiting_for_a_lock_leaves_the_line_as_soon_as_there_is_a_leader(tmp_path: Path) -> None:
+def test_a_caller_that_gives_up_waiting_for_a_lock_leaves_the_line_as_soon_as_there_is_a_leader(
+    tmp_path: Path,
+) -> None:
     path, response = LOCK, LockResponse
 
     def request_of(lease: int) -> LockRequest:
@@ -364,7 +366,7 @@ def test_who_gives_up_waiting_for_a_lock_leaves_the_line_as_soon_as_there_is_a_l
 
 
 @SERVICES
-def test_who_asks_again_elsewhere_keeps_what_it_gets(
+def test_a_retry_at_another_member_keeps_what_it_acquires(
     tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
 ) -> None:
     """While the member that it asked first still gives back what has come too late."""
@@ -392,7 +394,7 @@ def test_who_asks_again_elsewhere_keeps_what_it_gets(
 
 
 @SERVICES
-def test_who_asks_the_same_member_again_changes_nothing(
+def test_a_retry_at_the_same_member_changes_nothing(
     tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
 ) -> None:
     async def work() -> None:

@@ -34,7 +34,7 @@ def is_taken(member: Member, kind: int, gap: int) -> bool:
 
 
 @pytest.mark.parametrize("gate", [False, True])
-def test_a_revocation_has_twice_the_room_with_the_gate(tmp_path: Path, gate: bool) -> None:
+def test_the_gate_doubles_the_apply_gap_allowed_for_a_revocation(tmp_path: Path, gate: bool) -> None:
     async def run() -> None:
         features = FeatureGates().with_text(f"PriorityRequest={str(gate).lower()}")
         async with serving(configured(tmp_path, features=features), UnsyncedFiles()) as member:

@@ -14,7 +14,9 @@ from tests.member.whole_members import voting
 
 
 @pytest.mark.parametrize(("waited_seconds", "at_once"), [(0.01, False), (0.5, True)])
-def test_it_pauses_only_after_a_quick_failure(tmp_path: Path, waited_seconds: float, at_once: bool) -> None:
+def test_publishing_backs_off_only_after_a_quick_failure(
+    tmp_path: Path, waited_seconds: float, at_once: bool
+) -> None:
     async def work() -> None:
         async with voting(tmp_path) as voters:
             member = voters.others(await voters.led())[0]

@@ -95,7 +95,7 @@ def test_grants_and_revocations_go_through_the_log(tmp_path: Path) -> None:
     virtual_time.run(run())
 
 
-def test_the_store_tells_the_lessor_which_keys_hang_on_which_lease(tmp_path: Path) -> None:
+def test_the_store_tells_the_lessor_which_keys_belong_to_which_lease(tmp_path: Path) -> None:
     async def run() -> None:
         async with live(tmp_path) as member:
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))

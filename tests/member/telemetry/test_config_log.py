@@ -22,7 +22,7 @@ from pyetcd.member.telemetry.config_log import log_start
         ),
     ],
 )
-def test_who_asks_for_more_is_warned(
+def test_a_size_above_the_recommendation_logs_a_warning(
     capfd: pytest.CaptureFixture[str], config: ServerConfig, warnings: dict[str, str]
 ) -> None:
     logs.setup("warn", "json", [DescriptorSink(2)])

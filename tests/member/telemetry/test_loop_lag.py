@@ -9,7 +9,7 @@ from pyetcd.metrics import Registry
 from tests.support.clock import Clock
 
 
-def test_what_a_timer_is_overdue_is_observed(capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_delay_of_a_timer_is_observed(capfd: pytest.CaptureFixture[str]) -> None:
     clock = Clock()
     histogram = Registry().histogram("lag", "Lag.", (0.01, 1))
     lag = LoopLag(clock, histogram)  # type: ignore[arg-type]

@@ -54,7 +54,7 @@ def told(captured: pytest.CaptureFixture[str], message: str) -> list[dict[str, o
     return [line for line in lines if line["msg"] == message]
 
 
-def test_a_slow_entry_is_told_with_its_request(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_slow_entry_is_logged_with_its_request(capfd: pytest.CaptureFixture[str]) -> None:
     times = times_of(Clock(), 0.1)
     times.slow_apply(0.25, PUT, REQUEST, entry(REQUEST, 7), Answer(300, (b"abc",)), None, None)
     (line,) = told(capfd, "apply request took too long")
@@ -75,7 +75,7 @@ def test_an_entry_whose_header_is_too_long_to_read_is_told_without_its_id(
     assert line["request"] == 'header:<ID:0 > put:<key:"k" value_size:1>'
 
 
-def test_reads_are_counted_and_slow_ones_told(capfd: pytest.CaptureFixture[str]) -> None:
+def test_reads_are_counted_and_slow_ones_logged(capfd: pytest.CaptureFixture[str]) -> None:
     clock = Clock(100.0)
     times = times_of(clock, 0.5)
     clock.now = 102.0
@@ -106,7 +106,7 @@ def test_reads_are_counted_and_slow_ones_told(capfd: pytest.CaptureFixture[str])
     assert (slow[1]["response"], slow[1]["error"]) == ("", "no leader")
 
 
-def test_what_has_gathered_is_counted_once_there_is_enough_of_it() -> None:
+def test_buffered_durations_are_observed_when_the_buffer_is_full() -> None:
     times = times_of(Clock(), 1.0)
     for _ in range(GATHERED_MAX - 1):
         times.ranged(0.1)

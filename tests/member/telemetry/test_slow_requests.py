@@ -66,7 +66,7 @@ def test_the_phases_of_a_write_add_up_to_all_of_its_time() -> None:
     assert log.of(7, 0.0, 101.6) == (0.0, 0.75, 0.45, 0.1), "nobody here waited for it"
 
 
-def test_what_a_follower_has_handed_to_the_leader_spends_the_way_there_in_raft() -> None:
+def test_forwarding_to_the_leader_counts_as_the_raft_phase() -> None:
     log = Log()
     log.propose(100.1)
     log.append(101.1, 9)
@@ -103,7 +103,7 @@ def test_the_longest_phase_is_named() -> None:
     assert Spent(0.4, 0.2, 0.3, 0.1).longest == "queue"
 
 
-def test_a_slow_write_is_told_in_etcds_form_with_its_phases(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_slow_write_is_reported_in_etcds_form_with_its_phases(capfd: pytest.CaptureFixture[str]) -> None:
     log = Log()
     log.propose(100.01)
     log.append(100.01, 5)

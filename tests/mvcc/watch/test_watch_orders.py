@@ -34,7 +34,7 @@ MOVES = {
 
 
 @pytest.mark.parametrize("first", [move for move in MOVES if move.startswith("watch")])
-def test_who_watches_hears_of_everything_whatever_comes_between(first: str) -> None:
+def test_a_watcher_gets_every_event_in_any_interleaving(first: str) -> None:
     with small_limits():
         for moves in product(MOVES, repeat=STEPS - 1):
             twin = Twin()

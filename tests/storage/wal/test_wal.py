@@ -248,7 +248,7 @@ def test_segments_follow_each_other_and_are_read_as_one_log(directory: str) -> N
     assert replay.hard_state == HardState(1, 5, 198)
 
 
-def test_a_full_segment_gives_back_what_it_reserved_in_vain(directory: str) -> None:
+def test_a_full_segment_releases_its_unused_preallocation(directory: str) -> None:
     wal = create(directory)
     wal.save(None, [entry(1, 1, b"x" * 9000)], True)
     wal.completed()
@@ -365,7 +365,7 @@ def test_a_log_is_created_inside_a_directory_that_is_there(directory: str, kind:
     assert replay.cut_at is None
 
 
-def test_files_made_ready_in_vain_are_removed_at_start(directory: str) -> None:
+def test_unused_preallocated_files_are_removed_at_start(directory: str) -> None:
     create(directory).close()
     for name in ("0.tmp", "ready-1.tmp"):
         (Path(directory) / name).write_bytes(b"records of a cut that was not finished")
@@ -521,7 +521,7 @@ class FullDisk(MemoryFiles):
         super().preallocate(fd, length)
 
 
-def test_a_full_disk_is_said_and_final() -> None:
+def test_a_full_disk_is_reported_and_final() -> None:
     files = FullDisk()
     wal = Wal.create(files, "/wal", METADATA, DirectAppender(files), segment_bytes=SMALL)
     files.full = True

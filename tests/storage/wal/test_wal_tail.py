@@ -163,7 +163,7 @@ def test_a_value_that_is_a_copy_of_a_log_proves_nothing() -> None:
         check_cut(made, made.disk(image), start, 1)
 
 
-def test_after_a_stop_in_good_order_nothing_is_a_torn_end() -> None:
+def test_after_a_clean_stop_no_damage_counts_as_a_torn_tail() -> None:
     """Not even what looks like one: a flip in a record of zeros, or a sector of them."""
     made = make([b"first", b"v" + bytes(2000)], states=False, closed=True)
     for at in range(made.starts[1] // SECTOR * SECTOR, made.end - SECTOR, SECTOR):
@@ -184,7 +184,7 @@ def test_a_length_changed_to_something_large_does_not_cut_the_log_short() -> Non
 
 
 @pytest.mark.parametrize("image", [b"", bytes(SIZE), bytes(SIZE) + b"x", b"garbage!" * 100, b"\xff" * SIZE])
-def test_a_segment_that_is_none_is_refused(image: bytes) -> None:
+def test_an_invalid_segment_is_refused(image: bytes) -> None:
     made = make([b"x"])
     assert check_refused(made.disk(image)).offset == 0
 

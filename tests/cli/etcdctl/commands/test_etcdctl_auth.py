@@ -177,7 +177,7 @@ def test_a_password_is_asked_for(both: Both, server: Scripted, typed: bytes, int
     assert asked[1] == asked[0]
 
 
-def test_a_cluster_is_locked_and_used_with_both(both: Both, tmp_path: Path) -> None:
+def test_auth_is_enabled_and_used_with_both_etcdctls(both: Both, tmp_path: Path) -> None:
     """The same lines, run by turns; what one sets up the other uses."""
     etcd = Etcd(tmp_path, bcrypt_cost=4)
     try:
@@ -229,7 +229,7 @@ NO_TEXT = "\udcff\udcfe"  # two bytes of the command line
     ],
     ids=lambda command: " ".join(command).encode("ascii", "backslashreplace").decode(),
 )
-def test_names_that_are_no_text_do_not_leave(both: Both, server: Scripted, command: list[str]) -> None:
+def test_names_that_are_not_utf8_are_not_sent(both: Both, server: Scripted, command: list[str]) -> None:
     ran = both.same(*command, f"--endpoints={server.endpoint}")
     assert ran.code
     assert b"grpc: error while marshaling: string field contains invalid UTF-8" in ran.err

@@ -138,7 +138,7 @@ def test_the_memory_of_data_is_told_and_all_is_cleaned_up_on_request(ctl: Etcdct
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_mistakes_are_told_alike(ctl: Etcdctl, both: Both, arguments: list[str], code: int) -> None:
+def test_mistakes_are_reported_alike(ctl: Etcdctl, both: Both, arguments: list[str], code: int) -> None:
     ctl("put", "taken", "already")
     here = [] if any("--endpoints" in argument for argument in arguments) else [f"--endpoints={ctl.endpoint}"]
     assert both.same("check", *arguments, *here).code == code
@@ -225,7 +225,7 @@ def test_memory_that_cannot_be_read_is_told_why(metrics: str, text: str, reason:
     assert str(why.value) == reason
 
 
-def test_metrics_that_cannot_be_fetched_are_told_of() -> None:
+def test_metrics_that_cannot_be_fetched_are_reported() -> None:
     with pytest.raises(Unknown) as why:
         memory_of("127.0.0.1:1", None)
     reason = "dial tcp 127.0.0.1:1: connect: connection refused"

@@ -33,7 +33,7 @@ def test_a_dead_endpoint_is_unhealthy_and_so_is_the_cluster(ctl: Etcdctl) -> Non
     ]
 
 
-def test_the_status_of_those_that_answer_is_shown_and_of_others_told(ctl: Etcdctl) -> None:
+def test_status_shows_the_live_endpoints_and_reports_the_dead_ones(ctl: Etcdctl) -> None:
     both = Etcdctl(f"{DEAD},{ctl.endpoint}")
     ran = beside_a_dead_endpoint(both, "endpoint", "status", "-w", "json")
     assert ran.code == 1
@@ -71,7 +71,7 @@ def test_members_are_listed_as_by_the_real_etcdctl(ctl: Etcdctl, real_ctl: Calla
     assert listed["members"][0]["ID"] == ctl("member", "list").text.split(",")[0]
 
 
-def test_refused_member_changes_are_told(ctl: Etcdctl) -> None:
+def test_refused_member_changes_are_reported(ctl: Etcdctl) -> None:
     assert ctl("member", "remove", "5").err == b"Error: etcdserver: member not found\n"
     assert ctl("member", "add", "x", "--peer-urls=bad").err == (
         b"Error: URL scheme must be http, https, unix, or unixs: bad\n"

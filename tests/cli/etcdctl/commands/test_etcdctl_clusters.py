@@ -158,7 +158,7 @@ def test_a_dead_endpoint_before_the_leaders_ends_the_search(stage: Stage) -> Non
 
 
 @every_format
-def test_a_downgrade_is_validated_and_called_off(stage: Stage, format: list[str]) -> None:
+def test_a_downgrade_is_validated_and_cancelled(stage: Stage, format: list[str]) -> None:
     stage.settled()
     for command in (["validate", "3.6"], ["cancel"]):
         stage.both.same("downgrade", *command, stage.at(stage.leader), *format)
@@ -267,7 +267,7 @@ def test_all_members_are_asked_in_the_order_of_the_list(
         stage.both.same("endpoint", command, everybody, *format, *hexadecimal)
 
 
-def test_health_is_told_as_it_becomes_known(stage: Stage) -> None:
+def test_health_is_reported_as_it_becomes_known(stage: Stage) -> None:
     """Members who answer at once come before one who is waited for; among them their order is chance."""
     dead_first = f"--endpoints={DEAD},127.0.0.1:{stage.leader.port}"
     for format in FORMATS:

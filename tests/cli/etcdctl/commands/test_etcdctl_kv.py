@@ -17,7 +17,7 @@ def fill(ctl: Etcdctl) -> None:
             client.put(key, value)
 
 
-def test_what_is_put_is_got(ctl: Etcdctl) -> None:
+def test_get_returns_what_put_has_written(ctl: Etcdctl) -> None:
     assert ctl("put", "foo", "bar").out == b"OK\n"
     assert ctl("get", "foo").out == b"foo\nbar\n"
     assert ctl("put", "foo", "baz", "--prev-kv").out == b"OK\nfoo\nbar\n"
@@ -63,7 +63,7 @@ def test_a_range_is_chosen_and_sorted_by_flags(ctl: Etcdctl, flags: list[str], k
     assert shown == "".join(f"{key}\n\n" for key in keys)
 
 
-def test_the_past_and_bounds_of_revisions_are_honoured(ctl: Etcdctl) -> None:
+def test_get_honours_past_revisions_and_revision_filters(ctl: Etcdctl) -> None:
     fill(ctl)
     now = json.loads(ctl("get", "a2", "-w", "json").out)
     changed = now["kvs"][0]["mod_revision"]
@@ -145,7 +145,7 @@ def test_a_bad_line_of_a_transaction_ends_it_with_code_3(ctl: Etcdctl, lines: by
     assert (ran.code, ran.out, ran.err.decode()) == (3, b"", f"Error: {error}\n")
 
 
-def test_errors_of_the_server_are_told_in_its_words(ctl: Etcdctl) -> None:
+def test_errors_of_the_server_are_reported_in_its_words(ctl: Etcdctl) -> None:
     ran = ctl("put", "", "v")
     assert (ran.code, ran.err) == (1, b"Error: etcdserver: key is not provided\n")
     ran = ctl("get", "a", "--rev=999999")
@@ -154,7 +154,7 @@ def test_errors_of_the_server_are_told_in_its_words(ctl: Etcdctl) -> None:
     assert ran.err == b"Error: etcdserver: duplicate key given in txn request\n"
 
 
-def test_compaction_forgets_and_says_so(ctl: Etcdctl) -> None:
+def test_compaction_discards_history_and_reports_it(ctl: Etcdctl) -> None:
     fill(ctl)
     revision = json.loads(ctl("get", "a2", "-w", "json").out)["header"]["revision"]
     assert ctl("compaction", str(revision), "--physical").text == f"compacted revision {revision}\n"

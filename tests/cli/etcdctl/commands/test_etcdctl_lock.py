@@ -119,7 +119,7 @@ def end(process: subprocess.Popen[bytes], number: int = signal.SIGTERM) -> tuple
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_both_end_alike(line: Line, arguments: list[str], code: int) -> None:
+def test_both_etcdctls_exit_alike(line: Line, arguments: list[str], code: int) -> None:
     real = line.run("real", *arguments)
     line.ctl("del", "", "--prefix")  # what an output that cannot be has left
     assert line.run("ours", *arguments) == real
@@ -134,7 +134,7 @@ def test_signals_that_etcdctl_ignores_fire_the_traps_of_its_program(line: Line, 
     assert (ran.code, ran.text.split()) == (0, [str(number) for number in numbers])
 
 
-def test_who_waits_for_a_lock_does_not_notice_those_signals(line: Line) -> None:
+def test_a_caller_that_waits_for_a_lock_does_not_notice_those_signals(line: Line) -> None:
     holder = line.open("ours", "lock", "l")
     line_of(holder)
     waiter = line.open("ours", "lock", "l", "echo", "mine")
@@ -173,7 +173,7 @@ def test_a_lock_is_handed_on_when_its_holder_is_told_to_stop(line: Line, names: 
 
 
 @pytest.mark.parametrize("name", ["real", "ours"])
-def test_who_waits_and_is_told_to_stop_leaves_the_line(line: Line, name: str) -> None:
+def test_a_waiter_that_is_signalled_leaves_the_queue(line: Line, name: str) -> None:
     holder = line.open("ours", "lock", "l")
     line_of(holder)
     waiter = line.open(name, "lock", "l")

@@ -170,5 +170,5 @@ def test_history_that_is_gone_ends_the_mirror(mirrors: Mirrors, both: Both) -> N
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
-def test_mistakes_are_told_alike(both: Both, arguments: list[str], code: int) -> None:
+def test_mistakes_are_reported_alike(both: Both, arguments: list[str], code: int) -> None:
     assert both.same("make-mirror", *arguments).code == code

@@ -161,7 +161,7 @@ def test_a_dash_stands_for_standard_output(stage: Stage, monkeypatch: pytest.Mon
     assert b"Error: expected sha256" in ran.err
 
 
-def test_what_is_done_is_told_in_etcdctls_log_lines(stage: Stage) -> None:
+def test_what_is_done_is_reported_in_etcdctls_log_lines(stage: Stage) -> None:
     stage.backups.blobs = [DATABASE, HASH]
     path = stage.directory / "saved"
     told = [json.loads(line) for line in stage.ours(path).err.splitlines()]
@@ -182,7 +182,7 @@ def test_what_is_done_is_told_in_etcdctls_log_lines(stage: Stage) -> None:
     ],
     ids=" ".join,
 )
-def test_mistakes_are_told_alike(both: Both, arguments: list[str]) -> None:
+def test_mistakes_are_reported_alike(both: Both, arguments: list[str]) -> None:
     assert both.same(*arguments).code in (5, 128)
 
 

@@ -52,7 +52,7 @@ def test_leases_in_json_have_their_headers_fields_beside_their_own(ctl: Etcdctl)
     assert ctl("lease", "revoke", lease).code == 0
 
 
-def test_a_missing_lease_is_told_in_each_commands_way(ctl: Etcdctl) -> None:
+def test_a_missing_lease_is_reported_in_each_commands_way(ctl: Etcdctl) -> None:
     ran = ctl("lease", "revoke", "77")
     assert (ran.code, ran.err) == (
         1,
@@ -77,7 +77,7 @@ def test_keep_alive_goes_on_until_the_lease_is_revoked(ctl: Etcdctl) -> None:
         stop(keeper)
 
 
-def test_a_watch_tells_what_happened_and_what_happens(ctl: Etcdctl) -> None:
+def test_a_watch_prints_past_and_live_events(ctl: Etcdctl) -> None:
     ctl("put", "w", "1")
     revision = json.loads(ctl("get", "w", "-w", "json").out)["header"]["revision"]
     watcher = ctl.open("watch", "w", f"--rev={revision}", "--prev-kv")

@@ -28,7 +28,7 @@ from tests.cli.etcdctl.ctl_runner import Etcdctl
         ("unixs:///abs/a.sock", "unix:/abs/a.sock", "a.sock", TLS_ALWAYS),
     ],
 )
-def test_an_endpoint_says_what_to_dial_and_as_whom(
+def test_an_endpoint_yields_its_address_and_server_name(
     endpoint: str, address: str, authority: str, tls: str
 ) -> None:
     target = Target(endpoint)
@@ -46,7 +46,7 @@ def test_an_endpoint_says_what_to_dial_and_as_whom(
         ("host:99999", "dial tcp: address 99999: invalid port"),
     ],
 )
-def test_what_is_no_address_fails_as_a_dial_does(endpoint: str, problem: str) -> None:
+def test_an_invalid_address_fails_as_a_dial_does(endpoint: str, problem: str) -> None:
     assert Target(endpoint).problem == problem
 
 
@@ -121,7 +121,7 @@ def dns(request: pytest.FixtureRequest) -> Iterator[Dns]:
     server.close()
 
 
-def test_endpoints_are_those_a_domain_names(dns: Dns) -> None:
+def test_endpoints_are_discovered_from_srv_records(dns: Dns) -> None:
     suffix = "_etcd-client._tcp.example."
     assert srv.endpoints("example", "", [dns.address]) == [
         f"http://first.{suffix}:2380",
@@ -131,7 +131,7 @@ def test_endpoints_are_those_a_domain_names(dns: Dns) -> None:
     assert blue == ["https://safe.one._etcd-client-ssl-blue._tcp.example.:2381"]
 
 
-def test_a_domain_that_names_none_is_told(dns: Dns) -> None:
+def test_a_domain_without_srv_records_is_reported(dns: Dns) -> None:
     with pytest.raises(Exit) as refused:
         srv.endpoints("nowhere", "", [dns.address])
     where = f"on {dns.address[0]}:{dns.address[1]}: no such host"

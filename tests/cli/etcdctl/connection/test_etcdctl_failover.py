@@ -118,7 +118,7 @@ def test_a_lock_is_kept_when_the_member_it_was_taken_at_falls_silent(cluster: Cl
         first.thaw()
 
 
-def test_a_watch_has_itself_named_anew_after_its_server_was_started_again(tmp_path: Path) -> None:
+def test_a_watch_authenticates_again_after_its_server_restarts(tmp_path: Path) -> None:
     """Simple tokens are gone with the process that gave them."""
     with Cluster(tmp_path, [OURS], bcrypt_cost=4) as cluster:
         member = cluster.members[0]

@@ -73,7 +73,7 @@ def test_renewals_come_every_third_of_the_ttl_and_a_silent_member_costs_one(monk
     assert thirds == pytest.approx([0, 1, 2, 3, 4, 5, 7, 8])
 
 
-def test_a_signal_at_any_call_of_the_wait_leaves_the_lease_fit_to_let_go(monkeypatch):
+def test_the_lease_can_be_released_after_a_signal_at_any_point_of_the_wait(monkeypatch):
     """Python may run a signal handler when a function begins, and after one has returned."""
     monkeypatch.setattr("pyetcd.cli.etcdctl.connection.keeper.SLICE_SECONDS", 1e-6)
     monkeypatch.setattr(Keeper, "run", lambda keeper: keeper._stopped.wait())
@@ -93,7 +93,7 @@ def test_a_signal_at_any_call_of_the_wait_leaves_the_lease_fit_to_let_go(monkeyp
         assert not lease._thread.is_alive()
 
 
-def test_letting_go_does_not_wait_for_a_keeper_that_is_logging_in(monkeypatch):
+def test_a_release_does_not_wait_for_a_keeper_that_is_logging_in(monkeypatch):
     logged_in = Event()
     monkeypatch.setattr(Keeper, "run", lambda keeper: logged_in.wait(HANG_SECONDS))
     lease = HeldLease(Mock(settings=Mock(dial_timeout=2.0)), TTL)

@@ -65,7 +65,7 @@ def test_a_write_is_never_sent_twice(serve) -> None:
     assert sum(len(handler.calls) for handler in handlers) == 3
 
 
-def test_what_a_proxy_says_of_its_own_loss_does_not_have_a_write_sent_again(serve) -> None:
+def test_a_write_is_not_retried_when_a_proxy_reports_a_lost_connection(serve) -> None:
     """Go's gRPC proxy passes on what grpc-go says of a connection that broke while it waited."""
     lost = 'connection error: desc = "error reading from server: EOF"'
     proxies = [Counting(grpc.StatusCode.UNAVAILABLE, lost) for _ in range(2)]
@@ -94,7 +94,7 @@ def test_one_silent_endpoint_is_asked_until_the_time_is_over() -> None:
     assert (ran.code, ran.err) == (1, b"Error: context deadline exceeded\n")
 
 
-def test_what_failed_is_told_in_a_log_line_as_clientv3_writes_it(serve) -> None:
+def test_what_failed_is_reported_in_a_log_line_as_clientv3_writes_it(serve) -> None:
     refusing = Counting(grpc.StatusCode.PERMISSION_DENIED, "etcdserver: permission denied")
     endpoint = serve(refusing)
     etcdctl = Etcdctl("")
@@ -180,7 +180,7 @@ def test_an_unknown_error_is_shown_as_grpc_shows_it(serve) -> None:
     assert Etcdctl(serve(refusing))("get", "a").err == b"Error: rpc error: code = Unknown desc = strange\n"
 
 
-def test_the_time_of_a_command_ends_its_tries(serve) -> None:
+def test_the_command_timeout_ends_the_retries(serve) -> None:
     refusing = Counting(grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
     ran = Etcdctl(serve(refusing))("get", "a", "--command-timeout=300ms")
     assert (ran.code, ran.err) == (1, b"Error: context deadline exceeded\n")

@@ -69,7 +69,7 @@ def key(server: Etcdctl, request: pytest.FixtureRequest) -> Iterator[Key]:
         yield Key(server, client, f"history/{request.node.name}")
 
 
-def test_a_keys_lives_are_shown_newest_first_as_differences(key: Key) -> None:
+def test_a_keys_generations_are_shown_newest_first_as_diffs(key: Key) -> None:
     created = key.put(b'{"replicas":1,"image":"a"}')
     changed = key.put(b'{"replicas":3,"image":"a"}')
     deleted = key.delete()
@@ -105,7 +105,7 @@ def test_a_key_that_is_deleted_has_a_history_too(key: Key) -> None:
     ]
 
 
-def test_a_key_that_never_was_has_none(key: Key) -> None:
+def test_a_key_that_never_existed_has_no_history(key: Key) -> None:
     assert [record for record in key.records() if "revision" in record] == []
 
 
@@ -144,7 +144,7 @@ def test_the_history_is_what_happened_as_far_as_it_is_kept(key: Key, seed: int) 
 
 
 @pytest.mark.parametrize("most", [1, 2, 3])
-def test_lives_without_number_are_found_a_few_at_a_time(
+def test_many_generations_are_fetched_in_small_batches(
     key: Key, monkeypatch: pytest.MonkeyPatch, capsysbinary: pytest.CaptureFixture[bytes], most: int
 ) -> None:
     monkeypatch.setattr(past, "DELETIONS_MAX", most)
@@ -154,7 +154,7 @@ def test_lives_without_number_are_found_a_few_at_a_time(
     assert [record["revision"] for record in records if "revision" in record] == happened[::-1]
 
 
-def test_of_a_value_that_is_all_that_is_kept_nothing_is_said_to_have_changed(key: Key) -> None:
+def test_the_only_retained_version_is_not_shown_as_a_change(key: Key) -> None:
     key.put(b"one")
     revision = key.put(b"two\nlines")
     key.compact(key.put(b"three"))
@@ -204,7 +204,7 @@ def test_a_server_that_falls_silent_is_not_waited_for_forever() -> None:
         (["a", "--rev=1"], "`--history` and `--rev` cannot be set at the same time, choose one"),
     ],
 )
-def test_what_does_not_go_with_a_history_is_told(ctl: Etcdctl, arguments: list[str], error: str) -> None:
+def test_flags_that_conflict_with_history_are_refused(ctl: Etcdctl, arguments: list[str], error: str) -> None:
     ran = ctl("get", "--history", *arguments)
     assert (ran.code, ran.err.decode()) == (128, f"Error: {error}\n")
 
@@ -217,12 +217,12 @@ def test_what_does_not_go_with_a_history_is_told(ctl: Etcdctl, arguments: list[s
         (["--decode=xml"], 'unknown decoding "xml"; the only one is k8s'),
     ],
 )
-def test_formats_that_have_no_history_are_told(ctl: Etcdctl, arguments: list[str], error: str) -> None:
+def test_formats_that_have_no_history_are_reported(ctl: Etcdctl, arguments: list[str], error: str) -> None:
     ran = ctl("get", "a", "--history", *arguments)
     assert (ran.code, ran.err.decode()) == (4, f"Error: {error}\n")
 
 
-def test_lines_far_apart_are_shown_with_what_is_around_them() -> None:
+def test_distant_changes_are_shown_with_context_lines() -> None:
     old = [f"line {at}" for at in range(100)]
     new = [*old[:20], "new", *old[21:80], *old[82:]]
     shown = list(change("\n".join(old).encode(), "\n".join(new).encode(), PLAIN))
@@ -250,7 +250,7 @@ def test_a_newline_at_the_end_is_seen() -> None:
     assert list(change(b"a", b"a\n", PLAIN)) == [" a", "+"]
 
 
-def test_nothing_can_be_told_to_a_terminal() -> None:
+def test_terminal_control_characters_are_escaped() -> None:
     escapes = "a\x1b[2J\r\x9b31m\u202eb\tc"
     assert list(plain(escapes.encode(), PLAIN)) == [
         " 00000000  61 1b 5b 32 4a 0d c2 9b 33 31 6d e2 80 ae 62 09  a.[2J...31m...b.",
@@ -260,7 +260,7 @@ def test_nothing_can_be_told_to_a_terminal() -> None:
     assert list(plain(b'["\xe2\x80\xae\\ud800"]', PLAIN)) == [" [", '   "\\u202e\\ud800"', " ]"]
 
 
-def test_bytes_are_dumped_and_not_without_end() -> None:
+def test_the_dump_of_a_binary_value_is_bounded() -> None:
     old, new = os.urandom(100_000), os.urandom(100_000)
     shown = list(change(b"\0" + old, b"\0" + new, PLAIN))
     assert len(shown) == 65

@@ -35,7 +35,7 @@ def test_a_get_shows_objects_in_each_format_that_can(ctl: Etcdctl) -> None:
     assert ctl("get", "nothing", "--decode=k8s").text == ""
 
 
-def test_keys_and_values_that_are_no_text_are_written_so_that_they_are(ctl: Etcdctl) -> None:
+def test_binary_keys_and_values_are_printed_as_text(ctl: Etcdctl) -> None:
     ctl("put", "a\nkind: Pod", stdin=b"\xff\x1b[31m")
     ran = ctl("get", "a", "--prefix", "--decode=k8s")
     assert ran.text == '# "a\\nkind: Pod"\n# not an object of Kubernetes\nbase64: /xtbMzFt\n'

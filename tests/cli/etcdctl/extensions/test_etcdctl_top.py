@@ -102,7 +102,7 @@ def test_what_is_not_known_yet_is_a_dash() -> None:
     assert shown[7] == "-     two:2379  waiting for an answer"
 
 
-def test_alarms_and_the_want_of_a_leader_stand_out() -> None:
+def test_alarms_and_a_missing_leader_stand_out() -> None:
     alarm = "memberID:161 alarm:NOSPACE "
     in_go = alarm.replace(" ", "  ")  # some builds print two spaces
     shown = view_of([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[in_go])], None, "t")
@@ -185,7 +185,7 @@ def test_a_connection_shows_its_user_and_the_prefix_of_its_heavier_direction() -
     ]
 
 
-def test_certificates_near_their_end_stand_out() -> None:
+def test_certificates_near_expiry_stand_out() -> None:
     def ends(**days: float) -> str:
         series = 'pyetcd_certificate_expiry_timestamp_seconds{{of="{}"}} {}\n'
         return "".join(series.format(of.replace("_", "-"), 86400 * left) for of, left in days.items())
@@ -261,7 +261,7 @@ def test_the_hottest_prefixes_are_found_in_bounded_memory() -> None:
         assert true[prefix] / 40_000 <= rates[prefix] / total * 1.0001 <= true[prefix] / 40_000 + 2 / CAPACITY
 
 
-def test_rates_are_those_of_now_and_fade() -> None:
+def test_rates_are_current_and_decay() -> None:
     hot = HotPrefixes(1, 0.0)
     for tick in range(100):  # ten a second
         hot.count([b"a/"])
@@ -341,7 +341,7 @@ def test_endpoints_that_do_not_answer_are_shown_beside_the_others(server: Etcdct
         (["--depth=0"], 128, "--depth must not be less than 1"),
     ],
 )
-def test_mistakes_are_told(arguments: list[str], code: int, error: str) -> None:
+def test_mistakes_are_reported(arguments: list[str], code: int, error: str) -> None:
     ran = Etcdctl("127.0.0.1:1")("top", *arguments)
     assert (ran.code, ran.err.decode()) == (code, f"Error: {error}\n")
 
@@ -414,7 +414,7 @@ def terminal(server: Etcdctl) -> Iterator[Terminal]:
 
 
 @pytest.mark.parametrize("leave", ["q", "ctrl-c", "sigterm"])
-def test_however_it_ends_the_terminal_is_given_back(terminal: Terminal, leave: str) -> None:
+def test_the_terminal_is_restored_on_every_kind_of_exit(terminal: Terminal, leave: str) -> None:
     terminal.wait_for(b"\x1b[?1049h")  # the other screen
     terminal.wait_for(b"endpoints answer")
     assert not terminal.is_as_before()
@@ -466,7 +466,7 @@ def test_it_ends_at_once_while_nobody_answers() -> None:
         made.close()
 
 
-def test_users_see_what_they_may(tmp_path: Path) -> None:
+def test_users_see_only_what_their_permissions_allow(tmp_path: Path) -> None:
     member = Etcd(tmp_path, bcrypt_cost=4)
     try:
         plain = Etcdctl(f"127.0.0.1:{member.port}")

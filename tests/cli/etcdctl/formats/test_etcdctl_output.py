@@ -189,7 +189,7 @@ def test_added_members_are_announced(out: Capture) -> None:
 @pytest.mark.parametrize(
     ("what", "said"), [("remove", "removed from"), ("update", "updated in"), ("promote", "promoted in")]
 )
-def test_changed_members_are_told(out: Capture, what: str, said: str) -> None:
+def test_changed_members_are_reported(out: Capture, what: str, said: str) -> None:
     answer = Message("etcdserverpb.MemberRemoveResponse", header=HEADER, members=[MEMBER])
     SimplePrinter("simple", False).member_change(what, 255, answer)
     assert out.text() == f"Member               ff {said} cluster 992e99d3324d8279\n"

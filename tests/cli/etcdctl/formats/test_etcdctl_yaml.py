@@ -59,7 +59,7 @@ ANSWERS: list[Callable[[Printer], None]] = [
 
 @pytest.mark.parametrize("hexadecimal", [False, True])
 @pytest.mark.parametrize("show", ANSWERS)
-def test_every_answer_is_the_one_of_json(
+def test_yaml_output_equals_json_output_for_every_response(
     capsysbinary: pytest.CaptureFixture[bytes], show: Callable[[Printer], None], hexadecimal: bool
 ) -> None:
     show(JsonPrinter("json", hexadecimal))

@@ -142,7 +142,7 @@ def go_bbolt() -> Tool:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kind", ["of etcd", "of ours", "of bbolt", "without freelist"])
-def test_the_same_lines_end_and_print_the_same(
+def test_the_same_command_lines_give_the_same_exit_code_and_output(
     utl: Utl, made: Made, go_bbolt: Tool, tmp_path: Path, kind: str
 ) -> None:
     database = tmp_path / "x.db"
@@ -263,7 +263,7 @@ def test_a_member_opens_what_surgery_has_left_beside_stale_checksums(
     assert sum(map(len, content(database).values())) in (had - 1, had)
 
 
-def test_damage_is_told_of_and_passed_over(utl: Utl, made: Made, tmp_path: Path) -> None:
+def test_damage_is_reported_and_passed_over(utl: Utl, made: Made, tmp_path: Path) -> None:
     database = tmp_path / "x.db"
     made.without_hash(database)
     told = utl("bbolt", "pages", "x.db").out.splitlines()

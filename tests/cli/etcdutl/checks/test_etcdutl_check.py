@@ -124,7 +124,7 @@ def test_without_checksums_structure_shows_every_page_that_is_broken(utl: Utl, m
     assert any("not a page of type 0x77" in problem for problem in found(utl)), found(utl)
 
 
-def test_one_meta_page_is_enough_and_the_other_is_told_of(utl: Utl, member: Path) -> None:
+def test_one_meta_page_is_enough_and_the_other_is_reported(utl: Utl, member: Path) -> None:
     database = member / "snap/db"
     data = database.read_bytes()
     newest = max((0, PAGE), key=lambda at: int.from_bytes(data[at + 16 + 48 : at + 16 + 56], "little"))
@@ -225,7 +225,7 @@ def test_a_directory_whose_log_a_leader_has_doubted_is_not_sound(utl: Utl, membe
     assert found(utl) == ["data/member/doubted: because"]
 
 
-def test_keys_of_leases_that_are_gone_are_told_of(utl: Utl, member: Path) -> None:
+def test_keys_of_leases_that_are_gone_are_reported(utl: Utl, member: Path) -> None:
     rewritten(member, lambda rows: rows[schema.LEASE].clear())
     assert found(utl) == []
     assert any("1 keys are attached to 1 leases that do not exist" in each for each in found(utl, "warning"))
@@ -285,7 +285,7 @@ def test_a_lock_is_waited_for(utl: Utl, member: Path) -> None:
     assert utl("check", "--data-dir=data").code == 0
 
 
-def test_what_is_no_data_directory_is_refused(utl: Utl) -> None:
+def test_an_invalid_data_directory_is_refused(utl: Utl) -> None:
     ran = utl("check", "--data-dir=nowhere")
     assert (ran.code, ran.err) == (1, "Error: stat nowhere/member/snap: no such file or directory\n")
     assert utl("check", "--data-dir=nowhere", "-w", "table").code == 4
