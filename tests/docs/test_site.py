@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import os
 import re
 import subprocess
@@ -120,9 +121,10 @@ def test_flags_that_pages_name_exist() -> None:
 def test_metrics_that_pages_name_exist() -> None:
     known = set(table("Metrics"))
     for page in PAGES:
-        for name in re.findall(r"\b((?:etcd|pyetcd|process)_[a-z0-9_]+)\b", page.read_text()):
+        for name in re.findall(r"\b((?:etcd|pyetcd|process)_[a-z0-9_]+\*?)", page.read_text()):
             shown = re.sub(r"_(bucket|sum|count)$", "", name)
-            assert {name, shown} & known or name in FIXTURES, f"{page.relative_to(ROOT)}: {name}"
+            exists = shown in known or fnmatch.filter(known, name)
+            assert exists or name in FIXTURES, f"{page.relative_to(ROOT)}: {name}"
 
 
 FIXTURES = {
