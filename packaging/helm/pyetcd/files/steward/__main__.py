@@ -1,4 +1,4 @@
-"""The steward: process 1 of a member's pod. It runs the command in its arguments, which is etcd.
+"""The steward: a member's parent process. It runs the command in its arguments, which is etcd.
 
 Helm, kubectl and Argo CD all end up starting and stopping pods, so that is where the quorum is protected:
 
@@ -27,6 +27,7 @@ from stopping import Departure
 
 IDLE_SECONDS = 5.0
 LOOK_SECONDS = 1.0
+STOP_SECONDS = 30.0  # for the member's own shutdown
 FILES_SECONDS = 0.2  # the member itself needs more than a second to miss its files
 
 
@@ -72,7 +73,7 @@ def attend(member: subprocess.Popen[bytes], told_to_stop: threading.Event) -> No
         time.sleep(LOOK_SECONDS)
     member.terminate()
     with suppress(subprocess.TimeoutExpired):
-        member.wait(kubernetes.STOP_SECONDS)
+        member.wait(STOP_SECONDS)
     member.kill()
 
 

@@ -17,14 +17,13 @@ SET = POD.rpartition("-")[0]
 NAMESPACE = os.environ["STEWARD_NAMESPACE"]
 ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 ANSWER_SECONDS = 10.0
-STOP_SECONDS = 30.0  # of a pod's grace period, for the member's own shutdown
 
 _CORE = f"/api/v1/namespaces/{NAMESPACE}"
 _RECORD = f"{_CORE}/configmaps/{SET}-founding"
 
 
 class Gone(OSError):
-    """The object or the right to it is missing, as after `helm uninstall`."""
+    """Kubernetes says that the object does not exist, as after `helm uninstall`."""
 
 
 class StatefulSet(NamedTuple):
@@ -111,6 +110,14 @@ def _ask(method: str, path: str, body: object = None) -> Any:
         connection.request(method, path, None if body is None else json.dumps(body), headers)
         answer = connection.getresponse()
         if answer.status >= 300:
-            failure = Gone if answer.status in (401, 403, 404) else OSError
+            failure = Gone if answer.status == 404 and _names_object(answer.read(), path) else OSError
             raise failure(f"Kubernetes answers {method} {path} with {answer.status} {answer.reason}")
         return json.load(answer)
+
+
+def _names_object(status: bytes, path: str) -> bool:
+    """Whether a 404 is about the object itself. A proxy or a starting server may not know the route."""
+    try:
+        return path.endswith("/" + json.loads(status)["details"]["name"])
+    except (ValueError, LookupError, TypeError):
+        return False

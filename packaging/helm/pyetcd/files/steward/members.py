@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import socket
 import ssl
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +26,23 @@ def urls_of(pods: Iterable[str]) -> dict[str, str]:
 def is_ready() -> bool:
     """Whether this pod's member is part of a quorum."""
     return _get(os.environ["STEWARD_PROBE_URL"], "/readyz") is not None
+
+
+def has_lost_name() -> bool:
+    """Whether DNS says that this pod's name is unknown or another pod's. No answer says neither."""
+    host = urlsplit(os.environ["STEWARD_ENDPOINT"]).hostname
+    try:
+        own = _addresses(POD)  # the kubelet has put it in /etc/hosts
+    except OSError:
+        return False
+    try:
+        return own.isdisjoint(_addresses(f"{host}."))  # the dot bypasses that file
+    except OSError as error:
+        return error.errno == socket.EAI_NONAME
+
+
+def _addresses(host: str) -> set[object]:
+    return {address[0] for *_, address in socket.getaddrinfo(host, None)}
 
 
 def listed_at(url: str) -> list[Member]:

@@ -1,4 +1,8 @@
-"""Decides when a member stops, once its pod has been told to."""
+"""Decides when a member stops, once its pod has been told to.
+
+An error from Kubernetes' API permits nothing: a restarting server refuses valid tokens too. But a pod that
+was deleted by force, or with its account, never gets an answer again. It learns from DNS that it is gone.
+"""
 
 import os
 import time
@@ -6,42 +10,54 @@ import time
 import kubernetes
 import members
 import rules
-from kubernetes import POD, STOP_SECONDS
+from kubernetes import POD
 from log import logging_failure, say
 
 # Deadlines order the pods, and have whole seconds. Several looks also outlast a change that is under way.
 CLEAR_LOOKS = 3
+NAMELESS_SECONDS = 30.0  # outlasts what DNS has cached from before the pod's start
+LAST_SECONDS = 10.0  # of the grace period, for the member's own shutdown
+CAN_WAIT = os.environ.get("STEWARD_CAN_WAIT") != "false"
 
 
 class Departure:
     def __init__(self) -> None:
         self._clear_looks = 0
-        self._has_waited = False
-        self._informed_at = time.monotonic()
+        self._existed_at = time.monotonic()
 
     def is_due(self) -> bool:
         """Take one look. Call it about once a second."""
         with logging_failure("find out whether the quorum needs this member"):
-            self._clear_looks = 0 if self._is_needed() else self._clear_looks + 1
-            self._informed_at = time.monotonic()
+            self._clear_looks = 0 if _is_needed() else self._clear_looks + 1
+            self._existed_at = time.monotonic()
             return self._clear_looks >= CLEAR_LOOKS
-        # Without Kubernetes, only a member that was needed and still serves goes on waiting.
-        if self._has_waited and members.is_ready():
-            self._informed_at = time.monotonic()
         self._clear_looks = 0
-        return time.monotonic() - self._informed_at > STOP_SECONDS
+        if not CAN_WAIT:  # the kubelet is about to kill the member
+            return True
+        if not members.has_lost_name():
+            self._existed_at = time.monotonic()
+        elif time.monotonic() - self._existed_at > NAMELESS_SECONDS:
+            say("stopping, because the pod's name is gone from DNS, so no peer can find its member")
+            return True
+        _say_why("Kubernetes does not tell whether the quorum needs it", "--force")
+        return False
 
-    def _is_needed(self) -> bool:
-        view = _protected_view()
-        if view is None or not (reason := _reason_to_stay(view)):
-            return False
-        self._has_waited = True
-        say(f"{POD} does not stop yet: {reason}. To stop it anyway: kubectl delete pod {POD} --now")
-        if POD in view.answering and (name := rules.next_to_update(view)):
-            with logging_failure(f"update {name}"):
-                kubernetes.delete_pod(name, view.pods[name].uid)
-                say(f"updating {name} first, because it is down", "info")
-        return True
+
+def _is_needed() -> bool:
+    view = _protected_view()
+    if view is None or not (reason := _reason_to_stay(view)):
+        return False
+    _say_why(reason, "--now")
+    if POD in view.answering and (name := rules.next_to_update(view)):
+        with logging_failure(f"update {name}"):
+            kubernetes.delete_pod(name, view.pods[name].uid)
+            say(f"updating {name} first, because it is down", "info")
+    return True
+
+
+def _say_why(reason: str, flag: str) -> None:
+    command = f"kubectl delete pod {POD} {flag} --namespace {kubernetes.NAMESPACE}"
+    say(f"{POD} does not stop yet: {reason}. To stop it anyway: {command}")
 
 
 def _reason_to_stay(view: rules.View) -> str:
@@ -58,12 +74,12 @@ def _protected_view() -> rules.View | None:
             return None
         pods = kubernetes.pods(owner)
     except kubernetes.Gone as error:
-        say(f"stopping without regard to the quorum, because the release seems to be gone: {error}")
+        say(f"stopping without regard to the quorum, because the release is gone: {error}")
         return None
     own = pods.get(POD)
     if own is None or own.uid != os.environ["STEWARD_POD_UID"]:  # it was deleted by force, or uninstalled
         return None
     # Without a deadline, a probe has failed or the node shuts down.
-    if own.deadline is None or own.deadline - time.time() < STOP_SECONDS:
+    if own.deadline is None or own.deadline - time.time() < LAST_SECONDS:
         return None
     return members.view(owner.replicas, pods)
