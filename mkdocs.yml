@@ -66,6 +66,7 @@ nav:
       - Monitoring: operations/monitoring.md
       - Inspecting a cluster: operations/data.md
       - Kubernetes: operations/kubernetes.md
+      - kubeadm: operations/kubeadm.md
       - Tuning and systemd: operations/tuning.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md
