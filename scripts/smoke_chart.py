@@ -30,7 +30,7 @@ class Members:
         objects = [each for each in yaml.safe_load_all(rendered) if each]
         (pods,) = (each for each in objects if each["kind"] == "StatefulSet")
         self.names = [f"{pods['metadata']['name']}-{at}" for at in range(pods["spec"]["replicas"])]
-        (self._container,) = pods["spec"]["template"]["spec"]["containers"]
+        self._container = pods["spec"]["template"]["spec"]["containers"][0]
         self._maps = {
             each["metadata"]["name"]: each.get("data") for each in objects if each["kind"] == "ConfigMap"
         }

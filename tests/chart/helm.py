@@ -28,6 +28,7 @@ EVERYTHING: Object = {
     "auth": {"enabled": True, "secret": "root"},
     "archive": {"enabled": True, "claim": "archive", "keySecret": "archive", "credentialsSecret": "bucket"},
     "backup": {"enabled": True, "claim": "backups"},
+    "networkPolicy": {"enabled": True},
     "serviceMonitor": {"enabled": True},
     "prometheusRule": {"enabled": True},
 }
@@ -51,7 +52,6 @@ def run_tool(name: str, *arguments: str | Path, text: str = "", kubeconfig: Path
         capture_output=True,
         text=True,
         timeout=SECONDS,
-        start_new_session=True,  # Linux shares the processors among sessions, and each pod has its own
     )
     if done.returncode:
         raise Refused(done.stderr or done.stdout)

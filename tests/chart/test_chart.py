@@ -74,8 +74,8 @@ def test_a_member_is_etcd_with_the_autopilot_and_only_flags_that_exist(
     assert {name for name in names if name.startswith("ETCD_")} - {flag.variable for flag in FLAGS} == set()
 
 
-@pytest.mark.parametrize(("replicas", "quorum"), [(1, None), (2, None), (4, 3), (11, 6)])
-def test_any_number_of_replicas_has_its_members_and_the_same_pods(
+@pytest.mark.parametrize(("replicas", "quorum"), [(2, None), (4, 3), (11, 6)])
+def test_two_or_more_replicas_have_their_members_and_the_same_pods(
     everything: Mapping[str, Object], replicas: int, quorum: int | None
 ) -> None:
     objects = render(EVERYTHING | {"replicas": replicas})
@@ -94,11 +94,72 @@ def test_only_the_steward_or_the_user_lets_members_found(given: str, expected: t
     assert (data["ETCD_INITIAL_CLUSTER_STATE"], data["STEWARD_MAY_FOUND"]) == expected
 
 
-def test_the_protection_is_on_unless_it_is_turned_off_and_that_restarts_nobody() -> None:
-    lacking, off = render({"protectQuorum": None, "rbac": None}), render({"protectQuorum": False})
-    assert lacking == render({}), "as with the values of an earlier chart"
-    assert off["StatefulSet/store"]["metadata"]["annotations"] == {"pyetcd/protect-quorum": "false"}
-    assert member_pod(off) == member_pod(lacking)
+def test_values_that_an_earlier_chart_lacked_have_their_defaults() -> None:
+    names = ("protectQuorum", "rbac", "steward", "sweeper", "networkPolicy", "livenessProbe")
+    lacking = render(dict.fromkeys(names) | {"podDisruptionBudget": {"unhealthyPodEvictionPolicy": None}})
+    assert lacking == render({}), "as with --reuse-values"
+    assert lacking["PodDisruptionBudget/store"]["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+
+
+@pytest.mark.parametrize(
+    ("values", "seconds", "has_sweeper"),
+    [
+        ({}, 30 * 86400, True),
+        ({"sweeper": {"enabled": False}}, 30 * 86400, False),
+        ({"terminationGracePeriodSeconds": 7000000, "replicas": 1}, 7000000, True),
+        ({"replicas": 1}, 30, False),
+        ({"protectQuorum": False}, 30, False),
+        ({"steward": {"enabled": False}}, 30, False),
+    ],
+)
+def test_only_a_pod_that_may_have_to_wait_ends_unlike_others(
+    values: Object, seconds: int, has_sweeper: bool
+) -> None:
+    spec = member_pod(render(values))["spec"]
+    assert spec["terminationGracePeriodSeconds"] == seconds
+    assert (spec["containers"][-1]["name"] == "sweeper") == has_sweeper
+    assert spec.get("shareProcessNamespace", False) == has_sweeper
+
+
+def test_without_the_steward_there_is_no_token_and_no_role() -> None:
+    objects = render(EVERYTHING | {"steward": {"enabled": False}})
+    spec = member_pod(objects)["spec"]
+    (container,) = spec["containers"]
+    assert container["command"] == ["etcd"]
+    assert spec["automountServiceAccountToken"] is False
+    assert "steward" not in json.dumps(objects).lower()
+    mounted = {each["name"] for each in container["volumeMounts"]}
+    assert mounted == {"data", *(each["name"] for each in spec["volumes"])}
+
+
+def test_a_probe_can_be_adjusted_replaced_or_left_out() -> None:
+    values = {
+        "readinessProbe": {"periodSeconds": 20, "httpGet": {"path": "/health"}},
+        "livenessProbe": {"tcpSocket": {"port": "peer"}, "enabled": True},
+        "startupProbe": {"enabled": False},
+    }
+    container = member_pod(render(values))["spec"]["containers"][0]
+    asked = {"path": "/health", "port": "metrics"}
+    assert container["readinessProbe"] == {"httpGet": asked, "periodSeconds": 20, "timeoutSeconds": 5}
+    assert container["livenessProbe"].keys() & {"tcpSocket", "httpGet", "enabled"} == {"tcpSocket"}
+    assert "startupProbe" not in container
+
+
+def test_the_network_policy_admits_only_members_as_peers_and_always_the_jobs_as_clients() -> None:
+    shop = {"podSelector": {"matchLabels": {"app": "shop"}}}
+    objects = render(EVERYTHING | {"networkPolicy": {"enabled": True, "clientsFrom": [shop]}})
+    policy = objects["NetworkPolicy/store"]["spec"]
+    members = objects["StatefulSet/store"]["spec"]["selector"]
+    peers, clients, metrics = policy["ingress"]
+    assert policy["podSelector"] == members
+    assert peers == {"ports": [{"port": 2380}], "from": [{"podSelector": members}]}
+    assert metrics == {"ports": [{"port": 2381}]}
+    ours, given = clients["from"]
+    assert given == shop
+    (names,) = ours["podSelector"]["matchExpressions"]
+    for pod in (member_pod(objects), *job_pods(objects)):
+        assert selects(ours["podSelector"]["matchLabels"], pod)
+        assert pod["metadata"]["labels"][names["key"]] in names["values"]
 
 
 def test_on_openshift_no_pod_names_a_user_or_a_group() -> None:
@@ -279,6 +340,9 @@ def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() 
         ({"replicas": 0}, "replicas"),
         ({"replicas": 2.5}, "replicas"),
         ({"replicaCount": 3}, "replicaCount"),
+        ({"terminationGracePeriodSeconds": 0}, "terminationGracePeriodSeconds"),
+        ({"livenessProbe": {"period": 5}}, "period"),
+        ({"readinessProbe": {"enabled": False}}, "readinessProbe.enabled"),
         ({"fullnameOverride": "my.store"}, "fullnameOverride"),
         ({"environment": {"ETCD_NAME": "same"}}, "ETCD_NAME"),
         ({"environment": {"ETCD_CONFIG_FILE": "/etc/etcd.yml"}}, "ETCD_CONFIG_FILE"),

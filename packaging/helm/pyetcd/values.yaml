@@ -12,6 +12,15 @@ clusterDomain: cluster.local
 replicas: 3  # the number of members
 # A pod stops only when the quorum can spare it. Turn this off to repair a cluster that is down.
 protectQuorum: true
+# How long a pod may wait for that. By default 30 days, but 30 seconds with one replica or without the protection.
+terminationGracePeriodSeconds: null
+# The steward runs each member, and asks Kubernetes' API. Without it the StatefulSet is plain, with no token or Role.
+steward:
+  enabled: true
+# A small container that ends a deleted pod once its member has stopped. It makes the containers share their processes.
+sweeper:
+  enabled: true
+  resources: {}  # by default 50m of CPU and 32Mi
 # By default a release founds one cluster, and later pods only join it. `new` or `existing` is passed to etcd instead.
 initialClusterState: ""
 token: pyetcd  # --initial-cluster-token
@@ -69,6 +78,11 @@ resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 2Gi}
 
+# Fields that replace those in templates/_probes.tpl, such as {periodSeconds: 20}, or {enabled: false}.
+startupProbe: {}
+livenessProbe: {}
+readinessProbe: {}  # cannot be disabled, because rollouts and evictions rely on it
+
 persistence:
   storageClass: ""
   size: 8Gi
@@ -110,6 +124,13 @@ service:
 # Evictions must leave a quorum. With fewer than three members there is no budget, because it would block every drain.
 podDisruptionBudget:
   enabled: true
+  unhealthyPodEvictionPolicy: AlwaysAllow  # "" before Kubernetes 1.26
+
+# Lets only members reach the peer port. The lists are a NetworkPolicy's `from`, and an empty one admits everybody.
+networkPolicy:
+  enabled: false
+  clientsFrom: []  # such as [{podSelector: {matchLabels: {app: shop}}}]; members and jobs are always admitted
+  metricsFrom: []
 
 # For the Prometheus operator. The alert rules need the ServiceMonitor.
 serviceMonitor:

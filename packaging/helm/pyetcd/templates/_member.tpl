@@ -13,9 +13,13 @@ ETCD_LISTEN_PEER_URLS: {{ $peer }}://0.0.0.0:2380
 ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:2381
 ETCD_ADVERTISE_CLIENT_URLS: {{ $client }}://$(ETCD_NAME).{{ $domain }}:2379
 ETCD_INITIAL_ADVERTISE_PEER_URLS: {{ $peer }}://$(ETCD_NAME).{{ $domain }}:2380
+
+{{- if include "pyetcd.hasSteward" . }}
 STEWARD_ENDPOINT: {{ $client }}://$(ETCD_NAME).{{ $domain }}:2379
 STEWARD_PROBE_URL: http://127.0.0.1:2381
 STEWARD_NAMESPACE: {{ quote .Release.Namespace }}
+STEWARD_CAN_WAIT: {{ include "pyetcd.canWait" . | default "false" }}
+{{- end }}
 
 {{- if .Values.tls.client.enabled }}
 ETCD_CERT_FILE: /run/etcd/client/tls.crt
@@ -61,8 +65,10 @@ envFrom:
 env:
   - name: ETCD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  {{- if include "pyetcd.hasSteward" . }}
   - name: STEWARD_POD_UID
     valueFrom: {fieldRef: {fieldPath: metadata.uid}}
+  {{- end }}
   {{- $settings := include "pyetcd.settings" . | fromYaml }}
   {{- range $name, $value := .Values.environment }}
   {{- $_ := set $settings $name $value }}

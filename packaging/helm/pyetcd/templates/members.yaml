@@ -8,5 +8,9 @@ data:
   {{- /* A rollback to an earlier chart reads this. */}}
   REPLICAS: {{ int .Values.replicas | quote }}
   ETCD_INITIAL_CLUSTER: {{ include "pyetcd.initialCluster" . | quote }}
+  {{- if include "pyetcd.hasSteward" . }}
   ETCD_INITIAL_CLUSTER_STATE: {{ .Values.initialClusterState | default "existing" }}
   STEWARD_MAY_FOUND: {{ not .Values.initialClusterState | quote }}
+  {{- else }}
+  ETCD_INITIAL_CLUSTER_STATE: {{ .Values.initialClusterState | default (include "pyetcd.hasServed" . | empty | ternary "new" "existing") }}
+  {{- end }}

@@ -7,6 +7,9 @@ metadata:
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 spec:
   minAvailable: {{ add (div (int .Values.replicas) 2) 1 }}
+  {{- with dig "unhealthyPodEvictionPolicy" "AlwaysAllow" .Values.podDisruptionBudget }}
+  unhealthyPodEvictionPolicy: {{ . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "pyetcd.selector" . | nindent 6 }}
 {{- end }}

@@ -5,7 +5,6 @@
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-founding" $name) -}}
 {{- $recorded := dig "data" "served" "" $record -}}
 {{- $ready := dig "status" "readyReplicas" 0 $set -}}
-{{- $served := or $recorded $ready (and (not $record) (eq (get $before "ETCD_INITIAL_CLUSTER_STATE") "existing")) -}}
 
 {{- range dig "items" list (lookup "apps/v1" "StatefulSet" .Release.Namespace "") -}}
   {{- $selector := dig "spec" "selector" "matchLabels" dict . -}}
@@ -14,7 +13,7 @@
   {{- end -}}
 {{- end -}}
 
-{{- if $served -}}
+{{- if include "pyetcd.hasServed" . -}}
   {{- if and $before (not (hasSuffix (printf ".svc.%s:2380" .Values.clusterDomain) (get $before "ETCD_INITIAL_CLUSTER"))) -}}
     {{- fail "clusterDomain cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
   {{- end -}}
@@ -23,16 +22,20 @@
   {{- end -}}
 {{- end -}}
 
-{{- /* No steward protects the pods of an earlier chart, or those that cannot reach Kubernetes' API. */ -}}
+{{- /* No steward protects pods that have none, have no time to wait, or cannot reach Kubernetes' API. */ -}}
 {{- if and $ready (include "pyetcd.isOn" .Values.protectQuorum) -}}
   {{- $replicas := int $set.spec.replicas -}}
   {{- range $at := untilStep (int .Values.replicas) $replicas 1 -}}
+    {{- if not (include "pyetcd.hasSteward" $) -}}
+      {{- fail (printf "replicas cannot be lowered, because no steward would remove the member %s-%d. Remove the surplus members with etcdctl, then upgrade with protectQuorum=false." $name $at) -}}
+    {{- end -}}
     {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $at) -}}
     {{- if or (not $recorded) (and $pod (not (dig "metadata" "annotations" "checksum/steward" "" $pod))) -}}
       {{- fail (printf "replicas cannot be lowered yet, because no steward would remove the member %s-%d. First upgrade with replicas=%d, and let the pods reach Kubernetes' API." $name $at $replicas) -}}
     {{- end -}}
   {{- end -}}
-  {{- if and (not $record) (lt (int $ready) $replicas) -}}
-    {{- fail (printf "Only %d of %d pods are ready, and those of the earlier chart stop even if the quorum needs them. Repair the others first, or set protectQuorum=false." (int $ready) $replicas) -}}
+  {{- $canWait := and $record (gt (int $set.spec.template.spec.terminationGracePeriodSeconds) 30) -}}
+  {{- if and (not $canWait) (lt (int $ready) $replicas) -}}
+    {{- fail (printf "Only %d of %d pods are ready, and the running pods stop even if the quorum needs them. Repair the others first, or set protectQuorum=false." (int $ready) $replicas) -}}
   {{- end -}}
 {{- end -}}

@@ -1,3 +1,5 @@
+{{- $hasSteward := include "pyetcd.hasSteward" . -}}
+{{- $hasSweeper := and (include "pyetcd.canWait" .) (include "pyetcd.isOn" (.Values.sweeper).enabled) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,14 +17,25 @@ spec:
   template:
     metadata:
       labels: {{- merge (include "pyetcd.labels" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
-      {{- $steward := dict "checksum/steward" ((.Files.Glob "files/steward/*.py").AsConfig | sha256sum) }}
-      annotations: {{ merge $steward (default dict .Values.podAnnotations) | toJson }}
+      {{- $annotations := dict "kubectl.kubernetes.io/default-container" "etcd" }}
+      {{- if $hasSteward }}
+      {{- $_ := set $annotations "checksum/steward" ((.Files.Glob "files/steward/*.py").AsConfig | sha256sum) }}
+      {{- end }}
+      annotations: {{ merge $annotations (default dict .Values.podAnnotations) | toJson }}
     spec:
       {{- include "pyetcd.pod" . | nindent 6 }}
+      {{- if $hasSteward }}
       serviceAccountName: {{ .Values.serviceAccountName | default (printf "%s-steward" (include "pyetcd.name" .)) | quote }}
       automountServiceAccountToken: true
-      # The steward keeps a member running for up to 30 days if the quorum needs it. Any other stops within seconds.
-      terminationGracePeriodSeconds: 2592000
+      {{- else }}
+      {{- /* An upgrade that left the name out would keep the steward's account. */}}
+      serviceAccountName: {{ .Values.serviceAccountName | default "default" | quote }}
+      automountServiceAccountToken: false
+      {{- end }}
+      terminationGracePeriodSeconds: {{ include "pyetcd.graceSeconds" . }}
+      {{- if $hasSweeper }}
+      shareProcessNamespace: true
+      {{- end }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}
@@ -65,12 +78,15 @@ spec:
       containers:
         - name: etcd
           command:
+            {{- if $hasSteward }}
             - sh
             - -c
             - {{ .Files.Get "files/steward.sh" | toYaml | indent 12 | trim }}
             - steward
+            {{- end }}
             - etcd
           {{- include "pyetcd.member" . | nindent 10 }}
+            {{- if $hasSteward }}
             - {name: steward, mountPath: /run/etcd/steward, readOnly: true}
             {{- if .Values.tls.client.enabled }}
             - {name: steward-tls, mountPath: /run/etcd/steward-tls, readOnly: true}
@@ -78,29 +94,29 @@ spec:
             {{- if .Values.auth.enabled }}
             - {name: root-password, mountPath: /run/etcd/root, readOnly: true}
             {{- end }}
+            {{- end }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # A member that reads a large database, or waits for its turn to join, gets an hour.
-          startupProbe:
-            httpGet: {path: /livez, port: metrics}
-            periodSeconds: 2
-            timeoutSeconds: 5
-            failureThreshold: 1800
-            terminationGracePeriodSeconds: 30
-          readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          livenessProbe:
-            httpGet: {path: /livez, port: metrics}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-            terminationGracePeriodSeconds: 30
+          {{- include "pyetcd.probes" . | trim | nindent 10 }}
+        {{- if $hasSweeper }}
+        - name: sweeper
+          command:
+            - sh
+            - -c
+            - {{ .Files.Get "files/sweeper.sh" | toYaml | indent 12 | trim }}
+          {{- include "pyetcd.container" . | nindent 10 }}
+          env:
+            - name: SWEEPER_POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          {{- /* Equal requests and limits leave the pod's class of service to the member's resources. */}}
+          {{- $little := dict "cpu" "50m" "memory" "32Mi" }}
+          resources: {{ (.Values.sweeper).resources | default (dict "requests" $little "limits" $little) | toJson }}
+        {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        {{- if $hasSteward }}
         - {name: steward, configMap: {name: {{ include "pyetcd.name" . }}-steward}}
         {{- /* Only the removal of members needs the optional Secrets. */}}
         {{- if .Values.auth.enabled }}
@@ -115,6 +131,9 @@ spec:
           secret:
             secretName: {{ .Values.tls.client.jobSecret | default (include "pyetcd.clientSecret" .) | quote }}
             optional: true
+        {{- end }}
+        {{- end }}
+        {{- if .Values.tls.client.enabled }}
         - {name: client-tls, secret: {secretName: {{ include "pyetcd.clientSecret" . | quote }}}}
         {{- end }}
         {{- if .Values.tls.peer.enabled }}

@@ -1,4 +1,5 @@
 {{- /* The program that runs each member (files/steward), its record and its rights. */ -}}
+{{- if include "pyetcd.hasSteward" . -}}
 {{- $name := include "pyetcd.name" . -}}
 apiVersion: v1
 kind: ConfigMap
@@ -54,4 +55,5 @@ subjects:
   {{- range list (printf "%s-steward" $name) .Values.serviceAccountName | compact | uniq }}
   - {kind: ServiceAccount, name: {{ quote . }}, namespace: {{ quote $.Release.Namespace }}}
   {{- end }}
+{{- end }}
 {{- end }}

@@ -1,0 +1,33 @@
+{{/* A member's probes. The defaults are not in values.yaml, which `helm upgrade --reuse-values` does not read. */}}
+
+{{- define "pyetcd.defaultProbes" -}}
+# A member that reads a large database, or waits for its turn to join, gets an hour.
+startupProbe:
+  httpGet: {path: /livez, port: metrics}
+  periodSeconds: 2
+  timeoutSeconds: 5
+  failureThreshold: 1800
+  terminationGracePeriodSeconds: 30
+readinessProbe:
+  httpGet: {path: /readyz, port: metrics}
+  periodSeconds: 5
+  timeoutSeconds: 5
+livenessProbe:
+  httpGet: {path: /livez, port: metrics}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+  terminationGracePeriodSeconds: 30
+{{- end -}}
+
+{{- define "pyetcd.probes" -}}
+{{- range $name, $probe := include "pyetcd.defaultProbes" . | fromYaml }}
+{{- $given := get $.Values $name | default dict }}
+{{- if pick $given "exec" "grpc" "tcpSocket" }}
+{{- $_ := unset $probe "httpGet" }}
+{{- end }}
+{{- if include "pyetcd.isOn" $given.enabled }}
+{{ $name }}: {{ omit $given "enabled" | mergeOverwrite $probe | toJson }}
+{{- end }}
+{{- end }}
+{{- end -}}
