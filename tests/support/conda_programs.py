@@ -14,10 +14,15 @@ from tests.support.missing import missing
 
 PACKAGES = {
     "docker-compose": "docker-compose=5.5.1",
+    "coredns": "coredns=1.8.4",
     "helm": "kubernetes-helm=4.2.0",
     "kube-apiserver": "kubernetes-server=1.34.3",
     "kube-controller-manager": "kubernetes-server=1.34.3",
+    "kube-proxy": "kubernetes-server=1.34.3",
+    "kube-scheduler": "kubernetes-server=1.34.3",
+    "kubeadm": "kubernetes-server=1.34.3",
     "kubectl": "kubernetes-client=1.34.3",
+    "kubelet": "kubernetes-server=1.34.3",
     "weed": "seaweedfs=4.18",
 }
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests"
