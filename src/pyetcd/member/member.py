@@ -1,6 +1,6 @@
 """Builds a member from its parts, passes events between them, and starts and stops them.
 
-The `api` room reaches the parts through this class: `writes` to propose, `store`, `auth`, `cluster` and
+The `api` package reaches the parts through this class: `writes` to propose, `store`, `auth`, `cluster` and
 `alarms` to read, `leases` and `renewals`, `upkeep`, `reconfiguration`, `transfer` and `versions`. Only the
 event loop calls them. `turn.py` gives the order in which they work.
 """
@@ -85,7 +85,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import ResponseHeaders
-from pyetcd.raft import AnyConfChange, Message, Snapshot
+from pyetcd.raft import NONE, AnyConfChange, Message, Snapshot
 from pyetcd.storage.backend import CommitTimes
 from pyetcd.storage.paging import Paging
 from pyetcd.storage.snap import Saved
@@ -98,7 +98,10 @@ _HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
 
 
 class Member:
-    """A running member. `start` it; `stop` it."""
+    """One member of a cluster, with all its parts. Call `start` to run it, and `stop` to close it.
+
+    `on_removed` is called if the cluster removes this member. `tokens` defaults to simple tokens.
+    """
 
     def __init__(
         self,
@@ -112,7 +115,6 @@ class Member:
         tokens: Tokens | None = None,
         admit: Admit | None = None,
     ) -> None:
-        """`on_removed` is called if the cluster removes this member. `tokens` defaults to simple tokens."""
         self.config = config
         self.id = opened.member_id
         self.cluster_id = opened.cluster_id
@@ -120,7 +122,7 @@ class Member:
         self.leader_changes = 0
         self.archive: Archive | None = None  # set before `start`
         self._last_leader = 0
-        self._difference = ""  # why this member has taken itself out
+        self._exit_reason = ""  # set if the member ends because its data must not be used again
         self._opened = opened
         self._loop = loop
         self._file_watch = FileWatch(opened, on_failure)
@@ -140,7 +142,12 @@ class Member:
             if config.shadow and any(voter.id == self.id for voter in opened.cluster.voters()):
                 raise CannotOpen(f"{config.data_dir} belongs to a voter, and --shadow is only for a learner")
         self.incarnation_guard = IncarnationGuard(
-            opened, wire, loop.time, self.background.spawn, self._reconnect, self._end_at_once
+            opened=opened,
+            wire=wire,
+            clock=loop.time,
+            spawn=self.background.spawn,
+            reconnect=self._reconnect,
+            on_failure=self._abort,
         )
         self._build_state(config, opened, tokens)
         self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes, admit)
@@ -152,91 +159,121 @@ class Member:
         self._connect_parts()
 
     def _build_state(self, config: ServerConfig, opened: Opened, tokens: Tokens | None) -> None:
+        """Build the replicated state, and the parts that only read or maintain it."""
         clock = self._loop.time
         if tokens is None:
             tokens = SimpleTokens(clock, random.SystemRandom(), config.auth_token_ttl_seconds)
-        state = self.state = ReplicatedState(
-            opened, tokens, config, clock, self.background.start_job, self.incarnation_guard.first_published
+        state = ReplicatedState(
+            opened=opened,
+            tokens=tokens,
+            config=config,
+            clock=clock,
+            background=self.background.start_job,
+            first_published=self.incarnation_guard.first_published,
         )
-        self.backend, self.store, self.cluster = state.backend, state.store, state.cluster
-        self.alarms, self.auth, self.checks = state.alarms, state.auth, state.checks
+        self.state = state
+        self.backend = state.backend
+        self.store = state.store
+        self.cluster = state.cluster
+        self.alarms = state.alarms
+        self.auth = state.auth
+        self.checks = state.checks
         self._position = state.position
         self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
         self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
-        self.upkeep = Upkeep(config, opened, self.store, self.jobs, self.background, self._loop)
+        self.upkeep = Upkeep(
+            config=config,
+            opened=opened,
+            store=self.store,
+            jobs=self.jobs,
+            background=self.background,
+            loop=self._loop,
+        )
 
     def _build_peers(
         self, config: ServerConfig, opened: Opened, wire: PeerWire, on_removed: Callable[[], None]
     ) -> None:
+        """Build the parts that talk to other members."""
         loop = self._loop
         advertised = [url.text for url in config.initial_advertise_peer_urls]
         self.incoming = Incoming(opened.files, opened.place, opened.executor)
         self.calls = Calls(wire)
         self.peers = Peers(
-            self.cluster,
-            opened.node,
-            self.calls,
-            self.incoming,
-            loop.time,
-            self.background.spawn,
-            self._forward,
-            on_removed,
-            self._on_failure,
-            opened.amnesia,
-            config.peer_answer_seconds,
-            config.initial_cluster_token,
+            cluster=self.cluster,
+            node=opened.node,
+            calls=self.calls,
+            incoming=self.incoming,
+            clock=loop.time,
+            spawn=self.background.spawn,
+            forward=self._forward,
+            on_removed=on_removed,
+            on_failure=self._on_failure,
+            amnesia=opened.amnesia,
+            ask_seconds=config.peer_answer_seconds,
+            token=config.initial_cluster_token,
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
-        self.transport = Transport(self.id, self.cluster_id, advertised, wire, self.peers, loop, timeouts)
+        self.transport = Transport(
+            local_id=self.id,
+            cluster_id=self.cluster_id,
+            advertised=advertised,
+            wire=wire,
+            raft=self.peers,
+            loop=loop,
+            timeouts=timeouts,
+        )
         self._outgoing = SnapshotSender(
-            self.id,
-            self.backend,
-            self.transport,
-            opened.executor,
-            self.background.spawn,
-            opened.node.report_snapshot,
-            self.upkeep.snapshot_seconds,
+            local_id=self.id,
+            backend=self.backend,
+            transport=self.transport,
+            executor=opened.executor,
+            spawn=self.background.spawn,
+            report=opened.node.report_snapshot,
+            seconds=self.upkeep.snapshot_seconds,
         )
         self.peers.connect(self.transport, self._outgoing)
         self.ask_leader = Leader(self.cluster, opened.node, config.request_timeout_seconds)
 
     def _build_log(self, config: ServerConfig, opened: Opened) -> None:
-        loop, on_failure, timeout = self._loop, self._on_failure, config.request_timeout_seconds
+        """Build the parts that replicate, apply and trim the log."""
+        loop = self._loop
+        on_failure = self._on_failure
+        timeout = config.request_timeout_seconds
         phases = Phases(loop.time)
         self.slow_requests = SlowRequests(loop.time, phases)
         self.times = RequestTimes(loop.time, config.warning_apply_duration_seconds, self.slow_requests)
         self.reads = Reads(
-            loop.time,
-            opened.node.read_index,
-            self._request_ids.next,
-            self._applied_index,
-            timeout,
-            self.slow_requests,
+            clock=loop.time,
+            ask=opened.node.read_index,
+            next_id=self._request_ids.next,
+            applied=self._applied_index,
+            timeout_seconds=timeout,
+            slow_requests=self.slow_requests,
         )
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
         self._applier = Applier(
-            self.state,
-            self._waiters,
-            self.inquiries,
-            self.quota,
-            self.jobs,
-            self.times,
-            self._react,
-            on_failure,
+            state=self.state,
+            waiters=self._waiters,
+            inquiries=self.inquiries,
+            quota=self.quota,
+            jobs=self.jobs,
+            times=self.times,
+            on_effect=self._handle_effect,
+            on_failure=on_failure,
         )
         self.installer = Installer(
-            config,
-            opened.files,
-            opened.place,
-            opened.snapshots,
-            self.backend,
-            self.state.lessor,
-            self.jobs,
-            opened.executor,
-            self.background.spawn,
-            self._adopt,
-            on_failure,
+            config=config,
+            files=opened.files,
+            place=opened.place,
+            snapshots=opened.snapshots,
+            backend=self.backend,
+            lessor=self.state.lessor,
+            jobs=self.jobs,
+            executor=opened.executor,
+            spawn=self.background.spawn,
+            adopt=self._adopt_snapshot,
+            on_failure=on_failure,
         )
         self.consensus = Consensus(
             opened.node,
@@ -258,15 +295,15 @@ class Member:
             look_ahead=self._applier.look_ahead,
         )
         self.retention = Retention(
-            config,
-            self.id,
-            opened.node,
-            opened.storage,
-            self.consensus,
-            opened.wal,
-            self.backend,
-            self.cluster,
-            opened.snapshots,
+            config=config,
+            local_id=self.id,
+            node=opened.node,
+            storage=opened.storage,
+            consensus=self.consensus,
+            wal=opened.wal,
+            backend=self.backend,
+            cluster=self.cluster,
+            snapshots=opened.snapshots,
             executor=opened.executor,
             loop=loop,
             spawn=self.background.spawn,
@@ -275,94 +312,115 @@ class Member:
         )
 
     def _build_requests(self, config: ServerConfig, opened: Opened) -> None:
-        loop, timeout = self._loop, config.request_timeout_seconds
-        turn = self.turn = Turn(loop, self.reads, self.consensus, self.transport.outbox, self.times)
-        self.ticker = Ticker(config, opened, self.reads, turn, self._tick, loop)
+        """Build the parts that take the clients' writes and lease requests."""
+        loop = self._loop
+        timeout = config.request_timeout_seconds
+        turn = Turn(
+            loop=loop,
+            reads=self.reads,
+            consensus=self.consensus,
+            peers=self.transport.outbox,
+            times=self.times,
+        )
+        self.turn = turn
+        self.ticker = Ticker(
+            config=config, opened=opened, reads=self.reads, turn=turn, on_tick=self._tick, loop=loop
+        )
         self.pause_guard = PauseGuard(loop, config.heartbeat_interval_ms / 1000, turn.run)
         self.token_waits = TokenWaits(
-            self.identity, self._applied_index, loop.time, timeout, loop.call_soon, turn.run
+            identity=self.identity,
+            applied_index=self._applied_index,
+            clock=loop.time,
+            timeout_seconds=timeout,
+            soon=loop.call_soon,
+            flush=turn.run,
         )
         self.writes = Writes(
-            config,
-            self.state,
-            self.identity,
-            self.quota,
-            self._waiters,
-            self.consensus,
-            self.transport,
-            turn,
-            self.times,
-            self.samples,
-            self.background,
-            loop,
-            self.flow_reasons,
+            config=config,
+            state=self.state,
+            identity=self.identity,
+            quota=self.quota,
+            waiters=self._waiters,
+            consensus=self.consensus,
+            transport=self.transport,
+            turn=turn,
+            times=self.times,
+            samples=self.samples,
+            background=self.background,
+            loop=loop,
+            reasons=self.flow_reasons,
         )
         self.leases = Leases(
-            config,
-            self.state.lessor,
-            self.backend,
-            self,
-            loop,
+            config=config,
+            lessor=self.state.lessor,
+            backend=self.backend,
+            log=self,
+            loop=loop,
             propose=self.writes.propose_as_leader,
             flush_soon=turn.soon,
             background=self.background.start_job,
         )
         self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"))
         self.leader_leases = LeaderLeases(
-            self.leases,
-            opened.node,
-            self.ask_leader,
-            self.calls,
-            self.background.spawn,
-            config.peer_answer_seconds,
+            leases=self.leases,
+            node=opened.node,
+            leader=self.ask_leader,
+            calls=self.calls,
+            spawn=self.background.spawn,
+            ask_seconds=config.peer_answer_seconds,
         )
 
     def _build_administration(self, config: ServerConfig, opened: Opened) -> None:
+        """Build the parts that change members, leaders and versions, and that check for corruption."""
         self.transfer = Transfer(self.cluster, self.consensus, self.transport, config.request_timeout_seconds)
         self.reconfiguration = Reconfiguration(
-            config,
-            self.cluster,
-            opened.node,
-            self.transport,
-            self._loop.time,
-            self._request_ids.next,
-            self._propose_change,
-            self._until_applied,
-            self.writes.timed_out,
+            config=config,
+            cluster=self.cluster,
+            node=opened.node,
+            connections=self.transport,
+            clock=self._loop.time,
+            next_id=self._request_ids.next,
+            propose=self._propose_change,
+            when_applied=self._until_applied,
+            timed_out=self.writes.timed_out,
         )
         self.versions = VersionKeeper(
-            self.cluster,
-            self.backend,
-            self._position,
-            opened.node,
-            self.calls,
-            self.writes.request,
-            self.current,
-            self.retention.entries_since,
-            config.request_timeout_seconds,
-            config.downgrade_check_time_seconds,
+            cluster=self.cluster,
+            backend=self.backend,
+            position=self._position,
+            node=opened.node,
+            calls=self.calls,
+            request=self.writes.request,
+            current=self.current,
+            entries=self.retention.entries_since,
+            timeout_seconds=config.request_timeout_seconds,
+            downgrade_check_seconds=config.downgrade_check_time_seconds,
         )
         self.corruption = Corruption(
-            self.cluster,
-            self.calls,
-            self.upkeep.hash_kv,
-            lambda: self.store.revision,
-            lambda: self.store.hashes,
-            self.current,
-            lambda: opened.node.is_leader,
-            self.writes.raise_corrupt,
-            config.request_timeout_seconds,
+            cluster=self.cluster,
+            calls=self.calls,
+            hash_kv=self.upkeep.hash_kv,
+            revision=lambda: self.store.revision,
+            hashes=lambda: self.store.hashes,
+            current=self.current,
+            is_leader=lambda: opened.node.is_leader,
+            raise_alarm=self.writes.raise_corrupt,
+            timeout_seconds=config.request_timeout_seconds,
         )
         self.self_check = SelfCheck(
             self.cluster,
             self.store,
             self.calls,
             self.corruption,
-            leave=self._end_at_once,
+            leave=self._abort,
             raise_alarm=self.writes.raise_corrupt,
         )
         self.trial = Trial(
-            self.cluster, self.calls, self.upkeep.hash_kv, lambda: self.store.revision, self._loop.time
+            cluster=self.cluster,
+            calls=self.calls,
+            hash_kv=self.upkeep.hash_kv,
+            revision=lambda: self.store.revision,
+            clock=self._loop.time,
         )
 
     def _connect_parts(self) -> None:
@@ -385,13 +443,15 @@ class Member:
         """Set the hooks by which the parts call `api/server.py`. `on_named` is the audit log's."""
         self.store.watch(watches.on_change, watches.on_bulk, watches.restored)
         self.responses.wire = wire
-        self.turn.watches, self.turn.answers = watches, answers
+        self.turn.watches = watches
+        self.turn.answers = answers
         self.pause_guard.has_backlog = has_backlog
         self.identity.on_named = on_named
 
     def disconnect_client_port(self) -> None:
         """Stop sending events and responses at the end of each turn, because the wire is shutting down."""
-        self.turn.watches = self.turn.answers = None
+        self.turn.watches = None
+        self.turn.answers = None
 
     def connect_metrics(
         self,
@@ -441,7 +501,7 @@ class Member:
 
     @property
     def pending_proposals(self) -> int:
-        """Proposed and not yet applied, refused or given up."""
+        """The number of proposals that are not yet applied, refused or given up."""
         return len(self._waiters)
 
     @property
@@ -455,11 +515,13 @@ class Member:
 
     def new_lease_id(self) -> int:
         """Return an ID for a lease whose client chose none. It is positive and unused by any request."""
-        while not (lease_id := self._request_ids.next() & MAX_INT64):
-            continue
+        lease_id = 0
+        while lease_id == 0:
+            lease_id = self._request_ids.next() & MAX_INT64
         return lease_id
 
     def damage(self) -> Exception | None:
+        """Return the damage that has been found in the database's pages, if any."""
         return self.backend.database.pages.damage
 
     def alarm_names(self) -> Sequence[str]:
@@ -472,11 +534,11 @@ class Member:
         return self._position.storage_version
 
     def header(self, revision: int) -> bytes:
-        """The encoded header field of an answer."""
+        """Return the encoded header field of a response."""
         return self._headers.encode(revision, self._position.term)
 
     def encode(self, answer: Answer) -> bytes | Sequence[bytes]:
-        """An answer with its header, in parts unless the header is all there is."""
+        """Return a response with its header: as a list of parts, or as bytes if it has no body."""
         header = self._headers.encode(answer.revision, self._position.term)
         return [header, *answer.body] if answer.body else header
 
@@ -484,7 +546,7 @@ class Member:
 
     @property
     def reads_are_current(self) -> bool:
-        """Linearizable reads need not wait."""
+        """Whether linearizable reads may be answered without a read index."""
         return self.reads.are_current
 
     def when_current(
@@ -509,23 +571,28 @@ class Member:
         await wait_for(self.leases.when_applied)
 
     async def linearizable_read(self) -> None:
-        asked = self._loop.time()
+        """Make the linearizable read of a health check. Raises EtcdError."""
+        requested_at = self._loop.time()
         try:
             await self.current()
         except errors.EtcdError as error:
-            self.times.read(_HEALTH, asked, 0.0, None, error)
+            self.times.read(_HEALTH, requested_at, 0.0, None, error)
             raise
-        await self._read_once(asked)
+        await self._health_read(requested_at)
 
     async def serializable_read(self) -> None:
-        await self._read_once(self._loop.time())
+        """Make the serializable read of a health check."""
+        await self._health_read(self._loop.time())
 
-    async def _read_once(self, asked: float) -> None:
+    async def _health_read(self, requested_at: float) -> None:
         """Make the read that etcd's health checks make: a keys-only read of an empty range."""
         begun = self._loop.time()
         work = self.store.range(_HEALTH)
-        answer = work if isinstance(work, Answer) else await self.jobs.run(work, goes_first=True)
-        self.times.read(_HEALTH, asked, begun, answer, None)
+        if isinstance(work, Answer):
+            answer = work
+        else:
+            answer = await self.jobs.run(work, goes_first=True)
+        self.times.read(_HEALTH, requested_at, begun, answer, None)
 
     # Members
 
@@ -563,15 +630,18 @@ class Member:
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()
 
-    def _end_at_once(self, error: BaseException) -> None:
+    def _abort(self, error: BaseException) -> None:
         """End the member, and acknowledge nothing in the turns until it has stopped."""
         self.consensus.stop()
         if isinstance(error, (Inconsistent, GaveWay)):
-            self._difference = str(error)
+            self._exit_reason = str(error)
         self._on_failure(error)
 
     def _segment_named(self) -> None:
-        """Called in a worker thread. Appends to a new log segment count as durable once it has its name."""
+        """Schedule a turn, from a worker thread, because a new log segment has got its name.
+
+        Appends to a segment count as durable only from then on.
+        """
         self._loop.call_soon_threadsafe(self.turn.run)
 
     def _reconnect(self, id: int) -> None:
@@ -585,6 +655,7 @@ class Member:
         self._immediate_reads.decide()
 
     def _leader_found(self) -> None:
+        """Keep expired and cancelled writes from going to the leader that has just become known."""
         self.writes.end_late()
         if self.consensus.waiting_bytes:
             self.pause_guard.leader_found()
@@ -593,10 +664,12 @@ class Member:
         return self.pause_guard.is_needed() or self.writes.waits_for_backend
 
     def _dropped(self, proposals: list[bytes]) -> None:
+        """Fail the writes whose proposals raft has dropped."""
         for data in proposals:
             self._waiters.drop(data, errors.TIMEOUT())
 
     def _applied(self) -> None:
+        """Notify the parts that wait for the applied index to advance."""
         self._has_applied.set()
         self._immediate_reads.applied()
         self.reads.applied()
@@ -607,16 +680,18 @@ class Member:
             self.archive.applied(self.state.applied_index, self.store.revision)
         self.retention.after_apply()
 
-    def _adopt(self, database: LoadedDatabase, snapshot: Snapshot) -> None:
+    def _adopt_snapshot(self, database: LoadedDatabase, snapshot: Snapshot) -> None:
         """Switch all parts to a snapshot's database, within this one turn."""
         self.jobs.abort(errors.LEADER_CHANGED())  # jobs may have read part of the old database
         # Entries covered by the snapshot are never applied here, so their waiters would never be answered.
         self.consensus.withdraw(set(self._waiters.fail_all(errors.TIMEOUT())))
         self.state.replace(database)
         node = self.consensus.node
-        is_overtaken = node.restoring_index > snapshot.index  # raft has the configuration of a newer one
-        counted = snapshot.metadata.conf_state if is_overtaken else node.config.conf_state()
-        configuration.check(counted, self.cluster, snapshot.index)
+        if node.restoring_index > snapshot.index:  # raft already has the configuration of a newer snapshot
+            conf_state = snapshot.metadata.conf_state
+        else:
+            conf_state = node.config.conf_state()
+        configuration.check(conf_state, self.cluster, snapshot.index)
         self.peers.replaced()
         self.retention.installed(snapshot.index)
         self.store.resume_compaction()
@@ -625,7 +700,8 @@ class Member:
         self.inquiries.skipped()
         self.consensus.resume()
 
-    def _react(self, effect: Effect) -> None:
+    def _handle_effect(self, effect: Effect) -> None:
+        """Do what an applied entry requires outside the replicated state."""
         if isinstance(effect, NewTerm):
             self._new_term()
         elif isinstance(effect, MembershipChanged):
@@ -637,7 +713,7 @@ class Member:
                 self.retention.force()
 
     def _membership_changed(self, request_id: int, applied: Applied | EtcdError) -> None:
-        """A change of the configuration has been applied, or refused."""
+        """Notify the parts of a configuration change that has been applied, or refused."""
         if isinstance(applied, EtcdError):
             self.reconfiguration.applied(request_id, applied)
             return
@@ -647,9 +723,10 @@ class Member:
         self.reconfiguration.applied(request_id, None)
 
     def _leadership_changed(self) -> None:
+        """Notify the parts that the leader, or this member's role, has changed."""
         leader = self.consensus.node.lead
         leader_line(self.id, self._last_leader, leader, self.consensus.node.term)
-        is_new = leader and leader != self._last_leader
+        is_new = leader != NONE and leader != self._last_leader
         self._last_leader = leader
         if is_new:
             self.leader_changes += 1
@@ -665,6 +742,7 @@ class Member:
             self.leases.demote()
 
     def _new_term(self) -> None:
+        """Notify the parts that the first entry of a term has been applied."""
         self._immediate_reads.decide()
         self.reads.first_commit_in_term()
         if self.archive is not None:
@@ -693,21 +771,24 @@ class Member:
         if self.applied_index:
             self._has_applied.set()
         self.ticker.tick()
+        self._start_background_tasks()
+
+    def _start_background_tasks(self) -> None:
         self.background.spawn(self.ticker.advance_election(self.transport))
         self.background.spawn(self._file_watch.run())
         for chore in chores(
-            self.config,
-            self.state,
-            self.consensus.node,
-            self.writes,
-            self.upkeep,
-            self.versions,
-            self.retention,
-            self.reconfiguration,
-            self.corruption,
-            self.calls,
-            self._loop.time,
-            self.self_check,
+            config=self.config,
+            state=self.state,
+            node=self.consensus.node,
+            writes=self.writes,
+            upkeep=self.upkeep,
+            versions=self.versions,
+            retention=self.retention,
+            reconfiguration=self.reconfiguration,
+            corruption=self.corruption,
+            calls=self.calls,
+            clock=self._loop.time,
+            self_check=self.self_check,
         ):
             self.background.spawn(chore)
         if self.config.shadow:
@@ -744,7 +825,7 @@ class Member:
         self._waiters.fail_all(errors.STOPPED())
 
     def _condemn_database(self) -> None:
-        condemn_database(self._opened.files, self._opened.place, self._difference)
+        condemn_database(self._opened.files, self._opened.place, self._exit_reason)
 
     async def stop(self) -> None:
         """Call `cease`, end the background work, commit the database and close the files."""
@@ -756,7 +837,7 @@ class Member:
         failure: Exception | None = None
         try:
             await self.backend.close()
-            if self._difference:  # the next start may find no peer to compare with
+            if self._exit_reason:  # the next start may find no peer to compare with
                 await in_thread(self._opened.executor, self._condemn_database)
         except Exception as error:  # an embedded member's process lives on, and must not keep the log locked
             failure = error
