@@ -235,8 +235,8 @@ ONCE_THERE = (  # faults that pyetcd has had
         ),
         (
             "member/replication/proposals.py",
-            "return forwarded if successor != NONE and node.lead == successor else []",
-            "return forwarded",
+            "if successor != NONE and node.lead == successor:",
+            "if True:",
         ),
         schedule="old_leader_with_a_follower",
     ),
@@ -283,9 +283,9 @@ ONCE_THERE = (  # faults that pyetcd has had
         "the log is trimmed by bytes, and leaves no snapshot to send",
         (
             "member/replication/retention.py",
-            "        self._note(index)\n",
+            "        self._offer_snapshot(index)\n",
             "        if index > self._storage.snapshot().index + COMPACT_EVERY_ENTRIES:\n"
-            "            self._note(index)\n",
+            "            self._offer_snapshot(index)\n",
         ),
     ),
     _defect(
@@ -331,7 +331,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "every pause begins the whole delay of proposals anew",
-        ("member/replication/pause_guard.py", "self._listen_seconds /= 4", "pass"),
+        ("member/replication/pause_guard.py", "self._delay_seconds /= 4", "pass"),
     ),
     _defect(
         "a watcher that was stalled skips compacted history",
@@ -368,7 +368,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a leader that is cut off renews leases for as long as raft lets it lead",
-        ("member/replication/ticker.py", "self._last_backed() + ", "self._last_backed() + 2 * "),
+        ("member/replication/ticker.py", "self._last_confirmed_at() + ", "self._last_confirmed_at() + 2 * "),
         schedule="renewals_at_two_leaders",
     ),
     _defect(
@@ -378,7 +378,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a restart ends a member's doubt about its log",
-        ("member/replication/amnesia.py", "if doubt := read_doubt(files, place):", "if doubt := None:"),
+        ("member/replication/amnesia.py", "recorded = read_doubt(files, place)", "recorded = None"),
         schedule="a_restart_gives_no_vote_back",
     ),
     _defect(
@@ -421,8 +421,8 @@ ONCE_THERE = (  # faults that pyetcd has had
         "the purge removes a received database that waits to be installed",
         (
             "member/replication/retention.py",
-            "purge_databases(keep, self._consensus.applied_index)",
-            "purge_databases(keep)",
+            "purge_databases(max_snapshots, self._consensus.applied_index)",
+            "purge_databases(max_snapshots)",
         ),
     ),
 )
@@ -508,8 +508,8 @@ IMAGINED = (
         "a snapshot on disk says that it holds one entry more",
         (
             "member/replication/retention.py",
-            "self._save(Snapshot(noted.index, ",
-            "self._save(Snapshot(noted.index + 1, ",
+            "self._save(Snapshot(offered.index, ",
+            "self._save(Snapshot(offered.index + 1, ",
         ),
         schedule="starts_behind_snapshots",
     ),
@@ -645,8 +645,8 @@ IMAGINED = (
         "a forced start overlooks the changes of members that it has not applied",
         (
             "member/bootstrap/forcing.py",
-            "if applied < entry.index <= commit)",
-            "if commit < entry.index <= commit)",
+            "if applied < entry.index <= commit:",
+            "if commit < entry.index <= commit:",
         ),
     ),
 )

@@ -185,7 +185,7 @@ def test_the_cache_grows_for_the_receiver_of_a_snapshot(
             "memory_budget_bytes": budget_bytes,
         }
         async with serving(config(tmp_path, **settings), UnsyncedFiles()) as member:
-            member.retention._in_flight = lambda: database_bytes
+            member.retention._in_flight_bytes = lambda: database_bytes
             sizes = []
             for _ in range(60):
                 await put(member, b"a", bytes(1000))

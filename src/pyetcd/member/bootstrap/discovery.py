@@ -83,13 +83,13 @@ class Discovery:
     ) -> None:
         self._registry = registry
         self._sleep = sleep
-        self._about = {"discovery-token": token, "discovery-endpoints": endpoints}
+        self._log_fields = {"discovery-token": token, "discovery-endpoints": endpoints}
         root = posixpath.normpath(f"{PREFIX}/{token}")
         self._size_key = f"{root}/_config/size"
         self._members_prefix = f"{root}/members"
         self._own_key = f"{self._members_prefix}/{member_id:x}"
         self._retries = 0
-        self._found: list[Registered] = []
+        self._registered: list[Registered] = []
 
     async def join(self, own: str) -> str:
         """Register as `own` and return the whole cluster, both in the format of `--initial-cluster`. Raises
@@ -98,46 +98,49 @@ class Discovery:
             cluster = await self._join(own)
         except _Failed as error:
             _log.error(
-                "discovery failed to join cluster", {**self._about, "cluster": "", "error": str(error)}
+                "discovery failed to join cluster", {**self._log_fields, "cluster": "", "error": str(error)}
             )
             raise DiscoveryFailed(str(error)) from None
-        _log.info("discovery joined cluster successfully", {**self._about, "cluster": cluster})
+        _log.info("discovery joined cluster successfully", {**self._log_fields, "cluster": cluster})
         return cluster
 
     async def _join(self, own: str) -> str:
-        await self._check()
+        """Register, wait until enough members have, and return the earliest ones. Raises `_Failed`."""
+        await self._read_cluster()
         await self._register(own)
-        size, revision = await self._check()
-        while len(self._found) < size:
+        size, revision = await self._read_cluster()
+        while len(self._registered) < size:
             try:
                 await self._wait_for_others(size, revision)
             except Compacted:
-                size, revision = await self._check()
-        cluster = ",".join(each.value for each in self._found[:size])
+                size, revision = await self._read_cluster()
+        cluster = ",".join(each.value for each in self._registered[:size])
         try:
             parse_cluster(cluster)
         except UrlError:
             raise _Failed("discovery: invalid peer URL") from None
         return cluster
 
-    async def _check(self) -> tuple[int, int]:
+    async def _read_cluster(self) -> tuple[int, int]:
         """Read the registered members. Return the expected cluster size and the revision of the read."""
         while True:
             try:
-                size = await self._size()
+                size = await self._read_size()
                 revision = await self._read_members()
             except RegistryError:
                 await self._back_off("cluster status check")
                 continue
             self._retries = 0
-            for place, member in enumerate(self._found):
-                if member.key == self._own_key:
-                    break
-                if place >= size - 1:
-                    raise _Failed("discovery: cluster is full")
+            self._check_not_full(size)
             return size, revision
 
-    async def _size(self) -> int:
+    def _check_not_full(self, size: int) -> None:
+        """Raise `_Failed` if `size` other members have registered before this one."""
+        earliest = [member.key for member in self._registered[:size]]
+        if len(earliest) == size and self._own_key not in earliest:
+            raise _Failed("discovery: cluster is full")
+
+    async def _read_size(self) -> int:
         try:
             text = await self._registry.get(self._size_key)
         except RegistryError as error:
@@ -153,6 +156,7 @@ class Discovery:
         return int(text)
 
     async def _read_members(self) -> int:
+        """Read all registrations anew, and return the revision of the read."""
         try:
             found, revision = await self._registry.get_prefix(self._members_prefix)
         except RegistryError as error:
@@ -161,7 +165,7 @@ class Discovery:
                 {"membersKeyPrefix": self._members_prefix, "error": str(error)},
             )
             raise
-        self._found = []
+        self._registered = []
         for each in found:
             self._add(each)
         return revision
@@ -178,36 +182,39 @@ class Discovery:
                 await self._back_off("register member itself")
                 continue
             self._retries = 0
-            fields = {**self._about, "memberKey": self._own_key, "memberInfo": own}
+            fields = {**self._log_fields, "memberKey": self._own_key, "memberInfo": own}
             _log.info("register member itself successfully", fields)
             return
 
     async def _wait_for_others(self, size: int, revision: int) -> None:
+        """Watch the registrations after `revision` until there are `size` of them. Raises Compacted."""
         changes = self._registry.watch(self._members_prefix, revision + 1)
-        counts = {"clusterSize": size, "found-peers": len(self._found)}
-        _log.info("waiting for peers from discovery service", {**self._about, **counts})
+        counts = {"clusterSize": size, "found-peers": len(self._registered)}
+        _log.info("waiting for peers from discovery service", {**self._log_fields, **counts})
         async with aclosing(changes):
             async for changed in changes:
                 for each in changed:
                     self._add(each)
-                if len(self._found) >= size:
+                if len(self._registered) >= size:
                     break
-        counts = {"clusterSize": size, "found-peers": len(self._found)}
-        _log.info("found all needed peers from discovery service", {**self._about, **counts})
+        counts = {"clusterSize": size, "found-peers": len(self._registered)}
+        _log.info("found all needed peers from discovery service", {**self._log_fields, **counts})
 
     def _add(self, registered: Registered) -> None:
-        key, value = registered.key.strip(), registered.value.strip()
+        """Record a registration, unless it is malformed or already known."""
+        key = registered.key.strip()
+        value = registered.value.strip()
         fields = {"memberKey": key, "memberInfo": value}
         if not key.startswith(self._members_prefix):
             self._warn("invalid peer registry key", fields)
         elif "=" not in value:
             self._warn("invalid peer info returned from discovery service", fields)
-        elif any(each.key == key for each in self._found):
+        elif any(each.key == key for each in self._registered):
             self._warn("found duplicate peer from discovery service", fields)
         else:
-            self._found.append(Registered(key, value, registered.create_revision))
-            self._found.sort(key=lambda each: each.create_revision)
-            _log.info("found peer from discovery service", {**self._about, **fields})
+            self._registered.append(Registered(key, value, registered.create_revision))
+            self._registered.sort(key=lambda each: each.create_revision)
+            _log.info("found peer from discovery service", {**self._log_fields, **fields})
 
     async def _back_off(self, step: str) -> None:
         self._retries += 1
@@ -217,4 +224,4 @@ class Discovery:
         await self._sleep(seconds)
 
     def _warn(self, text: str, fields: Mapping[str, object]) -> None:
-        _log.warn(text, {**self._about, **fields})
+        _log.warn(text, {**self._log_fields, **fields})

@@ -38,7 +38,7 @@ def members(domain: str, service_name: str, name: str, own: Sequence[Url], looku
         service = kind + suffix
         failure: str | None = None
         try:
-            pairs += _pairs(scheme, service, domain, name, own, lookup)
+            pairs += _pairs(scheme=scheme, service=service, domain=domain, name=name, own=own, lookup=lookup)
         except (LookupFailed, OSError) as error:
             failure = str(error)
             failures.append(failure)
@@ -49,8 +49,9 @@ def members(domain: str, service_name: str, name: str, own: Sequence[Url], looku
             "discovery-srv": domain,
             "advertise-peer-urls": [url.text for url in own],
             "found-cluster": list(pairs),
-            **({} if failure is None else {"error": failure}),
         }
+        if failure is not None:
+            fields["error"] = failure
         _log.info(f"get cluster for {kind} SRV", fields)
     return DnsMembers(pairs, "\n".join(failures))
 
@@ -59,34 +60,35 @@ def _pairs(
     scheme: str, service: str, domain: str, name: str, own: Iterable[Url], lookup: Lookup
 ) -> list[str]:
     """Return one service's pairs. Raises LookupFailed, or OSError if our own URLs do not resolve."""
-    ours = {_address(url.hostname, url.port): url for url in own}
-    querying = f"error querying DNS SRV records for _{service} "
+    own_by_address = {_address(url.hostname, url.port): url for url in own}
+    error_prefix = f"error querying DNS SRV records for _{service} "
     try:
         records = lookup(f"_{service}._tcp.{domain}")
     except LookupFailed as error:
-        raise LookupFailed(f"{querying}{error}") from None
+        raise LookupFailed(f"{error_prefix}{error}") from None
     pairs: list[str] = []
     failure: str | None = None
     unnamed = 0
     for record in records:
         try:
-            found = ours.get(_address(record.target, str(record.port)))
+            own_url = own_by_address.get(_address(record.target, str(record.port)))
         except OSError as error:
             failure = str(error)
             continue
-        called = name if found is not None else ""
-        if not called:
-            called = str(unnamed)
+        if own_url is not None and name:
+            member_name = name
+        else:
+            member_name = str(unnamed)
             unnamed += 1
         url = f"{scheme}://{address_text(record.target.removesuffix('.'), str(record.port))}"
-        if found is not None and found.scheme != scheme:
+        if own_url is not None and own_url.scheme != scheme:
             failure = (
-                f"bootstrap at {url} from DNS for {service} has scheme mismatch with expected peer {found}"
+                f"bootstrap at {url} from DNS for {service} has scheme mismatch with expected peer {own_url}"
             )
         else:
-            pairs.append(f"{called}={url}")
+            pairs.append(f"{member_name}={url}")
     if not pairs and failure is not None:
-        raise LookupFailed(querying + failure)
+        raise LookupFailed(error_prefix + failure)
     return pairs
 
 

@@ -15,7 +15,7 @@ Rules beyond etcd's:
   commit them, and may have acknowledged them before its commit index was on disk.
 * The appended entries reuse the indexes and the term of dropped ones, so half of them must never meet the old
   cluster. The directory is marked as `forgotten` before they are written. Once they are durable no other
-  member is left to wait for or to disappoint, and all markers are removed.
+  member is left that relies on this one's log, and all markers are removed.
 """
 
 from __future__ import annotations
@@ -50,14 +50,27 @@ class Kept(NamedTuple):
 
 def kept(replay: Replay[Entry], cluster: Membership, applied: int) -> Kept:
     """Work out what a forced start keeps of a log whose database holds `cluster` as of index `applied`."""
-    commit = max(0 if replay.hard_state is None else replay.hard_state.commit, applied)
+    commit = applied
+    if replay.hard_state is not None:
+        commit = max(commit, replay.hard_state.commit)
     roster = Roster(cluster.list(), cluster.removed)
-    unapplied = (entry for entry in replay.entries if applied < entry.index <= commit)
-    accepted = [entry for entry in unapplied if roster.take(change_in(entry), cluster.max_learners)]
+    accepted = []
+    for entry in replay.entries:
+        if applied < entry.index <= commit:
+            has_effect = roster.take(change_in(entry), cluster.max_learners)
+            if has_effect:
+                accepted.append(entry)
     if roster.conf_state.voters == (cluster.local_id,):
-        later_changes = (entry.index for entry in replay.entries if entry.index > commit and entry.type)
-        commit = max(commit, next(later_changes, replay.last_index + 1) - 1)
+        commit = max(commit, _last_index_before_change(replay, after=commit))
     return Kept(commit, accepted, roster)
+
+
+def _last_index_before_change(replay: Replay[Entry], after: int) -> int:
+    """Return the index before the first change of members that follows `after`, or else the last index."""
+    for entry in replay.entries:
+        if entry.index > after and entry.type != EntryType.EntryNormal:
+            return entry.index - 1
+    return replay.last_index
 
 
 def force(
@@ -65,9 +78,11 @@ def force(
 ) -> None:
     """Durably make this member the only one in its log, and update `replay` to match."""
     hard = replay.hard_state
-    assert hard is not None, "a log without one is begun again"
+    assert hard is not None, "a log without a hard state counts as a first start, and never gets here"
     commit, _, roster = kept(replay, cluster, applied)
-    forced = entries_for_one(roster.members.values(), (), cluster.local_id, hard.term, commit)
+    forced = entries_for_one(
+        roster.members.values(), unapplied=(), id=cluster.local_id, term=hard.term, after=commit
+    )
     state = HardState(hard.term, hard.vote, commit + len(forced))
     if forced and not files.exists(place.forgotten):
         note(files, place, place.forgotten, CUT_SHORT)
@@ -76,11 +91,12 @@ def force(
         wal.reaffirm(replay.marker)
     wal.save_now(state, forced)
     clear_notes(files, place)
-    replay.hard_state, replay.entries = state, [*committed(replay.entries, commit), *forced]
+    replay.hard_state = state
+    replay.entries = [*committed(replay.entries, commit), *forced]
 
 
 def committed(entries: Sequence[Entry], commit: int) -> Sequence[Entry]:
-    """The entries up to `commit`."""
+    """Return the entries up to `commit`, and log how many are discarded."""
     for at, entry in enumerate(entries):
         if entry.index > commit:
             _log.info(
@@ -109,15 +125,16 @@ def entries_for_one(
     roster = Roster(members, ())
     for entry in unapplied:
         roster.take(change_in(entry), len(roster.members) + 1)
-    first: list[bytes] = []
-    last: list[bytes] = []
-    if id in roster.members:
-        first = [changes.forced_promotion(id)] if roster.members[id].is_learner else []
-    elif any(url in DEFAULT_PEER_URLS for other in roster.members.values() for url in other.peer_urls or ()):
-        # Two members cannot have the same URL, so it gets its own when the other one is gone.
-        first, last = [changes.bootstrap(Member(id))], [changes.update(0, id, DEFAULT_PEER_URLS)]
-    else:
-        first = [changes.bootstrap(Member(id, DEFAULT_PEER_URLS))]
     removals = [changes.forced_removal(other) for other in sorted(roster.members) if other != id]
-    data = [*first, *removals, *last]
+    urls_in_use = {url for member in roster.members.values() for url in member.peer_urls or ()}
+    local = roster.members.get(id)
+    if local is not None and local.is_learner:
+        data = [changes.forced_promotion(id), *removals]
+    elif local is not None:
+        data = removals
+    elif urls_in_use.isdisjoint(DEFAULT_PEER_URLS):
+        data = [changes.bootstrap(Member(id, DEFAULT_PEER_URLS)), *removals]
+    else:
+        # Two members cannot have the same URL, so it gets its own when the other one is gone.
+        data = [changes.bootstrap(Member(id)), *removals, changes.update(0, id, DEFAULT_PEER_URLS)]
     return [Entry(term, index, EntryType.EntryConfChange, each) for index, each in enumerate(data, after + 1)]

@@ -62,10 +62,11 @@ def from_flags(config: ServerConfig) -> Initial | None:
 async def check_new(config: ServerConfig, initial: Initial, resolve: Resolve) -> None:
     """Raise BadCluster unless these members can form a new cluster."""
     _check_has_local(config, initial)
-    own, known = config.initial_advertise_peer_urls, initial.urls[config.name]
-    why = await Comparison(resolve).difference(own, known)
-    if why is not None:
-        raise BadCluster(advertising_problem(config.name, own, known, why))
+    own = config.initial_advertise_peer_urls
+    listed = initial.urls[config.name]
+    difference = await Comparison(resolve).difference(own, listed)
+    if difference is not None:
+        raise BadCluster(advertising_problem(config.name, own, listed, difference))
     if duplicate(initial.urls):
         raise BadCluster(f"initial cluster {cluster_text(initial.urls)} has duplicate url")
 
@@ -90,41 +91,42 @@ class Comparison:
 
     def __init__(self, resolve: Resolve) -> None:
         self._resolve = resolve
-        self._end = asyncio.get_running_loop().time() + RESOLVE_SECONDS
-        self._known: dict[str, str] = {}
+        self._deadline = asyncio.get_running_loop().time() + RESOLVE_SECONDS
+        self._addresses: dict[str, str] = {}
 
     async def difference(self, ours: Sequence[Url], theirs: Sequence[Url]) -> str | None:
         """Return etcd's text for the difference, or None if both resolve to the same addresses."""
         if same(ours, theirs):
             return None
-        why = lengths_differ(ours, theirs)
-        if why is not None:
-            return why
+        difference = lengths_differ(ours, theirs)
+        if difference is not None:
+            return difference
         for urls in (ours, theirs):
             for url in to_resolve(urls):
                 try:
-                    await self._find(url)
+                    await self._look_up(url)
                 except OSError as error:
                     return unresolved(url, _reason(error))
-        return resolved_difference(ours, theirs, self._known)
+        return resolved_difference(ours, theirs, self._addresses)
 
-    async def _find(self, url: Url) -> None:
+    async def _look_up(self, url: Url) -> None:
+        """Resolve the URL's host into `_addresses`, retrying until the deadline. Raises OSError."""
         loop = asyncio.get_running_loop()
-        while url.host not in self._known:
-            about = {"url": url.text, "host": url.host}
+        while url.host not in self._addresses:
+            fields = {"url": url.text, "host": url.host}
             try:
                 found = await self._resolve(url)
             except OSError as error:
-                retry = {**about, "retry-interval": logs.duration(RETRY_SECONDS), "error": _reason(error)}
+                retry = {**fields, "retry-interval": logs.duration(RETRY_SECONDS), "error": _reason(error)}
                 _log.warn("failed to resolve URL Host", retry)
-                if loop.time() + RETRY_SECONDS >= self._end:
-                    await asyncio.sleep(max(self._end - loop.time(), 0))
+                if loop.time() + RETRY_SECONDS >= self._deadline:
+                    await asyncio.sleep(max(self._deadline - loop.time(), 0))
                     _log.warn("failed to resolve URL Host; returning", retry)
                     raise
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                self._known[url.host] = found
-                _log.info("resolved URL Host", {**about, "resolved-addr": found})
+                self._addresses[url.host] = found
+                _log.info("resolved URL Host", {**fields, "resolved-addr": found})
 
 
 def _reason(error: OSError) -> str:
@@ -132,4 +134,5 @@ def _reason(error: OSError) -> str:
 
 
 def texts(urls: Mapping[str, Iterable[Url]]) -> dict[str, list[str]]:
+    """Return each member's URLs as strings."""
     return {name: [url.text for url in found] for name, found in urls.items()}

@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence, Set
 from concurrent.futures import Executor
+from functools import partial
 from typing import Final
 
 from pyetcd import logs
@@ -97,8 +98,12 @@ async def join_listed(
     config: ServerConfig, files: Files, requests: Requests, executor: Executor, info: ClusterInfo, id: int
 ) -> Beginning:
     """Begin as the unused member `id` of a running cluster, whatever the flags list. Raises BadCluster."""
-    named = [each._replace(name=config.name if each.id == id else each.hex_id) for each in info.members]
-    return await _Joining(config, Calls(requests), files, executor).join(named, info, frozenset())
+    named = []
+    for member in info.members:
+        name = config.name if member.id == id else member.hex_id
+        named.append(member._replace(name=name))
+    joining = _Joining(config, Calls(requests), files, executor)
+    return await joining.join(named, info, published=frozenset())
 
 
 async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
@@ -114,23 +119,24 @@ async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
             raise BadCluster(f"cannot find local etcd member {logs.quote(config.name)} in SRV records")
     except (BadCluster, UrlError) as error:
         raise BadCluster(f"error setting up initial cluster: {error}") from None
-    is_named = "https://" in text and not config.peer_tls.trusted_ca_file
-    return Initial(urls, config.initial_cluster_token, config.discovery.srv if is_named else "")
+    if "https://" in text and not config.peer_tls.trusted_ca_file:
+        return Initial(urls, config.initial_cluster_token, server_name=config.discovery.srv)
+    return Initial(urls, config.initial_cluster_token)
 
 
 async def _ask_dns(config: ServerConfig, executor: Executor) -> Sequence[str]:
+    """Return the members in the SRV records as `name=url` pairs. Raises BadCluster."""
     from pyetcd.member.bootstrap import dns_members
 
-    loop = asyncio.get_running_loop()
-    found = await loop.run_in_executor(
-        executor,
+    look_up = partial(
         dns_members.members,
-        config.discovery.srv,
-        config.discovery.srv_name,
-        config.name,
-        config.initial_advertise_peer_urls,
-        lambda name: dns.lookup(name, dns.name_servers()),
+        domain=config.discovery.srv,
+        service_name=config.discovery.srv_name,
+        name=config.name,
+        own=config.initial_advertise_peer_urls,
+        lookup=lambda name: dns.lookup(name, dns.name_servers()),
     )
+    found = await asyncio.get_running_loop().run_in_executor(executor, look_up)
     if found.failure:
         _log.warn("failed to resolve during SRV discovery", {"error": found.failure})
         if not found.pairs:
@@ -146,7 +152,7 @@ def has_begun(files: Files, config: ServerConfig) -> bool:
     if not wal.exists(files, directory):
         return False
     segments = [name for name in files.listdir(directory) if name.endswith(".wal")]
-    if len(segments) > 1 or _goes_on(files, f"{directory}/{segments[0]}"):
+    if len(segments) > 1 or _exceeds_first_start(files, f"{directory}/{segments[0]}"):
         return True
     try:
         return wal.read_only(files, directory, entry=Entry).hard_state is not None
@@ -155,7 +161,7 @@ def has_begun(files: Files, config: ServerConfig) -> bool:
         return True
 
 
-def _goes_on(files: Files, path: str) -> bool:
+def _exceeds_first_start(files: Files, path: str) -> bool:
     """Whether a segment has more than a first start writes."""
     fd = files.open(path)
     try:
@@ -176,34 +182,42 @@ class _Joining:
     # A new cluster
 
     async def new(self, initial: Initial) -> Beginning:
+        """Decide how a member with `--initial-cluster-state new` begins. Raises BadCluster."""
         config = self._config
         await check_new(config, initial, self._resolve)
         cluster = new_cluster(texts(initial.urls), initial.token)
         local = cluster.named(config.name)
         others = _remote_urls(cluster.members, local)
         lists = await self._calls.lists_by_url(others, BOOTSTRAPPED_SECONDS)
-        if is_known := has_served(list(lists.values()), local.id, cluster.id):
+        served = has_served(list(lists.values()), local.id, cluster.id)  # None if nobody can tell
+        if served:
             raise AlreadyFounded(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
-        running = {
-            url: info
-            for url, info in lists.items()
-            if (info.id == cluster.id or info.has_token(initial.token)) and await self._has_data(url, info)
-        }
+        running: dict[str, ClusterInfo] = {}
+        for url, info in lists.items():
+            is_related = info.id == cluster.id or info.has_token(initial.token)
+            if is_related and await self._has_data(url, info):
+                running[url] = info
         if running:
-            return _beside(running, local, cluster.id)
+            return _join_as_founder(running, local, cluster.id)
         if discovers(config):
             urls = await self._discover(local.id, cluster_text(initial.urls))
             cluster = new_cluster(texts(urls), initial.token)
-        return Beginning(cluster, local.id, is_unanswered=bool(others) and is_known is None)
+        return Beginning(cluster, local.id, is_unanswered=bool(others) and served is None)
 
     async def _has_data(self, url: str, info: ClusterInfo) -> bool:
-        """Only its revision shows that a Go member has been restored, until its cluster has served."""
+        """Return whether the peer at `url` holds data.
+
+        Only its revision shows that a Go member has been restored, until its cluster has served.
+        """
         if info.has_history or info.token_hash:
             return info.has_history
         try:
-            return (await self._calls.hash_kv(parse_url(url), info.id, 0, BOOTSTRAPPED_SECONDS)).revision > 1
-        except (CallFailed, EtcdError) as error:
-            return isinstance(error, Unanswered)  # it has much to hash
+            answer = await self._calls.hash_kv(parse_url(url), info.id, 0, BOOTSTRAPPED_SECONDS)
+        except Unanswered:
+            return True  # it has much to hash
+        except (CallFailed, EtcdError):
+            return False
+        return answer.revision > 1
 
     async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
         """Run discovery and return the members found. Raises BadCluster."""
@@ -253,27 +267,34 @@ class _Joining:
     # A running cluster
 
     async def existing(self, initial: Initial) -> Beginning:
+        """Decide how a member with `--initial-cluster-state existing` begins. Raises BadCluster."""
         config = self._config
         check_existing(config, initial)
-        flagged = new_cluster(texts(initial.urls), initial.token)
+        configured = new_cluster(texts(initial.urls), initial.token)
+        others = _remote_urls(configured.members, configured.named(config.name))
         published: set[int] = set()  # by any answer, because its sender may be gone at the next question
         refusals: list[BadCluster] = []
         # The list of a peer that lags behind lacks this member, or has its predecessor. If the quorum needs
         # this member, that peer cannot catch up. So a refusal stands only when no list fits.
-        async for info in self._member_lists(_remote_urls(flagged.members, flagged.named(config.name))):
+        async for info in self._member_lists(others):
             published.update(member.id for member in info.members if member.client_urls)
             try:
-                return await self.join(flagged.members, info, published)
+                return await self.join(configured.members, info, published)
             except BadCluster as refusal:
                 refusals.append(refusal)
-        why = "could not retrieve cluster information from the given URLs"
-        raise refusals[0] if refusals else BadCluster(NO_MEMBER_LIST + why)
+        if refusals:
+            raise refusals[0]
+        raise BadCluster(NO_MEMBER_LIST + "could not retrieve cluster information from the given URLs")
 
-    async def join(self, flagged: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
+    async def join(self, configured: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
+        """Begin as a member of the cluster that `info` describes. Raises BadCluster.
+
+        `published` holds the IDs of the members that are known to have served clients.
+        """
         config = self._config
         if not info.members:
             raise BadCluster(NO_MEMBER_LIST + "failed to get raft cluster member(s) from the given URLs")
-        members = await self._assign_ids(flagged, info)
+        members = await self._assign_ids(configured, info)
         cluster = NewCluster(info.id, members)
         local = cluster.named(config.name)
         if config.shadow and any(each.id == local.id and not each.is_learner for each in info.members):
@@ -288,7 +309,7 @@ class _Joining:
             raise BadCluster("membership: too many learner members in cluster") from None
         if local.id in published or await self._has_served(local, _remote_urls(members, local)):
             raise BadCluster(f"member {local.hex_id} has served in this cluster before{self._remedy(local)}")
-        return _joining(cluster, local.id, info)
+        return _as_joiner(cluster, local.id, info)
 
     async def _member_lists(self, urls: Iterable[str]) -> AsyncIterator[ClusterInfo]:
         """Yield the member list of each peer that responds."""
@@ -304,31 +325,32 @@ class _Joining:
             else:
                 yield info
 
-    async def _assign_ids(self, flagged: Sequence[Member], info: ClusterInfo) -> Sequence[Member]:
+    async def _assign_ids(self, configured: Sequence[Member], info: ClusterInfo) -> Sequence[Member]:
         """Give each member from the flags the ID that the running cluster has for its URLs."""
         existing = sorted(info.members, key=_id)
-        problem = f"error validating peerURLs {_shown(info.id, existing)}: "
-        if len(existing) != len(flagged):
+        problem = f"error validating peerURLs {_go_cluster_text(info.id, existing)}: "
+        if len(existing) != len(configured):
             raise BadCluster(problem + "member count is unequal")
         comparison = Comparison(self._resolve)
-        assigned = list(flagged)
+        assigned = list(configured)
         for member in existing:
-            why: str | None = None
-            for at, local in enumerate(flagged):
-                why = await self._difference(comparison, member, local)
-                if why is None:
+            reason: str | None = None
+            for at, local in enumerate(configured):
+                reason = await self._difference(comparison, member, local)
+                if reason is None:
                     assigned[at] = local._replace(id=member.id)
                     break
             else:
                 urls = " ".join(member.peer_urls or ())
                 raise BadCluster(
                     f"{problem}PeerURLs: no match found for existing member ({member.hex_id}, [{urls}]), "
-                    f"last resolver error ({why})"
+                    f"last resolver error ({reason})"
                 )
         return sorted(assigned, key=_id)
 
     @staticmethod
     async def _difference(comparison: Comparison, member: Member, local: Member) -> str | None:
+        """Return how the peer URLs of two members differ, or None if they mean the same addresses."""
         try:
             theirs = [parse_url(text) for text in member.peer_urls or ()]
         except UrlError as error:
@@ -336,11 +358,14 @@ class _Joining:
         return await comparison.difference(theirs, [parse_url(text) for text in local.peer_urls or ()])
 
     async def _check_versions(self, others: Sequence[Member]) -> None:
+        """Raise BadCluster unless this member supports the cluster version that the others report."""
         seconds = self._config.request_timeout_seconds
         versions = await self._calls.versions_of(others, seconds)
-        lowest, highest = LOWEST, SERVER.of_cluster
+        lowest = LOWEST
+        highest = SERVER.of_cluster
         if await self._calls.is_downgrading(others, seconds):
-            lowest = highest = Version(highest.major, highest.minor + 1)
+            highest = Version(highest.major, highest.minor + 1)
+            lowest = highest
         if not _are_compatible(versions, lowest, highest):
             raise BadCluster("incompatible with current running cluster")
 
@@ -351,23 +376,24 @@ class _Joining:
         return await loop.run_in_executor(self._executor, _address_of, url)
 
 
-def _beside(running: Mapping[str, ClusterInfo], local: Member, founded: int) -> Beginning:
+def _join_as_founder(running: Mapping[str, ClusterInfo], local: Member, founded: int) -> Beginning:
     """Return how a founder joins the peers at these URLs, which have data. Raises AlreadyFounded."""
     for url, info in running.items():
         if info.member(local.id) is None:
-            removed = (
-                "the member has been permanently removed from the cluster: " if info.id == founded else ""
-            )
+            removed = ""
+            if info.id == founded:
+                removed = "the member has been permanently removed from the cluster: "
             raise AlreadyFounded(
                 f"{removed}cluster {info.id:x} at {url} has data and the same --initial-cluster-token, and "
                 f"does not list member {local.hex_id}. To join it, add this member (etcdctl member add) and "
                 "start with --initial-cluster-state existing. To found another cluster, choose another token"
             )
     info = max(running.values(), key=lambda each: each.incarnation)
-    return _joining(NewCluster(info.id, sorted(info.members, key=_id)), local.id, info)
+    return _as_joiner(NewCluster(info.id, sorted(info.members, key=_id)), local.id, info)
 
 
-def _joining(cluster: NewCluster, id: int, info: ClusterInfo) -> Beginning:
+def _as_joiner(cluster: NewCluster, id: int, info: ClusterInfo) -> Beginning:
+    """Return the beginning of a member that starts with an empty log, and gets all data from the leader."""
     remotes = sorted(info.members, key=_id)
     return Beginning(cluster, id, is_new=False, remotes=remotes, incarnation=info.incarnation)
 
@@ -415,7 +441,7 @@ def _are_compatible(versions: Mapping[int, Versions | None], lowest: Version, hi
     return found
 
 
-def _shown(cluster_id: int, members: Iterable[Member]) -> str:
+def _go_cluster_text(cluster_id: int, members: Iterable[Member]) -> str:
     """A cluster as Go prints it."""
     each = " ".join(
         f"&{{ID:{member.hex_id} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls or ())}] "

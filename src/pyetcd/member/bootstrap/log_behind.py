@@ -28,8 +28,10 @@ def must_reach(backend: Backend, applied: int, *, is_alone: bool, is_forced: boo
 
     A sole member (`is_alone`) logs entries before applying them, even in Go. With `--force-new-cluster`
     (`is_forced`), a member is not refused for lacking entries that other members have."""
-    is_ours = backend.database.checked_sums
-    return applied if is_alone or (is_ours and not is_forced) else 0
+    is_written_by_pyetcd = backend.database.checked_sums
+    if is_alone or (is_written_by_pyetcd and not is_forced):
+        return applied
+    return 0
 
 
 def begin_anew(
@@ -41,15 +43,20 @@ def begin_anew(
     conf_state: bytes,
 ) -> None:
     """Restart the log after the database's position, and update `replay` to match."""
-    hard, marker = replay.hard_state, Marker(position.index, position.term, conf_state)
-    assert hard is not None, "a log without one is begun again"
+    stored = replay.hard_state
+    marker = Marker(position.index, position.term, conf_state)
+    assert stored is not None, "a log without a hard state counts as a first start, and never gets here"
     _log.info(
         "the database is ahead of the log, as after a crash of Go etcd; continuing from the database",
         {"last-index": replay.last_index, "consistent-index": position.index},
     )
     data = membership_json(cluster.list(), cluster.removed, cluster.version)
     snapshots.save(Snapshot(marker.index, marker.term, conf_state, data))
-    is_newer = position.term > hard.term
-    state = HardState(max(position.term, hard.term), 0 if is_newer else hard.vote, marker.index)
+    if position.term > stored.term:
+        state = HardState(term=position.term, vote=0, commit=marker.index)
+    else:
+        state = HardState(term=stored.term, vote=stored.vote, commit=marker.index)
     wal.save_now(state, (), marker)
-    replay.hard_state, replay.marker, replay.entries = state, marker, []
+    replay.hard_state = state
+    replay.marker = marker
+    replay.entries = []

@@ -37,7 +37,7 @@ from pyetcd.cluster.versions import LOWEST, Version, is_too_old
 from pyetcd.member.applying.old_entries import v2_request, v2_value
 from pyetcd.member.applying.position import conf_state_json
 from pyetcd.member.bootstrap.roster import Roster, change_in, conf_state_of
-from pyetcd.raft import ConfState, InvalidMessage
+from pyetcd.raft import ConfState, EntryType, InvalidMessage
 from pyetcd.raft.codec import decode_conf_state
 from pyetcd.storage import snap
 from pyetcd.storage.backend import Backend
@@ -111,9 +111,13 @@ def settle_received(backend: Backend, data: bytes) -> None:
     """Correct and commit the database of a leader's snapshot, whose message carried `data`."""
     cluster = Membership(backend, 0, 0)
     cluster.read()
-    told = _in_v2_store(data) if is_old(cluster.version) else None
-    is_corrected = told is not None and _correct(cluster, _with_attributes(told, cluster))
-    if _store_conf_state(backend, cluster) or is_corrected:
+    members_changed = False
+    if is_old(cluster.version):
+        sent = _in_v2_store(data)
+        if sent is not None:
+            members_changed = _correct(cluster, _with_attributes(sent, cluster))
+    conf_state_changed = _store_conf_state(backend, cluster)
+    if members_changed or conf_state_changed:
         backend.commit_now()
 
 
@@ -124,55 +128,60 @@ def true_members(
 
     `cluster` and `stored`, its `confState`, are what the database holds."""
     if is_old(cluster.version):
-        return _by_the_log(cluster, stored, files, place, history)
+        return _members_from_log(cluster, stored, files, place, history)
     listed = Roster(cluster.list(), cluster.removed)
     if cluster.version == BUCKETS_RULE_SINCE:
         # The marker's configuration is outdated after a change, and the stored one after a restore.
-        marked = _decoded(history.marker.conf_state)
+        marked = _decode_sorted(history.marker.conf_state)
         is_disputed = listed.conf_state not in (stored, marked) or lost_promotions(cluster, stored)
         if stored is not None and is_disputed:
-            raise _disputed(place, listed, _recorded(history, stored) or stored)
+            raise _mismatch_error(place, listed, _last_conf_state(history, stored) or stored)
     return listed
 
 
-def _by_the_log(
+def _members_from_log(
     cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: LogTail
 ) -> Roster:
-    listed, recorded = Roster(cluster.list(), cluster.removed), _recorded(history, stored)
+    """Rebuild the members of a cluster before 3.6 from its snapshot and log. Raises UnknownMembers."""
+    listed = Roster(cluster.list(), cluster.removed)
+    recorded = _last_conf_state(history, stored)
     logged, in_raft = _at_marker(files, place, history.marker)
     if logged is None:
-        why = f"{_snap_path(place, history.marker)} is missing or unreadable"
+        reason = f"{_snap_path(place, history.marker)} is missing or unreadable"
     else:
         was_disputed = in_raft not in (None, logged.conf_state)
-        _follow(logged, history.applied_entries, listed)
+        _replay(logged, history.applied_entries, listed)
         if was_disputed and recorded is not None and recorded != logged.conf_state:
-            raise _disputed(place, logged, recorded)
+            raise _mismatch_error(place, logged, recorded)
         if history.is_whole or logged.conf_state in (stored, listed.conf_state):
             return _with_attributes(logged, cluster)
-        why = f"the log ends before entry {history.applied}, which the database has applied"
+        reason = f"the log ends before entry {history.applied}, which the database has applied"
     if recorded == listed.conf_state:
         return listed
     problem = (
         "the members of this cluster cannot be determined: etcd before 3.6 did not keep them reliably in "
-        f"{place.database}, and {why}"
+        f"{place.database}, and {reason}"
     )
     raise UnknownMembers(problem, UNKNOWN_REMEDY)
 
 
-def _recorded(history: LogTail, stored: ConfState | None) -> ConfState | None:
+def _last_conf_state(history: LogTail, stored: ConfState | None) -> ConfState | None:
     """Return the configuration that raft recorded last, in the marker or in the database."""
-    is_unchanged = history.is_whole and not any(entry.type for entry in history.applied_entries)
-    return (_decoded(history.marker.conf_state) if is_unchanged else None) or stored
+    has_changes = any(entry.type != EntryType.EntryNormal for entry in history.applied_entries)
+    if has_changes or not history.is_whole:
+        return stored
+    return _decode_sorted(history.marker.conf_state) or stored
 
 
-def _disputed(place: DataDir, listed: Roster, recorded: ConfState) -> UnknownMembers:
-    def shown(state: ConfState) -> str:
-        voters, learners = (" ".join(f"{id:x}" for id in ids) for ids in (state.voters, state.learners))
+def _mismatch_error(place: DataDir, listed: Roster, recorded: ConfState) -> UnknownMembers:
+    def describe(state: ConfState) -> str:
+        voters = " ".join(f"{id:x}" for id in state.voters)
+        learners = " ".join(f"{id:x}" for id in state.learners)
         return f"the voters [{voters}] and the learners [{learners}]"
 
     problem = (
-        f"{place.database} lists {shown(listed.conf_state)}, but raft had {shown(recorded)}. An earlier etcd "
-        "left former members in the database, or did not store a promotion"
+        f"{place.database} lists {describe(listed.conf_state)}, but raft had {describe(recorded)}. "
+        "An earlier etcd left former members in the database, or did not store a promotion"
     )
     return UnknownMembers(problem, DISPUTED_REMEDY)
 
@@ -197,13 +206,18 @@ def stored_conf_state(backend: Buckets) -> ConfState | None:
     """Return the database's `confState`, or None if it is missing or unreadable."""
     try:
         state = json.loads(backend.get(META, CONF_STATE) or b"")
-        voters, learners, outgoing, upcoming = (
-            tuple(sorted(map(int, state.get(name) or ())))
-            for name in ("voters", "learners", "voters_outgoing", "learners_next")
+        return ConfState(
+            voters=_sorted_ids(state.get("voters")),
+            learners=_sorted_ids(state.get("learners")),
+            voters_outgoing=_sorted_ids(state.get("voters_outgoing")),
+            learners_next=_sorted_ids(state.get("learners_next")),
         )
     except (ValueError, TypeError, AttributeError):
         return None
-    return ConfState(voters, learners, outgoing, upcoming)
+
+
+def _sorted_ids(ids: Sequence[int | str] | None) -> tuple[int, ...]:
+    return tuple(sorted(int(id) for id in ids or ()))
 
 
 def lost_promotions(cluster: Membership, stored: ConfState | None) -> list[str]:
@@ -212,19 +226,24 @@ def lost_promotions(cluster: Membership, stored: ConfState | None) -> list[str]:
 
 
 def _correct(cluster: Membership, true: Roster) -> bool:
-    if (true.members, true.removed) == (cluster.members, cluster.removed):
+    """Overwrite the database's members with the true ones, and return whether they differed."""
+    if true.members == cluster.members and true.removed == cluster.removed:
         return False
-    if found := differences(cluster, true):
+    found = differences(cluster, true)
+    if found:
         _log.warn("correcting the members that an older etcd left in the database", {"corrections": found})
     cluster.overwrite(true.members, true.removed)
     return True
 
 
 def _store_conf_state(backend: Buckets, cluster: Membership) -> bool:
-    stored, true = stored_conf_state(backend), conf_state_of(cluster.list())
+    """Make the database's `confState` match its members, and return whether it differed."""
+    stored = stored_conf_state(backend)
+    true = conf_state_of(cluster.list())
     if stored == true or not cluster.members:
         return False
-    if lost := lost_promotions(cluster, stored):
+    lost = lost_promotions(cluster, stored)
+    if lost:
         _log.warn("a former voter is a learner", {"member-ids": lost, "remedy": PROMOTE_AGAIN})
     backend.put(META, CONF_STATE, conf_state_json(true))
     return True
@@ -242,46 +261,54 @@ def _at_marker(files: Files, place: DataDir, marker: Marker) -> tuple[Roster | N
         snapshot = snap.decode(files.read(_snap_path(place, marker)))
     except (FileNotFoundError, snap.SnapError):
         return None, None
-    return _in_v2_store(snapshot.data), _decoded(snapshot.conf_state)
+    return _in_v2_store(snapshot.data), _decode_sorted(snapshot.conf_state)
 
 
 def _in_v2_store(data: bytes) -> Roster | None:
+    """Return the members in a serialized v2 store, or None if they cannot be read."""
     found = read_membership(data)
-    return None if found is None else Roster(*found)
+    if found is None:
+        return None
+    members, removed = found
+    return Roster(members, removed)
 
 
-def _decoded(data: bytes) -> ConfState | None:
+def _decode_sorted(data: bytes) -> ConfState | None:
     """Return an encoded configuration with its IDs sorted, or None: the markers of 3.4 have none."""
     try:
         state = decode_conf_state(data)
     except InvalidMessage:
         return None
-    return ConfState(tuple(sorted(state.voters)), tuple(sorted(state.learners))) if state.voters else None
+    if not state.voters:
+        return None
+    return ConfState(voters=_sorted_ids(state.voters), learners=_sorted_ids(state.learners))
 
 
-def _follow(roster: Roster, entries: Sequence[EntryLike], listed: Roster) -> None:
+def _replay(roster: Roster, entries: Sequence[EntryLike], listed: Roster) -> None:
     """Do to `roster` what these entries did to the v2 store."""
     for entry in entries:
         change = change_in(entry)
         if change is not None:
             # The limit was a setting. Every version stored additions, so the buckets tell who got in.
-            got_in = change.node_id in listed.members or change.node_id in listed.removed
-            roster.take(change, len(roster.members) + 1 if got_in else OLD_LEARNERS_MAX)
+            was_added = change.node_id in listed.members or change.node_id in listed.removed
+            max_learners = len(roster.members) + 1 if was_added else OLD_LEARNERS_MAX
+            roster.take(change, max_learners)
         elif b"/attributes" in entry.data:
-            _publish(roster, entry.data)
+            _apply_attributes(roster, entry.data)
 
 
-def _publish(roster: Roster, data: bytes) -> None:
+def _apply_attributes(roster: Roster, data: bytes) -> None:
+    """Set a member's name and client URLs, if `data` is the v2 request that publishes them."""
     request = v2_request(data)
     if request is None or not request.is_of_etcd:
         return
     for member in roster.members.values():
         if request.path == f"/0/members/{member.hex_id}/attributes":
             try:
-                told = from_json(v2_value(data))[0]
+                published = from_json(v2_value(data))[0]
             except BadMember:
                 return
-            roster.members[member.id] = member.with_attributes(told.name, told.client_urls)
+            roster.members[member.id] = member.with_attributes(published.name, published.client_urls)
 
 
 def _with_attributes(roster: Roster, cluster: Membership) -> Roster:

@@ -85,7 +85,7 @@ class EtcdRegistry:
         return _text(found.kvs[0].value) if found.kvs else None
 
     async def get_prefix(self, prefix: str) -> tuple[Sequence[Registered], int]:
-        found = await self._range(RangeRequest(key=prefix.encode(), range_end=_end(prefix)))
+        found = await self._range(RangeRequest(key=prefix.encode(), range_end=_prefix_end(prefix)))
         return [_registered(kv) for kv in found.kvs], found.header.revision
 
     async def put(self, key: str, value: str) -> None:
@@ -97,16 +97,17 @@ class EtcdRegistry:
         while True:
             stream = await self._open_watch(prefix, revision)
             try:
-                while (response := await self._next(stream)) is not None:
+                while (response := await self._receive(stream)) is not None:
                     if response.compact_revision:
                         raise Compacted(errors.COMPACTED.message)
                     if response.canceled:
                         break
-                    revision = max(revision, response.header.revision + 1) if response.events else revision
+                    if response.events:
+                        revision = max(revision, response.header.revision + 1)
                     yield [_registered(event.kv) for event in response.events]
             finally:
                 stream.cancel()
-            self._turn()
+            self._next_endpoint()
             await asyncio.sleep(RETRY_SECONDS)
 
     async def _range(self, request: RangeRequest) -> RangeResponse:
@@ -117,13 +118,15 @@ class EtcdRegistry:
 
     async def _open_watch(self, prefix: str, revision: int) -> ClientStream:
         """Open the watch at the first reachable endpoint, retrying without a deadline."""
-        create = WatchCreateRequest(key=prefix.encode(), range_end=_end(prefix), start_revision=revision)
+        create = WatchCreateRequest(
+            key=prefix.encode(), range_end=_prefix_end(prefix), start_revision=revision
+        )
         payload = WatchRequest(create_request=create).SerializeToString()
         while True:
             try:
-                return await self._run(partial(self._begin_watch, payload))
+                return await self._in_executor(partial(self._begin_watch, payload))
             except (RpcError, _NoAddress):
-                self._turn()
+                self._next_endpoint()
                 await asyncio.sleep(RETRY_SECONDS)
 
     def _begin_watch(self, payload: bytes) -> ClientStream:
@@ -131,19 +134,20 @@ class EtcdRegistry:
         stream.send(payload)
         return stream
 
-    async def _next(self, stream: ClientStream) -> WatchResponse | None:
+    async def _receive(self, stream: ClientStream) -> WatchResponse | None:
         """Return the next message, or None if the stream is lost."""
         loop = asyncio.get_running_loop()
-        heard = loop.time()
+        heard_at = loop.time()
         while True:
             try:
-                data = await self._run(partial(stream.recv, LISTEN_SECONDS))
+                data = await self._in_executor(partial(stream.recv, LISTEN_SECONDS))
             except TimeoutError:
-                if loop.time() - heard > self._config.keepalive_time_seconds:
+                if loop.time() - heard_at > self._config.keepalive_time_seconds:
                     seconds = self._config.keepalive_timeout_seconds
-                    if await self._run(partial(silence, self._channel(), seconds)) is not None:
+                    failure = await self._in_executor(partial(silence, self._channel(), seconds))
+                    if failure is not None:
                         return None
-                    heard = loop.time()
+                    heard_at = loop.time()
                 continue
             except RpcError:
                 return None
@@ -161,10 +165,12 @@ class EtcdRegistry:
         renewed = False
         while (left := end - loop.time()) > 0:
             try:
-                data = await self._run(partial(self._once, f"/etcdserverpb.{path}", payload, left))
+                data = await self._in_executor(
+                    partial(self._call_once, f"/etcdserverpb.{path}", payload, left)
+                )
                 return _parse(response, data)
             except _NoAddress:
-                await self._next_try(end)
+                await self._prepare_retry(end)
                 continue
             except RpcError as error:
                 failure = error
@@ -173,19 +179,21 @@ class EtcdRegistry:
                 await self._authenticate(left)
                 continue
             if not retries.may_resend(failure.code, failure.message, reads=reads, unsent=failure.unsent):
-                raise RegistryError(_said(failure))
-            await self._next_try(end)
+                raise RegistryError(_error_text(failure))
+            await self._prepare_retry(end)
         raise RegistryError(retries.TOO_LATE)
 
-    async def _next_try(self, end: float) -> None:
-        self._turn()
+    async def _prepare_retry(self, end: float) -> None:
+        """Switch to the next endpoint and pause, but not beyond the time `end`."""
+        self._next_endpoint()
         left = end - asyncio.get_running_loop().time()
         await asyncio.sleep(min(RETRY_SECONDS, max(left, 0)))
 
-    def _once(self, path: str, payload: bytes, seconds: float) -> bytes:
+    def _call_once(self, path: str, payload: bytes, seconds: float) -> bytes:
         return self._channel().unary(path, payload, retries.metadata(self._token), seconds)
 
     async def _authenticate(self, seconds: float) -> None:
+        """Get a new token, or go without one if the cluster has authentication turned off."""
         self._token = ""
         request = AuthenticateRequest(name=self._user, password=self._password)
         try:
@@ -196,7 +204,7 @@ class EtcdRegistry:
         else:
             self._token = answer.token
 
-    def _turn(self) -> None:
+    def _next_endpoint(self) -> None:
         """Switch to the next endpoint after the current one has failed."""
         self._current = (self._current + 1) % len(self._targets)
 
@@ -206,7 +214,7 @@ class EtcdRegistry:
             raise _NoAddress
         return channel
 
-    async def _run(self, work: Callable[[], T]) -> T:
+    async def _in_executor(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
 
@@ -234,7 +242,7 @@ def _parse(kind: type[Answer], data: bytes) -> Answer:
         raise RegistryError(f"rpc error: code = Internal desc = grpc: failed to unmarshal: {error}") from None
 
 
-def _said(error: RpcError) -> str:
+def _error_text(error: RpcError) -> str:
     """Format the error as clientv3 does."""
     if error.code == errors.DEADLINE_EXCEEDED_CODE:
         return retries.TOO_LATE
@@ -249,7 +257,7 @@ def _text(data: bytes) -> str:
     return data.decode("utf-8", "replace")
 
 
-def _end(prefix: str) -> bytes:
+def _prefix_end(prefix: str) -> bytes:
     """Return the range end for all keys with `prefix`, which must end with an ASCII character."""
     data = prefix.encode()
     return data[:-1] + bytes((data[-1] + 1,))

@@ -56,106 +56,127 @@ _log = logs.get("member")
 
 
 class Amnesia:
-    """Tracks a suspected loss. `has_only_begun` means that the log has no entry from any leader. A method
-    that confirms a loss returns the error that the member must exit with."""
+    """Tracks a suspected loss of log entries. The member is *in doubt* until that is confirmed or dismissed.
+
+    `has_only_begun` means that the log has no entry from any leader. A method that confirms a loss returns
+    the error that the member must exit with.
+    """
 
     def __init__(
         self, files: Files, place: DataDir, local_id: int, has_only_begun: bool, is_restored: bool = False
     ) -> None:
         self._is_restored = is_restored
         self._files = files
-        self._place = place
+        self._data_dir = place
         self._local_id = local_id
         # Nobody has said yet whether this member has served before.
         self.is_unknown = has_only_begun and files.exists(place.unanswered)
         self.is_in_doubt = self.is_unknown  # while set, check each message with `holds_back`
-        self._accuser = 0
-        self._term = 0  # in which the accuser leads
-        self._least_term = 0  # of the heartbeats that count
-        self._since = 0.0
-        self._why = ""
-        if doubt := read_doubt(files, place):
-            self._doubt(*doubt, has_leader=False)
+        # The latest claim that this member has acknowledged more than its log holds.
+        self._claim = ""
+        self._claiming_leader = 0
+        self._claim_term = 0
+        self._claimed_at = 0.0
+        self._heartbeat_term_min = 0  # heartbeats of earlier terms are dropped
+        recorded = read_doubt(files, place)
+        if recorded is not None:
+            term, reason = recorded
+            self._suspect_loss(term, reason, has_leader=False)
 
     def holds_back(self, message: Message) -> bool:
         """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
         if self.is_unknown or message.type in _VOTES:
             return True
-        is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._least_term
+        is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._heartbeat_term_min
         return message.to == self._local_id and (is_outdated or message.type in _FILL_THE_LOG)
 
     def told(self, has_served: bool) -> DataDirError | None:
         """Handle another member's answer on whether this one has served before."""
         if has_served and self._is_restored:
-            why = (
+            reason = (
                 f"this member was restored, but the cluster in which {self._local_id:x} has served still runs"
             )
-            return OtherIncarnation(why, self._place)
+            return OtherIncarnation(reason, self._data_dir)
         if has_served:
-            return self._certain("the cluster says that it has run before, but its log is new")
+            return self._confirm_loss("the cluster says that it has run before, but its log is new")
         # Durably, or a power cut would bring the question back, and the answer would then be another.
-        clear_notes(self._files, self._place)
-        self.is_unknown = self.is_in_doubt = False
+        clear_notes(self._files, self._data_dir)
+        self.is_unknown = False
+        self.is_in_doubt = False
         return None
 
     def founded_beside(self, cluster_id: int) -> FalseFounding | None:
         """Handle the answer of another cluster that has data and the same token."""
-        why = f"cluster {cluster_id:x} has data and the same --initial-cluster-token"
-        return None if self._is_restored else FalseFounding(why, self._place)
+        if self._is_restored:
+            return None
+        reason = f"cluster {cluster_id:x} has data and the same --initial-cluster-token"
+        return FalseFounding(reason, self._data_dir)
 
     def accused(
         self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
     ) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the end of the log."""
-        leader, term = heartbeat.from_, heartbeat.term
-        if (leader, term) == (self._accuser, self._term):
-            return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
-        self._accuser, self._since = leader, now
-        why = (
+        leader = heartbeat.from_
+        term = heartbeat.term
+        is_repeated = leader == self._claiming_leader and term == self._claim_term
+        if is_repeated:
+            if now - self._claimed_at >= CERTAIN_SECONDS:
+                return self._confirm_loss(self._claim)
+            return None
+        self._claiming_leader = leader
+        self._claimed_at = now
+        reason = (
             f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
             f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
         )
-        self._mark(self._place.doubted, f"{term} {why}")
-        self._doubt(term, why, has_leader)
+        self._write_marker(self._data_dir.doubted, f"{term} {reason}")
+        self._suspect_loss(term, reason, has_leader)
         return None
 
-    def _doubt(self, term: int, why: str, has_leader: bool) -> None:
-        self.is_in_doubt, self._term, self._why = True, term, why
+    def _suspect_loss(self, term: int, reason: str, has_leader: bool) -> None:
+        """Stop voting, because the leader of `term` claims that entries are missing."""
+        self.is_in_doubt = True
+        self._claim_term = term
+        self._claim = reason
         if not has_leader:
-            self._least_term = term
+            self._heartbeat_term_min = term
         _log.error(
             "the log may have lost entries; not voting for now, and stopping if that is confirmed",
-            {"error": why, "path": self._place.doubted},
+            {"error": reason, "path": self._data_dir.doubted},
         )
 
     def heard(self, message: Message) -> Forgotten | None:
-        """Handle a message that raft accepted from its current leader during the doubt."""
+        """Confirm or dismiss the suspected loss by a message that raft has accepted from its leader."""
         if message.type is not MessageType.MsgHeartbeat or self.is_unknown or not self.is_in_doubt:
             return None
-        if message.term > self._term:
-            return self._certain(self._why)
+        if message.term > self._claim_term:
+            return self._confirm_loss(self._claim)
         try:
-            clear_note(self._files, self._place, self._place.doubted)
+            clear_note(self._files, self._data_dir, self._data_dir.doubted)
         except OSError as error:  # the next heartbeat tries again
             _log.warn("failed to remove the mark of a dismissed doubt", {"error": error})
             return None
-        fields = {"remote-peer-id": f"{self._accuser:x}", "leader": f"{message.from_:x}"}
+        fields = {"remote-peer-id": f"{self._claiming_leader:x}", "leader": f"{message.from_:x}"}
         _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
-        self._accuser = 0
+        self._claiming_leader = 0
         self.is_in_doubt = False
         return None
 
-    def _certain(self, why: str) -> Forgotten:
+    def _confirm_loss(self, reason: str) -> Forgotten:
+        """Mark the data directory as unusable, and return the error to exit with."""
         text = (
-            f"member {self._local_id:x} has lost what it had acknowledged: {why}. It must neither vote nor "
-            "serve, since it could help to elect a leader that lacks committed writes"
+            f"member {self._local_id:x} has lost what it had acknowledged: {reason}. It must neither vote "
+            "nor serve, since it could help to elect a leader that lacks committed writes"
         )
-        self._mark(self._place.forgotten, text)
-        return Forgotten(f"{text}. {forgotten_remedy(self._place, f'{self._local_id:x}')}")
+        self._write_marker(self._data_dir.forgotten, text)
+        return Forgotten(f"{text}. {forgotten_remedy(self._data_dir, f'{self._local_id:x}')}")
 
-    def _mark(self, path: str, text: str) -> None:
-        """This blocks the loop, which has nothing to replicate during a doubt."""
+    def _write_marker(self, path: str, text: str) -> None:
+        """Write a marker file durably, or log that this failed.
+
+        This blocks the loop, which has nothing to replicate during a doubt.
+        """
         try:
-            note(self._files, self._place, path, text)
+            note(self._files, self._data_dir, path, text)
         except OSError as error:  # the loss will be detected again
             _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})

@@ -15,6 +15,7 @@ ENTRY_BYTES: Final = 512  # what a proposal costs besides its data, so that smal
 
 
 def cost_of(batch: list[bytes]) -> int:
+    """Return the cost of these proposals: their size, and `ENTRY_BYTES` for each."""
     cost = ENTRY_BYTES * len(batch)
     for data in batch:
         cost += len(data)
@@ -22,16 +23,19 @@ def cost_of(batch: list[bytes]) -> int:
 
 
 class FairQueue:
-    """Senders are numbers. `size_bytes` is the size of all data."""
+    """A queue of proposals whose senders, which are numbers, get equal shares.
+
+    `size_bytes` is the size of all queued data.
+    """
 
     def __init__(self) -> None:
         self.size_bytes = 0
-        self._arrived: list[bytes] = []  # not in `_turns` yet
+        self._arrived: list[bytes] = []  # not in `_scheduled` yet
         self._senders: list[int] = []  # of `_arrived`
-        self._turns: turns.Turns[bytes] = turns.Turns()
+        self._scheduled: turns.Turns[bytes] = turns.Turns()
 
     def __len__(self) -> int:
-        return len(self._arrived) + len(self._turns)
+        return len(self._arrived) + len(self._scheduled)
 
     def add(self, sender: int, data: bytes) -> None:
         self._arrived.append(data)
@@ -39,37 +43,44 @@ class FairQueue:
         self.size_bytes += len(data)
 
     def backlog_bytes(self, sender: int) -> int:
-        """The cost that others may be served before a new proposal of this sender, each of them."""
+        """Return how much of each other sender, in cost, may go before a new proposal of this one."""
         self._schedule()
-        return self._turns.backlog(sender)
+        return self._scheduled.backlog(sender)
 
     def light_bytes(self) -> int:
-        """What the senders may have queued together while each of them is light."""
+        """Return how much all senders together may have queued while each of them is still light."""
         self._schedule()
-        return self._turns.senders * turns.LIGHT_BYTES
+        return self._scheduled.senders * turns.LIGHT_BYTES
 
     def held_back(self) -> list[bytes]:
         """The proposals that did not fit into a batch."""
-        return [data for _, data in self._turns.items()]
+        return [data for _, data in self._scheduled.items()]
 
     def bytes_by_sender(self) -> dict[int, int]:
         self._schedule()
         sizes: dict[int, int] = {}
-        for sender, data in self._turns.items():
+        for sender, data in self._scheduled.items():
             sizes[sender] = sizes.get(sender, 0) + len(data)
         return sizes
 
     def take(self, room: int, light_room: int) -> list[bytes]:
         """Remove proposals until their cost reaches `room`, and those of light senders until it reaches
         `light_room`."""
-        if not len(self._turns) and self.size_bytes + ENTRY_BYTES * len(self._arrived) <= room:
+        if not len(self._scheduled) and self.size_bytes + ENTRY_BYTES * len(self._arrived) <= room:
             batch = self._arrived
-            self._arrived, self._senders, self.size_bytes = [], [], 0
+            self._arrived = []
+            self._senders = []
+            self.size_bytes = 0
             return batch
         self._schedule()
-        queued, batch, taken = self._turns, [], 0
-        while len(queued) and (taken < room or (taken < light_room and queued.is_next_light())):
-            data = queued.pop(moves_clock=taken < room)
+        queued = self._scheduled
+        batch = []
+        taken = 0
+        while len(queued):
+            fits = taken < room
+            if not fits and (taken >= light_room or not queued.is_next_light()):
+                break
+            data = queued.pop(moves_clock=fits)
             batch.append(data)
             taken += len(data) + ENTRY_BYTES
             self.size_bytes -= len(data)
@@ -78,11 +89,13 @@ class FairQueue:
     def remove(self, goes: Callable[[int, bytes], bool]) -> list[bytes]:
         """Remove the proposals for whose sender and data `goes` is true. Return them in order of arrival."""
         self._schedule()
-        removed = self._turns.remove(goes)
+        removed = self._scheduled.remove(goes)
         self.size_bytes -= sum([len(data) for data in removed])
         return removed
 
     def _schedule(self) -> None:
+        """Move the new arrivals into the fair order."""
         for sender, data in zip(self._senders, self._arrived, strict=True):
-            self._turns.add(sender, len(data) + ENTRY_BYTES, data)
-        self._arrived, self._senders = [], []
+            self._scheduled.add(sender, len(data) + ENTRY_BYTES, data)
+        self._arrived = []
+        self._senders = []

@@ -32,11 +32,11 @@ class PauseGuard:
     ) -> None:
         self.has_backlog: Callable[[], bool] = lambda: False  # the client port's `Dispatcher.has_more`
         self._loop = loop
-        self._still_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
-        self._go_on = go_on
+        self._pause_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
+        self._resume = go_on
         self._ticked_at = math.inf  # no tick yet
         self._woken_at = -math.inf  # from the last pause
-        self._listen_seconds = LISTEN_SECONDS
+        self._delay_seconds = LISTEN_SECONDS
         self._timer: asyncio.TimerHandle | None = None  # set while proposals are delayed
 
     def is_needed(self) -> bool:
@@ -44,42 +44,45 @@ class PauseGuard:
         return self._timer is not None or self._has_paused()
 
     def _has_paused(self) -> bool:
-        return self._loop.time() - self._ticked_at >= self._still_seconds
+        return self._loop.time() - self._ticked_at >= self._pause_seconds
 
     def ticked(self) -> None:
+        """Record a tick, and begin a delay if it is the first one after a pause."""
         if self._has_paused():
-            self._listen()
+            self._begin_delay()
         self._ticked_at = self._loop.time()
 
-    def _listen(self) -> None:
+    def _begin_delay(self) -> None:
+        """Delay the proposals after a pause. A pause that has interrupted a delay gets a shorter one."""
         if self._ticked_at - self._woken_at >= STEADY_SECONDS:
-            self._listen_seconds = LISTEN_SECONDS
+            self._delay_seconds = LISTEN_SECONDS
         elif self._timer is not None:
-            self._listen_seconds /= 4
+            self._delay_seconds /= 4
         self._woken_at = self._loop.time()
         self.stop()  # a running delay may end sooner
         self._timer = None
-        if self._listen_seconds >= TURN_SECONDS:
-            self._timer = self._loop.call_later(self._listen_seconds, self._hear_the_last)
+        if self._delay_seconds >= TURN_SECONDS:
+            self._timer = self._loop.call_later(self._delay_seconds, self._drain_input)
 
     def leader_found(self) -> None:
         """Delay the waiting proposals until pending input is handled."""
         if self._timer is None:
-            self._hear_the_last()
+            self._drain_input()
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _hear_the_last(self) -> None:
+    def _drain_input(self) -> None:
         """Wait one more turn of the loop, because timers run before pending input is handled."""
-        self._timer = self._loop.call_later(TURN_SECONDS, self._end, self._loop.time() + LISTEN_SECONDS)
+        self._timer = self._loop.call_later(TURN_SECONDS, self._end_delay, self._loop.time() + LISTEN_SECONDS)
 
-    def _end(self, latest: float) -> None:
+    def _end_delay(self, deadline: float) -> None:
+        """Resume proposing, unless the wire has a backlog and `deadline` has not passed."""
         if self._has_paused():
             return  # the next tick finds the delay interrupted
-        if self.has_backlog() and self._loop.time() < latest:
-            self._timer = self._loop.call_later(TURN_SECONDS, self._end, latest)
+        if self.has_backlog() and self._loop.time() < deadline:
+            self._timer = self._loop.call_later(TURN_SECONDS, self._end_delay, deadline)
         else:
             self._timer = None
-            self._go_on()
+            self._resume()

@@ -36,7 +36,7 @@ from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import Thinning
 from pyetcd.net.urls import Url, UrlError, parse_urls
-from pyetcd.peer.calls import CallFailed, Calls, has_served
+from pyetcd.peer.calls import CallFailed, Calls, ClusterInfo, has_served
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
@@ -111,9 +111,9 @@ class Peers:
         self._amnesia = amnesia
         self._ask_seconds = ask_seconds
         self._thinning = Thinning()
-        self._vouched: dict[int, Member] = {}  # members that the applied log does not list yet
+        self._remotes: dict[int, Member] = {}  # members that the applied log does not list yet
         self._connected: set[int] = set()
-        self._asked_at = -INTRODUCTION_SECONDS
+        self._looked_up_at = -INTRODUCTION_SECONDS
 
     def connect(self, transport: Transport, outgoing: SnapshotSender) -> None:
         """Attach the transport and the snapshot sender, which need this object to exist first."""
@@ -131,12 +131,12 @@ class Peers:
         """Connect to the members, including those not in the log yet: the initial members of a new cluster
         (`first`), and those that a joining member has learned of (`remotes`)."""
         for member in remotes:
-            self._vouch(member)
+            self._add_remote(member)
         members = (*first, *self._cluster.list())
         for member in members:
             self._connect(member)
         if self._amnesia.is_unknown:
-            self._spawn(self._ask_about_ourselves(members))
+            self._spawn(self._ask_whether_served(members))
 
     def replaced(self) -> None:
         """Update the connections after a snapshot has replaced the membership."""
@@ -155,7 +155,10 @@ class Peers:
 
     def _connect(self, member: Member) -> None:
         """Add a member to the transport, or update its URLs there."""
-        if member.id == self._cluster.local_id or not (urls := _urls(member)):
+        if member.id == self._cluster.local_id:
+            return
+        urls = _peer_urls(member)
+        if not urls:
             return
         if member.id in self._connected:
             self._transport.update_peer(member.id, urls)
@@ -172,13 +175,17 @@ class Peers:
         if applied.kind == "remove":
             self._connected.discard(applied.id)
             self._transport.remove_peer(applied.id)
-            self._vouched.pop(applied.id, None)
+            self._remotes.pop(applied.id, None)
         elif applied.member is not None and applied.kind in ("add", "update"):
             self._connect(applied.member)
 
-    def _vouch(self, member: Member) -> None:
-        if member.id != self._cluster.local_id and (urls := _urls(member)):
-            self._vouched[member.id] = member
+    def _add_remote(self, member: Member) -> None:
+        """Accept and answer the messages of a member that the applied log does not list yet."""
+        if member.id == self._cluster.local_id:
+            return
+        urls = _peer_urls(member)
+        if urls:
+            self._remotes[member.id] = member
             self._transport.add_remote(member.id, urls)
 
     # Outgoing messages
@@ -203,34 +210,35 @@ class Peers:
 
     def process(self, message: Message) -> None:
         """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""
-        self._check(message)
+        self._check_addresses(message)
         if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
             return
-        take: Callable[[Message], None] = self._node.step
+        deliver: Callable[[Message], None] = self._node.step
         if message.type is MessageType.MsgProp:
-            take = self._forward
+            deliver = self._forward
             for entry in message.entries:
                 _check_proposed(entry)
         try:
-            take(message)
+            deliver(message)
         except InvariantBroken as error:
             self._on_failure(error)
         except BeyondLog as beyond:  # mypyc wants a name for each type
             if not self._may_lead(message):
                 raise
             has_leader = self._node.lead != NONE
-            self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock(), has_leader))
+            self._fail_if(self._amnesia.accused(message, beyond.last_index, self._clock(), has_leader))
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
-                self._end_if(self._amnesia.heard(message))
+                self._fail_if(self._amnesia.heard(message))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
 
     def hears(self, id: int) -> bool:
+        """Return whether messages from this sender are accepted."""
         if id in self._cluster.removed:
             return False
-        if id in self._connected or id in self._vouched:
+        if id in self._connected or id in self._remotes:
             return True
         return self._may_be_needed(id) and self._transport.has_remote(id)
 
@@ -239,15 +247,17 @@ class Peers:
 
     def stranger(self, id: int, urls: Sequence[str]) -> None:
         """Ask the known members about an unknown sender, or accept it if there is no other leader."""
-        if id in self._cluster.removed or id in self._cluster.members or id in self._vouched:
+        if id in self._cluster.removed or id in self._cluster.members or id in self._remotes:
             return
-        if self._may_be_needed(id) and (found := _urls(Member(id, tuple(urls)))):
-            self._transport.add_remote(id, found)
+        if self._may_be_needed(id):
+            claimed_urls = _peer_urls(Member(id, tuple(urls)))
+            if claimed_urls:
+                self._transport.add_remote(id, claimed_urls)
+                return
+        if self._clock() - self._looked_up_at < INTRODUCTION_SECONDS:
             return
-        if self._clock() - self._asked_at < INTRODUCTION_SECONDS:
-            return
-        self._asked_at = self._clock()
-        self._spawn(self._ask_about(id))
+        self._looked_up_at = self._clock()
+        self._spawn(self._look_up_sender(id))
 
     def report_unreachable(self, id: int) -> None:
         self._node.report_unreachable(id)
@@ -256,7 +266,8 @@ class Peers:
         self._node.report_snapshot(id, ok)
 
     def receive_snapshot(self, message: Message) -> SnapshotSink:
-        self._check(message)
+        """Return a sink for the database that follows this MsgSnap. Raises PeerRefusal."""
+        self._check_addresses(message)
         if self._amnesia.is_in_doubt:
             raise PeerRefusal(NOT_YET, "cannot take a snapshot yet")
         return self._incoming.receive(message)
@@ -264,8 +275,10 @@ class Peers:
     def member_removed(self) -> None:
         self._on_removed()
 
-    def _check(self, message: Message) -> None:
-        cluster, sender = self._cluster, message.from_
+    def _check_addresses(self, message: Message) -> None:
+        """Raise PeerRefusal unless the message is for this member, and its sender is accepted."""
+        cluster = self._cluster
+        sender = message.from_
         if sender in cluster.removed:
             self._warn_rejected("from removed member", "removed-member-id", sender)
             raise PeerRefusal(FORBIDDEN, "cannot process message from removed member")
@@ -277,13 +290,13 @@ class Peers:
             raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
 
     def _may_lead(self, message: Message) -> bool:
-        """Whether its sender can be the leader, as far as is known here."""
+        """Return whether the message's sender can be the leader, as far as is known here."""
         sender = self._cluster.members.get(message.from_)
         if sender is not None and sender.is_learner:
             return False
         return message.term > self._node.term or self._node.lead in (NONE, message.from_)
 
-    def _end_if(self, loss: DataDirError | None) -> None:
+    def _fail_if(self, loss: DataDirError | None) -> None:
         if loss is not None:
             self._on_failure(loss)
 
@@ -298,56 +311,66 @@ class Peers:
         fields = {"local-member-id": f"{self._cluster.local_id:x}", field: f"{id:x}"}
         _log.warn(f"rejected Raft message {what}", fields)
 
-    async def _ask_about(self, id: int) -> None:
+    async def _look_up_sender(self, id: int) -> None:
+        """Fetch the member list from the first peer that answers, and accept `id` if it is listed."""
         for url in self._known_urls():
             try:
-                told = await self._calls.members(url, self._ask_seconds)
+                info = await self._calls.members(url, self._ask_seconds)
             except CallFailed:
                 continue
-            if told.id != self._cluster.cluster_id:
+            if info.id != self._cluster.cluster_id:
                 continue
-            for member in told.members:
+            for member in info.members:
                 if member.id == id and id not in self._cluster.removed and id not in self._cluster.members:
-                    self._vouch(member)
+                    self._add_remote(member)
             return
 
-    async def _ask_about_ourselves(self, first: Sequence[Member]) -> None:
+    async def _ask_whether_served(self, first: Sequence[Member]) -> None:
         """Ask the others, all at once and until one answers, whether this member has served before."""
         local = self._cluster.local_id
         _log.info("waiting for another member to say whether this one has served before")
         warned_at = self._clock()
         while True:
-            members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
-            urls = [url for member in members.values() for url in _urls(member)]
-            lists = await self._calls.lists([url.text for url in urls], self._ask_seconds)
-            if not self._amnesia.is_unknown:  # a peer's own request has told it meanwhile
+            urls = self._urls_of_others(first)
+            answers = await self._calls.lists(urls, self._ask_seconds)
+            if not self._amnesia.is_unknown:  # a peer's own request has settled it meanwhile
                 return
-            own = [info for info in lists if info.id == self._cluster.cluster_id]
-            known = has_served(own, local, self._cluster.cluster_id)
-            for info in () if known else lists:
-                is_other = info.id != self._cluster.cluster_id and info.has_history
-                if (
-                    is_other
-                    and info.has_token(self._token)
-                    and (error := self._amnesia.founded_beside(info.id))
-                ):
-                    self._on_failure(error)
+            cluster_id = self._cluster.cluster_id
+            own_cluster = [info for info in answers if info.id == cluster_id]
+            served = has_served(own_cluster, local, cluster_id)  # None if nobody can tell
+            if not served:
+                conflict = self._founding_conflict(answers)
+                if conflict is not None:
+                    self._on_failure(conflict)
                     return
-            if known is not None:
-                self._end_if(self._amnesia.told(known))
+            if served is not None:
+                self._fail_if(self._amnesia.told(served))
                 return
             if self._clock() - warned_at >= UNANSWERED_SECONDS:
                 warned_at = self._clock()
                 _log.warn(
                     "waiting for another member to confirm that this one is new; until then it takes no part "
                     "in elections, even if raft logs vote requests",
-                    {"asked-peer-urls": [url.text for url in urls], "remedy": UNANSWERED_REMEDY},
+                    {"asked-peer-urls": urls, "remedy": UNANSWERED_REMEDY},
                 )
             await asyncio.sleep(ASK_AGAIN_SECONDS)
 
+    def _urls_of_others(self, first: Sequence[Member]) -> list[str]:
+        """Return the peer URLs of the other members. The applied log overrides the `first` members."""
+        members = {member.id: member for member in (*first, *self._cluster.list())}
+        members.pop(self._cluster.local_id, None)
+        return [url.text for member in members.values() for url in _peer_urls(member)]
+
+    def _founding_conflict(self, answers: Sequence[ClusterInfo]) -> DataDirError | None:
+        """Return the error to exit with if another cluster has data and this member's cluster token."""
+        for info in answers:
+            if info.id != self._cluster.cluster_id and info.has_history and info.has_token(self._token):
+                return self._amnesia.founded_beside(info.id)
+        return None
+
     def _known_urls(self) -> list[Url]:
-        known = (*self._cluster.list(), *self._vouched.values())
-        return [url for member in known if member.id != self._cluster.local_id for url in _urls(member)]
+        known = (*self._cluster.list(), *self._remotes.values())
+        return [url for member in known if member.id != self._cluster.local_id for url in _peer_urls(member)]
 
 
 def _check_proposed(entry: Entry) -> None:
@@ -364,7 +387,7 @@ def _check_proposed(entry: Entry) -> None:
         raise InvalidMessage(f"MsgProp with an invalid configuration change: {error}") from None
 
 
-def _urls(member: Member) -> Sequence[Url]:
+def _peer_urls(member: Member) -> Sequence[Url]:
     """Parse a member's peer URLs. They come from the log, so invalid ones are only logged and skipped."""
     found: list[Url] = []
     for text in member.peer_urls or ():

@@ -24,7 +24,7 @@ THIS_MEMBER: Final = 0  # as a sender. Connections are positive.
 
 
 def follower(member_id: int) -> int:
-    """Return the sender of a member's forwarded proposals."""
+    """Return the sender, a negative number, under which a member's forwarded proposals are queued."""
     return -1 - member_id
 
 
@@ -38,16 +38,16 @@ class Proposals:
         self._has_forwarded = False  # the queue may hold forwarded proposals
         self._term = 0  # the term in which those reached us as leader
         self._successor = NONE  # the target of a leadership transfer
-        self._ticks = 0  # since this member stopped leading
+        self._leaderless_ticks = 0  # since this member stopped leading
 
     @property
     def waiting_bytes(self) -> int:
-        self._forget_withdrawn()
+        self._drop_withdrawn()
         return self.queue.size_bytes
 
     @property
     def takes_forwarded(self) -> bool:
-        """This member leads, or its successor is being elected."""
+        """Whether followers' proposals are queued: this member leads, or its successor is being elected."""
         return self._node.is_leader or self._awaits_successor()
 
     def add_forwarded(self, member_id: int, payloads: Sequence[bytes]) -> None:
@@ -63,9 +63,10 @@ class Proposals:
             self._withdrawn.update(proposals)
 
     def tick(self) -> None:
+        """Count one tick, and give up on a successor that is not elected in time."""
         if self._awaits_successor():
-            self._ticks += 1
-            if self._ticks >= SUCCESSION_TICKS:
+            self._leaderless_ticks += 1
+            if self._leaderless_ticks >= SUCCESSION_TICKS:
                 self._successor = NONE
 
     def _awaits_successor(self) -> bool:
@@ -73,25 +74,33 @@ class Proposals:
 
     def settle(self) -> list[bytes]:
         """Drop withdrawn and stale proposals. Return those that must now be passed to a successor."""
-        self._forget_withdrawn()
+        self._drop_withdrawn()
         node = self._node
         if node.is_leader:
             if self._term != node.term:
                 self._term = node.term
                 self._drop_forwarded()
-            self._successor, self._ticks = node.transferee, 0
+            self._successor = node.transferee
+            self._leaderless_ticks = 0
             return []
         if self._awaits_successor():
             return []
-        successor, self._successor = self._successor, NONE
-        forwarded = self._drop_forwarded() if self._has_forwarded else []
-        return forwarded if successor != NONE and node.lead == successor else []
+        successor = self._successor
+        self._successor = NONE
+        if not self._has_forwarded:
+            return []
+        forwarded = self._drop_forwarded()
+        if successor != NONE and node.lead == successor:
+            return forwarded
+        return []
 
     def _drop_forwarded(self) -> list[bytes]:
+        """Remove the followers' proposals from the queue, and return them."""
         self._has_forwarded = False
         return self.queue.remove(lambda sender, data: sender < 0)
 
-    def _forget_withdrawn(self) -> None:
+    def _drop_withdrawn(self) -> None:
         if self._withdrawn:
-            withdrawn, self._withdrawn = self._withdrawn, set()
+            withdrawn = self._withdrawn
+            self._withdrawn = set()
             self.queue.remove(lambda sender, data: sender >= 0 and data in withdrawn)

@@ -86,8 +86,11 @@ class Releasable(Protocol):
 
 
 class Retention:
-    """Takes snapshots and trims one member's log. Use it only on the loop. `spawn` runs a coroutine until it
-    ends or the member stops."""
+    """Takes snapshots and trims one member's log. Use it only on the loop.
+
+    `spawn` runs a coroutine until it ends or the member stops. `in_flight` returns the size of a snapshot
+    that is being sent, or 0.
+    """
 
     def __init__(
         self,
@@ -107,7 +110,6 @@ class Retention:
         in_flight: Callable[[], int],
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        """`in_flight` returns the size of a snapshot that is being sent, or 0."""
         self._config = config
         self._shares = MemoryShares(config.effective_memory_budget_bytes)
         self._local_id = local_id
@@ -120,45 +122,51 @@ class Retention:
         self._executor = executor
         self._loop = loop
         self._spawn = spawn
-        self._in_flight = in_flight
+        self._in_flight_bytes = in_flight
         self._on_failure = on_failure
-        self._count = config.effective_snapshot_count
-        self._catchup = config.effective_snapshot_catchup_entries
+        self._snapshot_count = config.effective_snapshot_count
+        self._catchup_entries = config.effective_snapshot_catchup_entries
         self.snapshot_index = storage.snapshot().index
         self._dropped_bytes = 0  # from the cache, since the last snapshot began
         self._forced = False
         self._saving = False
         self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
-        self._settled = asyncio.Event()  # set while no snapshot is being saved or forced
-        self._settled.set()
+        self._idle = asyncio.Event()  # set while no snapshot is being saved or forced
+        self._idle.set()
         self.on_saved: Callable[[Saved], None] = lambda saved: None  # for the metrics
         self.is_needed: Callable[[int], bool] = lambda index: False  # see `Archive.needs_log`
 
     def force(self) -> None:
         """Take a snapshot after the entry that is being applied, however few there were since the last."""
-        self._forced = self._is_urgent = True
-        self._tell_settled()
+        self._forced = True
+        self._is_urgent = True
+        self._update_idle()
 
     def installed(self, index: int) -> None:
         """Record that a leader's snapshot at `index` is installed and marked in the log."""
-        self.snapshot_index, self._dropped_bytes = index, 0
+        self.snapshot_index = index
+        self._dropped_bytes = 0
         self._forced = False
-        self._tell_settled()
+        self._update_idle()
         self._wal.release(index)
         self._spawn(self._in_executor(lambda: self._snapshots.release_databases(index)))
 
     def after_apply(self) -> None:
         """Take a snapshot or trim the cache if due. Call it only when no entry is partly applied."""
-        index, storage = self._consensus.applied_index, self._storage
+        index = self._consensus.applied_index
+        storage = self._storage
         if index < self._consensus.begun_anew_at:
             return  # a leader's snapshot is about to be installed, and the log already starts after it
-        is_early = self._forced or self._dropped_bytes > LOG_BYTES_MAX
-        due = index - self.snapshot_index > self._count or (is_early and index != self.snapshot_index)
-        if due and not self._saving:
-            self._begin(index)
+        if self._is_snapshot_due(index) and not self._saving:
+            self._begin_snapshot(index)
             self._compact(index)
         elif index > storage.snapshot().index + COMPACT_EVERY_ENTRIES or self._is_overfull():
             self._compact(index)
+
+    def _is_snapshot_due(self, index: int) -> bool:
+        if self._forced or self._dropped_bytes > LOG_BYTES_MAX:
+            return index != self.snapshot_index
+        return index - self.snapshot_index > self._snapshot_count
 
     def tick(self) -> None:
         """Take a snapshot that was forced while another was being saved, though no entry follows. Call it
@@ -168,7 +176,8 @@ class Retention:
 
     async def purge_for_ever(self) -> None:
         """Purge now, and every 30 seconds."""
-        config, interval = self._config, duration(PURGE_SECONDS)
+        config = self._config
+        interval = duration(PURGE_SECONDS)
         for directory, suffix, keep in (
             (config.snap_dir, "snap.db", config.max_snapshots),
             (config.snap_dir, "snap", config.max_snapshots),
@@ -189,8 +198,9 @@ class Retention:
         """Wait for any pending snapshot, then return the entries after the last one. Return None if some of
         them are no longer cached."""
         self._is_urgent = True
-        await self._settled.wait()
-        first, last = self.snapshot_index + 1, self._storage.last_index()
+        await self._idle.wait()
+        first = self.snapshot_index + 1
+        last = self._storage.last_index()
         if first > last:
             return []
         try:
@@ -200,53 +210,62 @@ class Retention:
 
     # The cache
 
-    def _note(self, index: int) -> RaftSnapshot:
+    def _offer_snapshot(self, index: int) -> RaftSnapshot:
         """Tell raft that a lagging member would now get a snapshot at `index`."""
         if index > self._storage.snapshot().index:
             self._storage.create_snapshot(index, conf_state_of(self._cluster.list()), b"")
         return self._storage.snapshot()
 
     def _is_overfull(self) -> bool:
+        """Return whether the cache exceeds its bound by more than a snapshot in flight justifies."""
         excess = self._storage.size_bytes - CACHE_BYTES_MAX
-        return excess > 0 and excess > min(self._in_flight(), self._shares.log_for_snapshot)
+        return excess > 0 and excess > min(self._in_flight_bytes(), self._shares.log_for_snapshot)
 
     def _compact(self, index: int) -> None:
         """Forget entries up to `index` at most. A snapshot takes their place for whoever still needs them."""
-        self._note(index)
+        self._offer_snapshot(index)
         storage = self._storage
-        keep_from = index + 1 - self._catchup
+        keep_from = index + 1 - self._catchup_entries
         if storage.size_bytes > CACHE_BYTES_MAX:
-            keep_from = min(max(keep_from, storage.first_index_within(CACHE_BYTES_KEPT)), index + 1)
-        if keep_from > storage.first_index() and self._in_flight() and not self._is_overfull():
+            keep_from = max(keep_from, storage.first_index_within(CACHE_BYTES_KEPT))
+            keep_from = min(keep_from, index + 1)  # unapplied entries stay
+        if keep_from <= storage.first_index():
+            return
+        if self._in_flight_bytes() and not self._is_overfull():
             _log.info("skip compaction since there is an inflight snapshot")
-        elif keep_from > storage.first_index():
-            before = storage.size_bytes
-            storage.compact(keep_from - 1)
-            self._dropped_bytes += before - storage.size_bytes
-            _log.debug("compacted Raft logs", {"compact-index": keep_from - 1})
+            return
+        size_before = storage.size_bytes
+        storage.compact(keep_from - 1)
+        self._dropped_bytes += size_before - storage.size_bytes
+        _log.debug("compacted Raft logs", {"compact-index": keep_from - 1})
 
     # On disk
 
-    def _begin(self, index: int) -> None:
+    def _begin_snapshot(self, index: int) -> None:
+        """Capture the membership at the applied `index`, and start saving a snapshot of it."""
         _log.info(
             "triggering snapshot",
             {
                 "local-member-id": f"{self._local_id:x}",
                 "local-member-applied-index": index,
                 "local-member-snapshot-index": self.snapshot_index,
-                "local-member-snapshot-count": self._count,
+                "local-member-snapshot-count": self._snapshot_count,
                 "snapshot-forced": self._forced,
             },
         )
-        self._is_urgent, self._forced = self._forced, False
-        self._saving, self._dropped_bytes = True, 0
-        self._tell_settled()
-        cluster, noted = self._cluster, self._note(index)
+        self._is_urgent = self._forced
+        self._forced = False
+        self._saving = True
+        self._dropped_bytes = 0
+        self._update_idle()
+        cluster = self._cluster
+        offered = self._offer_snapshot(index)
         data = membership_json(cluster.list(), cluster.removed, cluster.version)
-        conf_state = encode_conf_state(noted.metadata.conf_state)
-        self._spawn(self._save(Snapshot(noted.index, noted.term, conf_state, data)))
+        conf_state = encode_conf_state(offered.metadata.conf_state)
+        self._spawn(self._save(Snapshot(offered.index, offered.term, conf_state, data)))
 
     async def _save(self, snapshot: Snapshot) -> None:
+        """Take steps 1 to 4 of the order above."""
         index = snapshot.index
         try:
             while self.is_needed(index) and not self._is_urgent:
@@ -256,7 +275,7 @@ class Retention:
             saved = await self._in_executor(lambda: self._snapshots.save(snapshot, self._loop.time))
             if index < self._consensus.begun_anew_at:
                 return  # a leader's snapshot has arrived; an older marker after its marker would leave a gap
-            await self._mark(snapshot)
+            await self._write_marker(snapshot)
             self._wal.release(index)
             self.snapshot_index = max(index, self.snapshot_index)
             _log.info("saved snapshot to disk", {"snapshot-index": index})
@@ -269,15 +288,16 @@ class Retention:
             self._on_failure(error)
         finally:
             self._saving = False
-            self._tell_settled()
+            self._update_idle()
 
-    def _tell_settled(self) -> None:
+    def _update_idle(self) -> None:
         if self._forced or self._saving:
-            self._settled.clear()
+            self._idle.clear()
         else:
-            self._settled.set()
+            self._idle.set()
 
     def _check_flushed(self, index: int) -> None:
+        """Assert that the committed database has applied `index`."""
         pinned = self._backend.pin()
         try:
             durable, _ = schema.position(pinned)
@@ -285,19 +305,22 @@ class Retention:
             pinned.close()
         assert durable >= index, f"the database is at {durable}: the log is needed from there, not {index}"
 
-    async def _mark(self, snapshot: Snapshot) -> None:
+    async def _write_marker(self, snapshot: Snapshot) -> None:
+        """Append the snapshot's marker to the log, and wait until it is durable."""
         durable = asyncio.Event()
         self._consensus.save_snapshot(snapshot.index, snapshot.term, snapshot.conf_state, durable.set)
         await durable.wait()
 
     def _purge(self) -> None:
-        """Runs in the executor."""
+        """Remove surplus snapshots and segments, in the executor. A limit of 0 keeps all of them."""
+        max_snapshots = self._config.max_snapshots
+        max_wals = self._config.max_wals
         try:
-            if keep := self._config.max_snapshots:
-                self._snapshots.purge_databases(keep, self._consensus.applied_index)
-                self._snapshots.purge(keep)
-            if keep := self._config.max_wals:
-                self._wal.purge(keep)
+            if max_snapshots:
+                self._snapshots.purge_databases(max_snapshots, self._consensus.applied_index)
+                self._snapshots.purge(max_snapshots)
+            if max_wals:
+                self._wal.purge(max_wals)
         except OSError as error:
             _log.error("failed to remove file", {"path": error.filename, "error": error})
 

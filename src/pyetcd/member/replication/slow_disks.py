@@ -38,16 +38,22 @@ class SlowDisks:
     def tick(self, write: int, is_full: bool) -> None:
         """Count one tick. `write` is the sequence number of the oldest unfinished log write, or 0. `is_full`
         means that the database accepts no more writes."""
-        self._writing_ticks = self._writing_ticks + 1 if write and write == self._write else 0
+        if write and write == self._write:
+            self._writing_ticks += 1
+        else:
+            self._writing_ticks = 0
         self._write = write
-        self._full_ticks = self._full_ticks + 1 if is_full else 0
-        reason = self._reason()
+        if is_full:
+            self._full_ticks += 1
+        else:
+            self._full_ticks = 0
+        reason = self._reason_to_resign()
         if not reason:
             self._has_handed_over = False
         elif self._node.is_leader and not self._node.transferee:
-            self._give_leadership_up(reason)
+            self._resign(reason)
 
-    def _reason(self) -> str:
+    def _reason_to_resign(self) -> str:
         """Why this member should not lead; empty if it may."""
         timeout = self._node.election_ticks
         if self._writing_ticks >= timeout and self._is_left_behind():
@@ -63,17 +69,29 @@ class SlowDisks:
         own = self._node.progress().get(self._node.id)
         return own is not None and own.match < self._node.committed_index
 
-    def _give_leadership_up(self, reason: str) -> None:
+    def _best_transferee(self) -> int:
+        """Return the other voter with the longest log, preferring active ones, or NONE if there is none."""
+        candidates = [
+            (progress.recent_active, progress.match, id)
+            for id, progress in self._node.progress().items()
+            if not progress.is_learner and id != self._node.id
+        ]
+        if not candidates:
+            return NONE
+        _is_active, _match, best_id = max(candidates)
+        return best_id
+
+    def _resign(self, reason: str) -> None:
+        """Transfer the leadership, or step down if a transfer has already been tried."""
         node = self._node
-        voters = [(pr.recent_active, pr.match, id) for id, pr in node.progress().items() if not pr.is_learner]
-        heir = max((voter for voter in voters if voter[2] != node.id), default=(False, 0, NONE))[2]
-        fields = {"local-member-id": f"{node.id:x}", "reason": reason}
-        if heir == NONE:
+        transferee = self._best_transferee()
+        if transferee == NONE:
             return
+        fields = {"local-member-id": f"{node.id:x}", "reason": reason}
         if self._has_handed_over:
             _log.warn("this member cannot write, and no other took over; stepping down", fields)
             node.step_down()
         else:
             self._has_handed_over = True
-            _log.warn("handing leadership over", {**fields, "transferee-member-id": f"{heir:x}"})
-            node.transfer_leader(heir)
+            _log.warn("handing leadership over", {**fields, "transferee-member-id": f"{transferee:x}"})
+            node.transfer_leader(transferee)

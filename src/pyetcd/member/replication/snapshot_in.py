@@ -48,7 +48,7 @@ class Incoming:
 
     def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
         self._files = files
-        self._place = place
+        self._data_dir = place
         self._executor = executor
         self._attempts = 0
         self.save_seconds: list[float] = []  # times to save and to sync; the metrics drain both
@@ -59,17 +59,20 @@ class Incoming:
         if message.snapshot is None or not message.snapshot.index:
             raise PeerRefusal(BAD_REQUEST, "snapshot message without a snapshot")
         self._attempts += 1
-        index, attempt = message.snapshot.index, self._attempts
         try:
-            received = ReceivedDatabase(self._files, self._place.snap, index, attempt)
+            received = ReceivedDatabase(
+                self._files, self._data_dir.snap, message.snapshot.index, self._attempts
+            )
         except OSError as error:
             raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
         return _Sink(received, self._executor, self.save_seconds, self.sync_seconds)
 
 
 class _Sink:
-    """Implements `peer.seams.SnapshotSink`. File operations never overlap: a cancelled one continues in its
-    thread, and a descriptor closed under it could be reused for another file.
+    """Writes one received database to its file, as a `peer.seams.SnapshotSink`.
+
+    File operations never overlap: a cancelled one continues in its thread, and a descriptor closed under it
+    could be reused for another file.
     """
 
     def __init__(
@@ -91,13 +94,15 @@ class _Sink:
         await self._run(lambda: self._received.write(chunk))
 
     async def finish(self) -> None:
-        syncing = self._loop.time()
+        """Make the file durable, verify it, and give it its final name."""
+        sync_began = self._loop.time()
         await self._run(self._received.sync)
-        self._sync_seconds.append(self._loop.time() - syncing)
+        self._sync_seconds.append(self._loop.time() - sync_began)
         await self._run(self._received.keep)
         self._save_seconds.append(self._loop.time() - self._began)
 
     def abort(self) -> None:
+        """Remove the file, once the operation in progress has ended."""
         if self._work is None or self._work.done():
             self._drop()
         else:
@@ -109,6 +114,7 @@ class _Sink:
         self._loop.run_in_executor(self._executor, self._received.drop)
 
     async def _run(self, work: Callable[[], None]) -> None:
+        """Run a file operation in the executor. Raises PeerRefusal if it fails."""
         self._work = self._loop.run_in_executor(self._executor, work)
         try:
             await asyncio.shield(self._work)
@@ -140,7 +146,7 @@ class Installer:
     ) -> None:
         self._config = config
         self._files = files
-        self._place = place
+        self._data_dir = place
         self._snapshots = snapshots
         self._backend = backend
         self._lessor = lessor
@@ -153,6 +159,7 @@ class Installer:
         self.in_progress = 0
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
+        """Write the snapshot's `.snap` file in the background, and then call `saved`."""
         self._spawn(self._save(snapshot, saved))
 
     async def _save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
@@ -167,6 +174,7 @@ class Installer:
         saved()
 
     def install(self, snapshot: Snapshot) -> None:
+        """Switch the member to the snapshot's database, in the background."""
         self.in_progress += 1
         self._spawn(self._install(snapshot))
 
@@ -179,19 +187,10 @@ class Installer:
         try:
             async with self._backend.exchanging:
                 await self._backend.quiesce()
-                fresh = await self._opened(snapshot)
-                try:
-                    _log.info("applySnapshot: opened snapshot backend")
-                    _log.info("restoring mvcc store")
-                    paging = None if self.paging is None else self.paging.of(fresh.database)
-                    restored = await self._jobs.run(restore(fresh, paging), goes_first=True)
-                    reading = self._lessor.read(fresh, restored.leases, restored.index.keys)
-                    leases = await self._jobs.run(reading, goes_first=True)
-                except BaseException:
-                    fresh.discard()
-                    raise
+                fresh = await self._open_in_executor(snapshot)
+                loaded = await self._load(fresh)
                 replaced = [self._backend.database.pages.map]
-                self._adopt(LoadedDatabase(fresh, restored, leases), snapshot)
+                self._adopt(loaded, snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
         except FAILURES as error:  # it may be half installed; the next start recovers from the log
@@ -202,19 +201,34 @@ class Installer:
             self.in_progress -= 1
         _log.info("applied snapshot", fields)
 
-    async def _opened(self, snapshot: Snapshot) -> Backend:
+    async def _load(self, fresh: Backend) -> LoadedDatabase:
+        """Read the key index and the leases of a received database. Close it if that fails."""
+        try:
+            _log.info("applySnapshot: opened snapshot backend")
+            _log.info("restoring mvcc store")
+            paging = None if self.paging is None else self.paging.of(fresh.database)
+            restored = await self._jobs.run(restore(fresh, paging), goes_first=True)
+            reading = self._lessor.read(fresh, restored.leases, restored.index.keys)
+            leases = await self._jobs.run(reading, goes_first=True)
+        except BaseException:
+            fresh.discard()
+            raise
+        return LoadedDatabase(fresh, restored, leases)
+
+    async def _open_in_executor(self, snapshot: Snapshot) -> Backend:
         opening = asyncio.get_running_loop().run_in_executor(self._executor, self._open, snapshot)
         try:
             return await asyncio.shield(opening)
         except asyncio.CancelledError:  # the member is stopping, so close the database once it is open
-            (await opening).discard()
+            fresh = await opening
+            fresh.discard()
             raise
 
     def _open(self, snapshot: Snapshot) -> Backend:
         """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
-        place_received(self._files, self._place, self._place.received_database(snapshot.index))
+        place_received(self._files, self._data_dir, self._data_dir.received_database(snapshot.index))
         sync = not self._config.unsafe_no_fsync
-        fresh = Backend.open(self._files, self._place.database, None, sync=sync, rest=rest)
+        fresh = Backend.open(self._files, self._data_dir.database, None, sync=sync, rest=rest)
         try:
             check_contents(fresh)
             members = Membership(fresh, 0, 0)

@@ -53,7 +53,7 @@ class PinnedDatabase:
         self._closed = False
 
     async def read(self, offset: int, count: int) -> bytes:
-        """`count` bytes of the file; fewer at its end."""
+        """Read `count` bytes of the file, or fewer at its end."""
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
 
@@ -65,7 +65,11 @@ class PinnedDatabase:
 
 
 class SnapshotSender:
-    """Sends the snapshots of one member. Use it only on the loop."""
+    """Sends the snapshots of one member. Use it only on the loop.
+
+    `report(id, ok)` tells raft about a snapshot that failed before it reached the transport. The time for
+    which each database was pinned is appended to `seconds`.
+    """
 
     def __init__(
         self,
@@ -77,9 +81,7 @@ class SnapshotSender:
         report: Callable[[int, bool], None],
         seconds: list[float],
     ) -> None:
-        """`report(id, ok)` tells raft about a snapshot that failed before it reached the transport. The time
-        for which each database was pinned is appended to `seconds`."""
-        self._seconds = seconds
+        self._pinned_seconds = seconds
         self._local_id = local_id
         self._backend = backend
         self._transport = transport
@@ -94,6 +96,7 @@ class SnapshotSender:
         self._spawn(self._send(message))
 
     async def _send(self, message: Message) -> None:
+        """Commit and pin the database, and pass it to the transport, which releases the pin."""
         pinned: Pinned | None = None
         try:
             await self._backend.commit()
@@ -117,20 +120,22 @@ class SnapshotSender:
 
         def closed() -> None:
             took = loop.time() - began
-            self._seconds.append(took)
+            self._pinned_seconds.append(took)
             _log.info("sent merged snapshot", {**fields, "took": logs.duration(took)})
-            loop.call_later(HOLD_SECONDS, self._arrived)
+            loop.call_later(HOLD_SECONDS, self._release_log)
 
         self._transport.send_snapshot(message, PinnedDatabase(pinned, self._executor, closed))
 
     def _snapshot_of(self, pinned: Pinned) -> Snapshot:
+        """Describe a pinned transaction as a raft snapshot: its index, term and members."""
         index, term = schema.position(pinned)
         cluster = Membership(_ReadOnly(pinned), self._local_id, 0)
         cluster.read()
         data = membership_json(cluster.list(), cluster.removed, cluster.version)
         return Snapshot(SnapshotMetadata(index, term, conf_state_of(cluster.list())), data)
 
-    def _arrived(self) -> None:
+    def _release_log(self) -> None:
+        """Let the in-memory log be compacted again, as far as this transfer is concerned."""
         self.in_flight -= 1
 
 

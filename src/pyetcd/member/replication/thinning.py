@@ -23,23 +23,30 @@ class Thinning:
         self._acknowledgement: Message | None = None  # the last one since the last heartbeat
 
     def needed(self, messages: Sequence[Message]) -> list[Message]:
-        last = messages if len(messages) == 1 else _without_superseded(messages)
-        return [message for message in last if self._is_news(message)]
+        """Return the messages that are not redundant, in their order."""
+        if len(messages) > 1:
+            messages = _without_superseded(messages)
+        return [message for message in messages if self._must_send(message)]
 
-    def _is_news(self, message: Message) -> bool:
+    def _must_send(self, message: Message) -> bool:
+        """Return False if the message repeats the last acknowledgement. Remember it for the next call."""
         if message.type is MessageType.MsgHeartbeatResp:
             self._acknowledgement = None
         if message.type is not MessageType.MsgAppResp:
             return True
-        before = self._acknowledgement
+        previous = self._acknowledgement
         # A response without an index is repeated: it answers each heartbeat of a deposed leader.
-        self._acknowledgement = message if message.index and not message.reject else None
-        if before is None or message.reject:
+        if message.index and not message.reject:
+            self._acknowledgement = message
+        else:
+            self._acknowledgement = None
+        if previous is None or message.reject:
             return True
-        return message.index != before.index or message.term != before.term or message.to != before.to
+        return message.index != previous.index or message.term != previous.term or message.to != previous.to
 
 
 def _without_superseded(messages: Sequence[Message]) -> list[Message]:
+    """Drop each message that a later one of its type, to the same member, makes redundant."""
     later: dict[int, int] = {}  # by receiver: a bit for each type among the later messages
     kept: list[Message] = []
     for message in reversed(messages):
@@ -53,9 +60,11 @@ def _without_superseded(messages: Sequence[Message]) -> list[Message]:
 
 
 def _bit_of(type: MessageType) -> int:
-    """Return 0 for a type whose messages do not supersede each other."""
+    """Return the bit that stands for this type, or 0 if its messages do not supersede each other."""
     if type is MessageType.MsgApp:
         return 1
     if type is MessageType.MsgAppResp:
         return 2
-    return 4 if type is MessageType.MsgHeartbeat else 0
+    if type is MessageType.MsgHeartbeat:
+        return 4
+    return 0

@@ -29,7 +29,10 @@ _log = logs.get("member")
 
 
 class Ticker:
-    """`on_tick` is the event handler of each such turn. `reads` is unused, and stays for former callers."""
+    """Runs a turn every heartbeat interval, with `on_tick` as its event handler.
+
+    `reads` is unused, and stays for former callers.
+    """
 
     def __init__(
         self,
@@ -57,11 +60,12 @@ class Ticker:
     def tick(self) -> None:
         """Tick now, and schedule the next tick."""
         self._timer = self._loop.call_later(self._interval_seconds, self.tick)
-        now, before = self._loop.time(), self._ticked_at
+        now = self._loop.time()
+        elapsed = now - self._ticked_at
         self._ticked_at = now
         if self._node.is_leader:
-            if now - before > 2 * self._interval_seconds:
-                self._heartbeats_late(now - before)
+            if elapsed > 2 * self._interval_seconds:
+                self._report_late_heartbeats(elapsed)
             self._begin_round()
         self._turn.run(self._on_tick)
 
@@ -74,16 +78,19 @@ class Ticker:
         self._begin_round()
 
     def _begin_round(self) -> None:
-        self._rounds.append((self._node.term, self._node.begin_round(), self._loop.time()))
+        """Start a new round of heartbeats, and record when it began."""
+        round = self._node.begin_round()
+        self._rounds.append((self._node.term, round, self._loop.time()))
 
     @property
     def is_certain(self) -> bool:
+        """Whether a quorum has answered a heartbeat that was sent within the last election timeout."""
         now = self._loop.time()
         if now >= self._certain_until:
-            self._certain_until = self._last_backed() + self._config.effective_election_timeout_seconds
+            self._certain_until = self._last_confirmed_at() + self._config.effective_election_timeout_seconds
         return now < self._certain_until
 
-    def _last_backed(self) -> float:
+    def _last_confirmed_at(self) -> float:
         """Return when the last round began that a quorum has answered."""
         answered = self._node.answered_round()
         for term, round, began in reversed(self._rounds):
@@ -91,7 +98,7 @@ class Ticker:
                 return began
         return -math.inf
 
-    def _heartbeats_late(self, seconds: float) -> None:
+    def _report_late_heartbeats(self, seconds: float) -> None:
         interval = self._interval_seconds
         for peer in self._cluster.list():
             if peer.id == self._node.id:
@@ -115,12 +122,12 @@ class Ticker:
             return
         for _ in range(ADVANCE_CHECKS):
             await asyncio.sleep(ADVANCE_CHECK_SECONDS)
-            active = sum(transport.active_since(member.id) is not None for member in self._cluster.list())
-            if active > 1:
+            active = [peer for peer in self._cluster.list() if transport.active_since(peer.id) is not None]
+            if len(active) > 1:
                 fields = {
                     "local-member-id": f"{self._node.id:x}",
                     "forward-ticks": ticks,
-                    "active-remote-members": active,
+                    "active-remote-members": len(active),
                 }
                 _log.info("initialized peer connections; fast-forwarding election ticks", fields)
                 for _ in range(ticks):

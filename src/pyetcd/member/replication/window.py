@@ -23,11 +23,12 @@ MARK_BYTES: Final = 16  # the beginning of one of our proposals, which holds its
 
 
 class Window:
-    """Costs are those of `fair_queue`."""
+    """Bounds the cost of the proposals in raft's pipeline. `fair_queue.cost_of` defines a cost."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._forwarded: dict[bytes, tuple[int, int]] = {}  # cost and tick of batches, by their last's mark
+        # The cost and the tick of each forwarded batch. Its ID is the beginning of its last proposal.
+        self._forwarded: dict[bytes, tuple[int, int]] = {}
         self._forwarded_bytes = 0
         self._ticks = 0
 
@@ -41,29 +42,39 @@ class Window:
     def take(self, queue: FairQueue, is_behind: bool) -> list[bytes]:
         """Remove the next batch from the queue. It may be empty."""
         used = self.used_bytes
-        room = int(not used) if is_behind else min(WINDOW_BYTES - used, WINDOW_BYTES // 2)
-        batch = queue.take(room, min(2 * WINDOW_BYTES - used, WINDOW_BYTES))
+        if not is_behind:
+            allowance = min(WINDOW_BYTES - used, WINDOW_BYTES // 2)
+        elif used == 0:
+            allowance = 1  # enough for exactly one proposal, of any size
+        else:
+            allowance = 0
+        light_allowance = min(2 * WINDOW_BYTES - used, WINDOW_BYTES)
+        batch = queue.take(allowance, light_allowance)
         if batch and not self._node.is_leader:
-            mark, cost = batch[-1][:MARK_BYTES], cost_of(batch)
-            self._forget(mark)
-            self._forwarded[mark] = (cost, self._ticks)
+            batch_id = batch[-1][:MARK_BYTES]
+            cost = cost_of(batch)
+            self._forget(batch_id)
+            self._forwarded[batch_id] = (cost, self._ticks)
             self._forwarded_bytes += cost
         return batch
 
     def applied(self, data: bytes) -> None:
+        """Stop counting a forwarded batch, if the applied entry's `data` is its last proposal."""
         if self._forwarded_bytes:
             self._forget(data[:MARK_BYTES])
 
     def tick(self) -> None:
+        """Count one tick, and stop counting the forwarded batches that seem to be lost."""
         self._ticks += 1
-        for mark, (_, tick) in list(self._forwarded.items()):
+        for batch_id, (_, tick) in list(self._forwarded.items()):
             if self._ticks - tick > LOST_TICKS:
-                self._forget(mark)
+                self._forget(batch_id)
 
     def leadership_changed(self) -> None:
         self._forwarded.clear()
         self._forwarded_bytes = 0
 
-    def _forget(self, mark: bytes) -> None:
-        if mark in self._forwarded:
-            self._forwarded_bytes -= self._forwarded.pop(mark)[0]
+    def _forget(self, batch_id: bytes) -> None:
+        if batch_id in self._forwarded:
+            cost, _ = self._forwarded.pop(batch_id)
+            self._forwarded_bytes -= cost
