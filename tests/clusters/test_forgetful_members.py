@@ -25,7 +25,7 @@ def put_all(cluster: Cluster) -> None:
 
 
 def knows_all(member: Member) -> None:
-    """From here on its log says, whenever it is killed, that the others have served."""
+    """Make this member's log record that the others have published themselves, so a kill cannot lose it."""
     for number in range(2):  # the second one's record says that what is before it is committed
         member.client.put(b"before", b"%d" % number)
 

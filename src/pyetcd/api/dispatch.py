@@ -127,7 +127,7 @@ class Outbox:
         self.failures = Failures()
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
-        self._told: dict[int, Body] = {}  # for those of `_ends` that were sent in parts
+        self._logged_bodies: dict[int, Body] = {}  # for those of `_ends` that were sent in parts
         self._callbacks: list[Callable[[], object]] = []
         self._scheduled = False  # a flush is due, by callback or at the end of the turn
 
@@ -177,7 +177,7 @@ class Outbox:
             self.streams.pop(call, None)
             self.local.reply(call, told)
             return
-        self._told[call] = told
+        self._logged_bodies[call] = told
         self.finish(call, OK, "")
 
     def finish(self, call: int, code: int, message: str) -> None:
@@ -227,10 +227,11 @@ class Outbox:
             except FAILURES as error:  # the replies have left nevertheless
                 self.failures.note(error)
         if self._ends:
-            ends, self._ends, told, self._told = self._ends, [], self._told, {}
+            ends, self._ends = self._ends, []
+            logged, self._logged_bodies = self._logged_bodies, {}
             for event, at, seconds in self._server.finish_many(ends):
                 call, code, message = ends[at]
-                self.failures.contain(partial(self.on_slow, event, told.get(call), seconds, code, message))
+                self.failures.contain(partial(self.on_slow, event, logged.get(call), seconds, code, message))
         self.server.end_turn()
 
 

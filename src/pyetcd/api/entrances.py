@@ -107,8 +107,8 @@ def _peer_tls(config: ServerConfig, certificates: Certificates) -> Tls | None:
     if side.is_empty:
         lacking = "KeyFile and CertFile are not presented"
         raise BadCertificate(f"cannot listen on TLS for {secure.host}: {lacking}")
-    told = {"tls-info": describe(side), "cipher-suites": list(config.cipher_suites)}
-    _log.info("starting with peer TLS", told)
+    fields = {"tls-info": describe(side), "cipher-suites": list(config.cipher_suites)}
+    _log.info("starting with peer TLS", fields)
     try:
         return certificates.serve(side, check_address=True)
     except BadCertificate as error:
@@ -136,11 +136,11 @@ def _warn_of_plain_clients(config: ServerConfig) -> None:
             _warn(config.client_tls, {"client-url": url.text}, "http or unix", "--client-cert-auth")
 
 
-def _warn(side: TlsConfig, told: dict[str, object], schemes: str, flag: str) -> None:
+def _warn(side: TlsConfig, fields: dict[str, object], schemes: str, flag: str) -> None:
     """Warn that a plain-text URL ignores the configured certificates."""
     present = "while key and cert files are present; ignoring key and cert files"
     if not side.is_empty:
-        _log.warn(f"scheme is {schemes} {present}", told)
+        _log.warn(f"scheme is {schemes} {present}", fields)
     if side.client_cert_auth:
         ignored = "ignoring client cert auth for this URL"
-        _log.warn(f"scheme is {schemes} while {flag} is enabled; {ignored}", told)
+        _log.warn(f"scheme is {schemes} while {flag} is enabled; {ignored}", fields)

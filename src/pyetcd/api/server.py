@@ -317,8 +317,8 @@ class ClientServer:
         self._on_wake()
         if not self._member.config.client_tls.is_empty:
             config = self._member.config
-            told = {"tls-info": describe(config.client_tls), "cipher-suites": list(config.cipher_suites)}
-            _log.info("starting with client TLS", told)
+            fields = {"tls-info": describe(config.client_tls), "cipher-suites": list(config.cipher_suites)}
+            _log.info("starting with client TLS", fields)
         log_serving(self._entrances)
 
     def _check_leadership(self) -> None:
@@ -362,9 +362,13 @@ class ClientServer:
 
 
 def _lanes() -> int:
-    """The loop needs a core too. Tests choose the number by a variable."""
+    """Return the number of the wire's threads: one for each core beside the loop's, within bounds.
+
+    Tests choose the number with `PYETCD_LANES`.
+    """
     chosen = os.environ.get("PYETCD_LANES", "")
-    return min(max(int(chosen) if chosen.isdecimal() else usable_cores() - 1, 1), WIRE_THREADS)
+    wanted = int(chosen) if chosen.isdecimal() else usable_cores() - 1
+    return min(max(wanted, 1), WIRE_THREADS)
 
 
 def _limits(config: ServerConfig, connections: int) -> Limits:

@@ -13,7 +13,7 @@ NAME_BYTES_MAX: Final = 32 << 10  # the longest database key; a longer name cras
 
 
 class AuthBackend(Protocol):
-    """The database operations that this room needs."""
+    """The database operations that this package needs."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None: ...

@@ -82,5 +82,5 @@ class Remembered:
 
     def _hash(self, salt: bytes, name: str, password: str) -> bytes:
         encoded = name.encode()
-        told = b"%d:" % len(encoded) + encoded + password.encode()
-        return hashlib.blake2b(told, key=self._key, salt=salt).digest()
+        credentials = b"%d:" % len(encoded) + encoded + password.encode()
+        return hashlib.blake2b(credentials, key=self._key, salt=salt).digest()

@@ -154,8 +154,10 @@ def _fish(root: Command) -> str:
     ]
     for path, command in _commands(root):
         here = f"complete -c {name} -n \"__{name}_at '{path}'\""
-        told = {sub.name: sub.short for sub in command.commands}
-        lines += [f"{here} -a {each} -d {_fish_quoted(told.get(each, ''))}" for each in _names(command)]
+        descriptions = {sub.name: sub.short for sub in command.commands}
+        lines += [
+            f"{here} -a {each} -d {_fish_quoted(descriptions.get(each, ''))}" for each in _names(command)
+        ]
         flags = (flag for flag in command.all_flags() if flag not in root.persistent)
         lines += [_fish_flag(here, flag) for flag in sorted(flags, key=lambda each: each.name)]
     return "\n".join(lines) + "\n"

@@ -138,8 +138,10 @@ def validate(
             raise errors.MEMBER_EXISTS
         _check_peer_urls(member, members.values())
         if member.is_learner and change.type == ADD_LEARNER:
-            told = learners_max_of(change.context)
-            check_learners(members.values(), max_learners if told is None else told, one_more=True)
+            proposed_max = learners_max_of(change.context)
+            check_learners(
+                members.values(), max_learners if proposed_max is None else proposed_max, one_more=True
+            )
 
 
 def check_learners(members: Collection[Member], max_learners: int, *, one_more: bool = False) -> None:

@@ -97,8 +97,8 @@ class Seen:
     @property
     def quota(self) -> int:
         """The member's quota, or 0 if it has none or does not tell."""
-        told = self.status.db_size_quota if self.status else 0
-        return max(0, told or self.metrics.whole("etcd_server_quota_backend_bytes"))
+        reported = self.status.db_size_quota if self.status else 0
+        return max(0, reported or self.metrics.whole("etcd_server_quota_backend_bytes"))
 
     @property
     def is_crowded(self) -> bool:

@@ -108,10 +108,10 @@ class Observer:
 
     def _discover(self) -> list[_Endpoint]:
         """Take the newest member list of the cluster that most endpoints have. Return the new endpoints."""
-        told = [(e.last.status, e.last.members) for e in self._given if e.last.status and e.last.members]
-        if told:
-            votes = Counter(status.cluster_id for status, _ in told)
-            status, members = max(told, key=lambda t: (votes[t[0].cluster_id], t[0].raft_applied_index))
+        answers = [(e.last.status, e.last.members) for e in self._given if e.last.status and e.last.members]
+        if answers:
+            votes = Counter(status.cluster_id for status, _ in answers)
+            status, members = max(answers, key=lambda t: (votes[t[0].cluster_id], t[0].raft_applied_index))
             self._cluster_id, self._members = status.cluster_id, sorted(members, key=lambda each: each.name)
         missing = [each for each in self._members if self._finds_members and not self._has_own_endpoint(each)]
         urls = {url for each in missing for url in each.client_urls if self._may_use(Target(url))}
@@ -193,10 +193,10 @@ class _Endpoint:
         if config.user and not self._token and sample.status and is_closed:
             return sample
         try:
-            told = self._status(sample.status)
-            sample = self._with_metrics_of(told.member_id, replace(sample, status=told), deadline)
+            reported = self._status(sample.status)
+            sample = self._with_metrics_of(reported.member_id, replace(sample, status=reported), deadline)
             self._token = self.client.auth.token()
-            if not told.is_learner:  # a learner serves none of the rest
+            if not reported.is_learner:  # a learner serves none of the rest
                 listed = self.client.cluster.members(serializable=True)  # a proxy lists itself, without an ID
                 sample = replace(sample, members=[each for each in listed if each.id])
                 if with_progress and sample.metrics.whole("etcd_server_is_leader"):
@@ -239,8 +239,8 @@ class _Endpoint:
     def _progress(self, seconds: float) -> dict[int, int]:
         config = self.client.config
         with suppress(KeyError, TypeError, ValueError):
-            told = debug_variables(config.targets[0], config.tls, seconds)["raft.status"]["progress"]
-            return {int(id, 16): int(told[id]["match"]) for id in told}
+            progress = debug_variables(config.targets[0], config.tls, seconds)["raft.status"]["progress"]
+            return {int(id, 16): int(progress[id]["match"]) for id in progress}
         return {}
 
     def _with_read(self, sample: Sample, seconds: float) -> Sample:

@@ -1,6 +1,6 @@
 """Formats log lines, samples repeated messages and hands the lines to the sinks.
 
-Other rooms use these names through `pyetcd.logs`, whose docstring states the rules.
+Other packages use these names through `pyetcd.logs`, whose docstring states the rules.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LEVELS: Final[Mapping[str, int]] = {name: number for number, name in enumerate(_
 _ALIASES: Final = {"panic": "fatal", "dpanic": "fatal", "warning": "warn"}
 FORMATS: Final = ("json", "console")
 
-_LOGGERS: Final = ("raft",)  # rooms whose lines have a `logger` field in etcd
+_LOGGERS: Final = ("raft",)  # packages whose lines have a `logger` field in etcd
 # Frames name these folders. In the tarball, which has only bytecode, `__file__` names others.
 _PACKAGE: Final = os.path.dirname(os.path.dirname(duration.__code__.co_filename))
 _PYTHON: Final = os.path.dirname(contextmanager.__code__.co_filename)
@@ -44,7 +44,7 @@ Fields = Mapping[str, object]
 
 
 class Log:
-    """The logger of one room. Each call writes one line and returns. After `fatal`, the caller must exit.
+    """The logger of one package. Each call writes one line and returns. After `fatal`, the caller must exit.
 
     Pass an unexpected failure as `exc`. Its message goes under `error`, unless the fields have that key, and
     its traceback under `stacktrace`. Pass an expected failure in the fields, as `{"error": error}`.
@@ -274,7 +274,7 @@ _logs: dict[str, Log] = {}
 
 
 def get(room: str) -> Log:
-    """Return the logger of a room. The same name always gives the same object."""
+    """Return the logger of the package named `room`. The same name always gives the same object."""
     log = _logs.get(room)
     if log is None:
         log = _logs[room] = Log(room, _output)

@@ -200,7 +200,9 @@ class Store:
         revision = self._live.get(key)
         return revision is None or self._reader.cache.get(revision) is not None
 
-    def _once_there(self, request: RangeRequest | TxnRequest, left_out: LeftOut | None = None) -> Job[Answer]:
+    def _read_when_paged_in(
+        self, request: RangeRequest | TxnRequest, left_out: LeftOut | None = None
+    ) -> Job[Answer]:
         """Answer a read once its records are paged in."""
         while self.waits_for(request):
             yield
@@ -216,7 +218,7 @@ class Store:
                 return self.get(request.key)
             return self.range(request.message())
         if self.waits_for(request):
-            return self._once_there(request, left_out)
+            return self._read_when_paged_in(request, left_out)
         if not request.range_end and request.revision <= 0 and not _has_options(request):
             return self.get(request.key)
         self._ranges_run += 1
@@ -262,7 +264,7 @@ class Store:
     def txn_read(self, request: TxnRequest) -> Work:
         """Answer a read-only transaction (`checks.is_read_only`)."""
         if self.waits_for(request):
-            return self._once_there(request)
+            return self._read_when_paged_in(request)
         return self._transactions.read(request)
 
     def existing(self, keys: Collection[bytes]) -> Existing:

@@ -58,8 +58,8 @@ def full_names(name: str) -> list[str]:
         if keyword in ("search", "domain"):
             suffixes = words if keyword == "search" else words[:1]
         elif keyword == "options":
-            told = [word[6:] for word in words if word.startswith("ndots:") and word[6:].isdecimal()]
-            dots = min(int(told[-1]), DOTS_MAX) if told else dots
+            ndots = [word[6:] for word in words if word.startswith("ndots:") and word[6:].isdecimal()]
+            dots = min(int(ndots[-1]), DOTS_MAX) if ndots else dots
     longer = [f"{name}.{suffix}" for suffix in suffixes if len(name) + len(suffix) < NAME_LENGTH_MAX]
     return [name, *longer] if name.count(".") >= dots else [*longer, name]
 

@@ -278,6 +278,10 @@ def scan(data: bytes) -> Iterator[tuple[int, int, int, int, int]]:
 
 
 def _read_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Return the varint at `at` and its end.
+
+    This repeats `splice.read_varint`, because importing that would load all compiled modules into `etcdctl`.
+    """
     result = shift = 0
     while True:
         if at >= len(data) or shift > 63:

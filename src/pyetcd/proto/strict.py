@@ -188,6 +188,7 @@ class _Reader:
                 self._value(inner, wire_type, end)
 
     def _varint(self) -> int:
+        """Read a varint. Unlike `splice.read_varint`, refuse one that exceeds 64 bits, as Go does."""
         value = shift = 0
         while True:
             byte = self._data[self._at]

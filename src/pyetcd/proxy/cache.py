@@ -60,7 +60,9 @@ class RangeCache:
         at_latest = request.revision <= 0
         if len(answer) > ENTRY_BYTES_MAX:
             return
-        if revision < self._written if at_latest else request.revision <= self._compacted:
+        if at_latest and revision < self._written:
+            return
+        if not at_latest and request.revision <= self._compacted:
             return
         key = _key(request, token)
         self._remove(key)
@@ -68,7 +70,7 @@ class RangeCache:
         self._answers[key] = (answer, span)
         self._bytes += len(answer)
         if span is not None:
-            if span[1]:
+            if request.range_end:
                 self._by_span.setdefault(span, set()).add(key)
             else:
                 self._by_key.setdefault(span[0], set()).add(key)

@@ -43,17 +43,17 @@ def discover(
     if not domain:
         return Discovered()
     found = _look_up(domain, service_name, servers or name_servers())
-    told = {"srv-server": domain, "endpoints": found.endpoints}
-    _log.info("discovered cluster from SRV", told)
+    fields = {"srv-server": domain, "endpoints": found.endpoints}
+    _log.info("discovered cluster from SRV", fields)
     if insecure:
         return found
-    _log.info("validating discovered SRV endpoints", told)
+    _log.info("validating discovered SRV endpoints", fields)
     usable, problem = _validated(found.endpoints, ca_file)
-    told = {"srv-server": domain, "endpoints": usable}
+    fields = {"srv-server": domain, "endpoints": usable}
     if problem:
-        _log.warn("failed to validate discovered endpoints", {**told, "error": problem})
+        _log.warn("failed to validate discovered endpoints", {**fields, "error": problem})
     else:
-        _log.info("using validated discovered SRV endpoints", told)
+        _log.info("using validated discovered SRV endpoints", fields)
     kept = [at for at, endpoint in enumerate(found.endpoints) if endpoint in usable]
     return Discovered([found.endpoints[at] for at in kept], [found.records[at] for at in kept])
 

@@ -43,6 +43,7 @@ class LeaderWatch:
         return WatchCreateRequest(key=KEY, start_revision=NEVER)
 
     def told(self, response: WatchResponse) -> None:
+        """Handle a response of the watch that tracks whether the cluster has a leader."""
         if response.canceled:
             self.lost(response.cancel_reason)
         elif response.created:

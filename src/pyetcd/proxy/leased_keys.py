@@ -36,7 +36,7 @@ class HeldKey:
 
     def read(self, request: RangeRequest) -> bytes:
         """Answer a request for this key at the latest revision."""
-        told = RangeResponse(header=self.answer.header, count=self.answer.count)
+        response = RangeResponse(header=self.answer.header, count=self.answer.count)
         if self.answer.kvs and not request.count_only:
             kv = self.answer.kvs[0]
             wanted = (
@@ -46,11 +46,11 @@ class HeldKey:
                 and (not request.max_create_revision or kv.create_revision <= request.max_create_revision)
             )
             if wanted:
-                copy = told.kvs.add()
+                copy = response.kvs.add()
                 copy.CopyFrom(kv)
                 if request.keys_only:
                     copy.value = b""
-        return told.SerializeToString()
+        return response.SerializeToString()
 
     def put(self, key: bytes, value: bytes, header: ResponseHeader) -> None:
         """Record our own put at the header's revision."""

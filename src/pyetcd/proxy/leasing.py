@@ -108,8 +108,8 @@ class LeasingKv:
             try:
                 lease = await self._open()
             except EtcdError as error:
-                told = {"error": status_text(error.code, error.message)}
-                _log.warn("failed to create a session for leasing", told)
+                fields = {"error": status_text(error.code, error.message)}
+                _log.warn("failed to create a session for leasing", fields)
             else:
                 lost = self._loop.create_task(Keeper(self._upstream, lease, TTL_SECONDS).lost())
                 broken = self._loop.create_task(self._broken.wait())
@@ -200,10 +200,10 @@ class LeasingKv:
         if not is_ours:
             owners = answer.responses[1].response_range.kvs
             is_ours = bool(owners) and owners[0].lease == self._lease and owners[0].value != REVOKE
-        told = held.read(request)
+        cached = held.read(request)
         if is_ours and keys is self._keys:
             keys.add(request.key, held)
-        return told
+        return cached
 
     async def _put(self, request: PutRequest, caller: CallContext) -> bytes:
         operation = RequestOp(request_put=request)

@@ -189,8 +189,8 @@ class GrpcProxy:
                 )
                 return
             except EtcdError as error:
-                told = {"error": status_text(error.code, error.message)}
-                _log.warn("ordering recovery failed, retrying in 1s", told)
+                fields = {"error": status_text(error.code, error.message)}
+                _log.warn("ordering recovery failed, retrying in 1s", fields)
                 await asyncio.sleep(RETRY_SECONDS)
 
     async def _for_ever(self) -> None:
@@ -207,8 +207,8 @@ class GrpcProxy:
                     self._loop,
                 )
             except EtcdError as error:
-                told = {"error": status_text(error.code, error.message)}
-                _log.info("Auto sync endpoints failed.", told)
+                fields = {"error": status_text(error.code, error.message)}
+                _log.info("Auto sync endpoints failed.", fields)
                 continue
             named = [
                 url

@@ -34,7 +34,8 @@ class Watch(Protocol):
     def creation(self) -> WatchCreateRequest:
         """Return the create request, with the revision at which the watch should start or resume."""
 
-    def told(self, response: WatchResponse) -> None: ...
+    def told(self, response: WatchResponse) -> None:
+        """Handle a response that the cluster has sent for this watch."""
 
     def lost(self, reason: str) -> None:
         """Handle a permanent failure. No callback follows."""

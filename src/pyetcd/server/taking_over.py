@@ -29,7 +29,7 @@ async def once_free(open: Callable[[], T], data_dir: str) -> T:
     """
     loop = asyncio.get_running_loop()
     began = loop.time()
-    is_told = False
+    has_logged = False
     log_deadline: float | None = None  # counted from the first attempt that found only the log locked
     while True:
         try:
@@ -42,8 +42,8 @@ async def once_free(open: Callable[[], T], data_dir: str) -> T:
                 log_deadline = loop.time() + LOG_SECONDS
             elif loop.time() >= log_deadline:
                 raise
-            if not is_told and waited >= PATIENCE_SECONDS:
-                is_told = True
+            if not has_logged and waited >= PATIENCE_SECONDS:
+                has_logged = True
                 _log.warn(
                     "another process has the files of this data directory; waiting until it has ended",
                     {"data-dir": data_dir, "took": f"{waited:.1f}s", "error": error},

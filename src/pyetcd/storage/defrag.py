@@ -111,7 +111,7 @@ class Defragmentation:
         backend = self._backend
         began = asyncio.get_running_loop().time()
         before = backend.size_bytes, backend.size_in_use_bytes
-        _log.info("defragmenting", {"path": backend.path, **_told(before)})
+        _log.info("defragmenting", {"path": backend.path, **_size_fields(before)})
         while True:
             await backend.commit()
             copy = _Copy(self._files, backend, self._executor, self._next_path(), self._sync)
@@ -316,7 +316,7 @@ def defragment_now(
     path = backend.path
     took = logs.stopwatch()
     before = backend.size_bytes, backend.size_in_use_bytes
-    _log.info("defragmenting", {"path": path, **_told(before)})
+    _log.info("defragmenting", {"path": path, **_size_fields(before)})
     directory = path.rpartition("/")[0] or "."
     copy = f"{directory}/{PREFIX}defrag"
     _remove(files, copy)
@@ -383,7 +383,7 @@ def _runs(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[tuple[list
         yield run_keys, run_values, size + sum(map(len, run_keys))
 
 
-def _told(sizes: Sizes) -> dict[str, object]:
+def _size_fields(sizes: Sizes) -> dict[str, object]:
     """Return the sizes as log fields."""
     size, in_use = sizes
     return {
@@ -395,15 +395,15 @@ def _told(sizes: Sizes) -> dict[str, object]:
 
 
 def _log_finished(path: str, before: Sizes, after: Sizes, took: str) -> None:
-    told = _told(after)
+    size_fields = _size_fields(after)
     fields = {
         "path": path,
         "current-db-size-bytes-diff": after[0] - before[0],
-        "current-db-size-bytes": told["current-db-size-bytes"],
-        "current-db-size": told["current-db-size"],
+        "current-db-size-bytes": size_fields["current-db-size-bytes"],
+        "current-db-size": size_fields["current-db-size"],
         "current-db-size-in-use-bytes-diff": after[1] - before[1],
-        "current-db-size-in-use-bytes": told["current-db-size-in-use-bytes"],
-        "current-db-size-in-use": told["current-db-size-in-use"],
+        "current-db-size-in-use-bytes": size_fields["current-db-size-in-use-bytes"],
+        "current-db-size-in-use": size_fields["current-db-size-in-use"],
         "took": took,
     }
     _log.info("finished defragmenting directory", fields)

@@ -257,12 +257,12 @@ class _Walk:
         if any(self._kinds[page_id : page_id + count]):
             raise BadPage(page_id, "is referred to twice")
         self._kinds[page_id : page_id + count] = bytes((view.kind & 0xFF or 0xFF,)) * count
-        self._prove(view)
+        self._verify_page(view)
         if view.kind not in (page.BRANCH, page.LEAF):
             raise BadPage(page_id, f"a branch or leaf should be here, not a page of type {view.kind:#x}")
         return view
 
-    def _prove(self, view: PageView) -> None:
+    def _verify_page(self, view: PageView) -> None:
         sums, size = self._from.sums, self._from.page_size
         if sums is None:
             return

@@ -35,7 +35,7 @@ class ReceivedDatabase:
         self._directory = directory
         self._index = index
         self._head = b""  # the start of the first meta page
-        self._whole = 0  # the expected size in bytes, once known
+        self._expected_bytes = 0  # the expected size in bytes, once known
         self._unfinished = f"{directory}/tmp{index:016x}-{attempt}.snap.db"
         fd = files.open(self._unfinished, create=True, truncate=True)
         self._fd: int | None = fd
@@ -48,23 +48,23 @@ class ReceivedDatabase:
     def write(self, chunk: bytes) -> None:
         """Append a chunk. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is not None, "the end has been written"
-        self._look_at(chunk)
+        self._check_size(chunk)
         try:
             self._file.write(chunk)
         except OSError as error:
             raise named(error, self._unfinished) from None
 
-    def _look_at(self, chunk: bytes) -> None:
-        if not self._whole:
+    def _check_size(self, chunk: bytes) -> None:
+        if not self._expected_bytes:
             self._head += chunk[: meta.SIZE - len(self._head)]
             if len(self._head) < meta.SIZE:
                 return
             first = meta.decode(self._head)
             if isinstance(first, str):
                 raise NotTheSnapshot(f"the received file is not a database: {first}")
-            self._whole = first.high_water * first.page_size
-        if self.size + len(chunk) > self._whole:
-            raise NotTheSnapshot(f"more than the {self._whole} bytes that the database has")
+            self._expected_bytes = first.high_water * first.page_size
+        if self.size + len(chunk) > self._expected_bytes:
+            raise NotTheSnapshot(f"more than the {self._expected_bytes} bytes that the database has")
 
     def sync(self) -> None:
         """Sync and close the file."""
@@ -76,11 +76,12 @@ class ReceivedDatabase:
     def keep(self) -> None:
         """Verify every page and durably rename the file. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is None, "sync first"
-        self._prove()
+        self._verify()
         self._files.rename(self._unfinished, self.path)
         self._files.fsync_dir(self._directory)
 
-    def _prove(self) -> None:
+    def _verify(self) -> None:
+        """Raise NotTheSnapshot unless the file is an intact database at the snapshot's index."""
         try:
             path = self._unfinished
             database = Database.open(self._files, path, read_only=True, checksums=False, rest=rest)

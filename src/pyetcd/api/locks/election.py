@@ -82,7 +82,7 @@ class Election:
             raise lock_queue.as_told(error) from None
         if not found.kvs:
             raise EtcdError(UNKNOWN, NO_LEADER)
-        return _told(self._client, found.header.revision, found.kvs[0])
+        return _encode_leader(self._client, found.header.revision, found.kvs[0])
 
     async def resign(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(ResignRequest, payload)
@@ -179,11 +179,11 @@ class Observer(OneRequest[LeaderRequest]):
     async def _tell(self, revision: int, leader: KeyValue) -> None:
         """Send one message, and return when there is room for more."""
         self._writable.clear()
-        message = _told(self._client, revision, leader)
+        message = _encode_leader(self._client, revision, leader)
         backlog = self._outbox.server.send_many([(self._call, message)])[0]
         if backlog < 0 or backlog > BACKLOG_BYTES:
             await self._writable.wait()
 
 
-def _told(client: LocalClient, revision: int, leader: KeyValue) -> list[bytes]:
+def _encode_leader(client: LocalClient, revision: int, leader: KeyValue) -> list[bytes]:
     return [client.header(revision), LeaderResponse(kv=leader).SerializeToString()]

@@ -97,9 +97,9 @@ class Leases:
         look = partial(self._look_up, call, meta, request, caller, revision)
         local = partial(leases.when_applied, look, fail)
         if not leases.lessor.is_primary:
-            told = partial(self._relay, call, request, revision)
-            not_told = partial(self._relay_error, call, request)
-            self._member.leader_leases.time_to_live(request.ID, request.keys, local, told, not_told)
+            on_answer = partial(self._relay, call, request, revision)
+            on_error = partial(self._relay_error, call, request)
+            self._member.leader_leases.time_to_live(request.ID, request.keys, local, on_answer, on_error)
         else:  # a leader that is cut off lacks its successor's grants and renewals
             self._member.when_current(local, fail)
         return None

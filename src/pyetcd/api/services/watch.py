@@ -92,7 +92,11 @@ class Watch:
             self._hub.close(stream.watchers)
 
     def _must_wait(self, call: int) -> bool:
-        """Only a stream's first large message waits. Each later one replaces one that has been read."""
+        """Return whether a large message must wait for memory. If so, the stream is resumed later.
+
+        Only a stream's first large message waits. A later one needs no more memory, because it is built only
+        after the client has read an earlier one.
+        """
         stream = self._open.get(call)
         return (
             stream is not None

@@ -35,7 +35,7 @@ class Refusals:
     ) -> None:
         self._counts = (("refused", counts), ("refused", member_refusals), ("waited", waits))
         self._loop = loop
-        self._told: dict[str, int] = {}
+        self._logged_counts: dict[str, int] = {}
         registry.rows(
             "pyetcd_wire_refusals_total",
             "counter",
@@ -60,9 +60,9 @@ class Refusals:
     def tell(self) -> None:
         """Log the refusals and waits since the last call."""
         for outcome, reason, count, peer in self._rows():
-            more = count - self._told.get(reason, 0)
+            more = count - self._logged_counts.get(reason, 0)
             if more:
-                self._told[reason] = count
+                self._logged_counts[reason] = count
                 fields = {"reason": reason, "times": more, "latest-remote-addr": peer}
                 if outcome == "refused":
                     _log.warn("refused clients", fields)

@@ -241,8 +241,8 @@ class Corruption:
         if own.hash == theirs.hash:
             return True
         fields: Fields = {
-            **self._told_of_own(own),
-            **_told_of(answer.member),
+            **self._own_log_fields(own),
+            **_peer_log_fields(answer.member),
             "remote-peer-revision": theirs.revision,
             "remote-peer-compact-revision": theirs.compact_revision,
             "remote-peer-hash": theirs.hash,
@@ -264,7 +264,7 @@ class Corruption:
         }
         for kind, reason in reasons.items():
             if isinstance(answer.error, kind):
-                fields: Fields = {"local-member-id": self._id, **_told_of(answer.member)}
+                fields: Fields = {"local-member-id": self._id, **_peer_log_fields(answer.member)}
                 _log.warn(reason, {**fields, "local-member-revision": self._revision()})
 
     # Periodic checks by the leader
@@ -538,7 +538,7 @@ class Corruption:
             _log.warn("failed hash kv request", fields)
         return PeerAnswer(member, None, failure)
 
-    def _told_of_own(self, own: KeyValueHash) -> Fields:
+    def _own_log_fields(self, own: KeyValueHash) -> Fields:
         return {
             "local-member-id": self._id,
             "local-member-revision": own.revision,
@@ -584,5 +584,5 @@ def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
     return True
 
 
-def _told_of(member: Member) -> Fields:
+def _peer_log_fields(member: Member) -> Fields:
     return {"remote-peer-id": member.hex_id, "remote-peer-endpoints": list(member.peer_urls or ())}

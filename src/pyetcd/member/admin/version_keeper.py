@@ -231,8 +231,8 @@ class VersionKeeper:
         """The server version of every member, None where it does not answer."""
         cluster = self._cluster
         others = [member for member in cluster.list() if member.id != cluster.local_id]
-        told = await self._calls.versions_of(others, self._timeout_seconds)
-        servers = {id: None if each is None else each.server for id, each in told.items()}
+        reported = await self._calls.versions_of(others, self._timeout_seconds)
+        servers = {id: None if each is None else each.server for id, each in reported.items()}
         servers[cluster.local_id] = SERVER_VERSION
         return servers
 

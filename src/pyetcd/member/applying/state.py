@@ -345,8 +345,8 @@ class ReplicatedState:
         return self.store.existing(lease.keys if lease is not None else ())
 
     def _apply_auth(self, kind: int, request: Message) -> Applied:
-        told = self._is_awaited or kind != InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER
-        body = self._auth_entries.apply(kind, request, self._caller, self.position.index, told)
+        needs_answer = self._is_awaited or kind != InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER
+        body = self._auth_entries.apply(kind, request, self._caller, self.position.index, needs_answer)
         return Answer(self.store.revision, (body,) if body else NOTHING)
 
     # Alarms and the cluster

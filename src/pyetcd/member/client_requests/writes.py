@@ -95,7 +95,8 @@ class Writes:
         self._max_request_bytes = config.max_request_bytes
         self._pending_bytes_max = MemoryShares(config.effective_memory_budget_bytes).pending_writes
         self._reasons = reasons or FlowReasons()
-        self._looked = (0.0, 0)  # at the queue: loop time and applied index
+        self._progress_checked_at = 0.0
+        self._progress_index = 0  # the applied index at that time
         self._id = consensus.node.id
         self._node = consensus.node
         self._backend = state.backend
@@ -118,7 +119,7 @@ class Writes:
         self._raising_alarm = False
         self._waits_for_backend = False
         # The feature gate PriorityRequest prefers revocations of leases, because they make room.
-        self._before_others = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
+        self._priority_kind = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
 
     def propose(
         self,
@@ -137,7 +138,7 @@ class Writes:
             self._reasons.refusals.note("the database has reached its quota", meta)
             raise errors.NO_SPACE
         gap = self._node.committed_index - self._position.index
-        if gap > MAX_APPLY_GAP and not (kind == self._before_others and gap <= MAX_PRIORITY_GAP):
+        if gap > MAX_APPLY_GAP and not (kind == self._priority_kind and gap <= MAX_PRIORITY_GAP):
             raise self._too_many("too many entries are not applied yet", meta)
         if self._backend.full:
             self._wait_for_backend(meta)
@@ -169,9 +170,15 @@ class Writes:
         return data
 
     def _is_full(self) -> bool:
-        """The wire makes no light sender wait, so their bytes must not get another's write refused."""
+        """Return whether the unanswered writes exceed their limit in bytes or in number.
+
+        What light senders may have queued is allowed on top of the limit. The wire never makes them wait, so
+        many of them could otherwise fill it, and get the writes of other clients refused.
+        """
         excess = self._waiters.bytes - self._pending_bytes_max
-        return (excess > 0 and excess > self._consensus.light_bytes()) or len(self._waiters) >= MAX_WAITING
+        if excess > 0 and excess > self._consensus.light_bytes():
+            return True
+        return len(self._waiters) >= MAX_WAITING
 
     def _too_many(self, reason: str, meta: Meta | None) -> EtcdError:
         self._reasons.refusals.note(reason, meta)
@@ -208,13 +215,13 @@ class Writes:
         self._reasons.waits.note("a commit of the database", meta)
         if not self._waits_for_backend:
             self._waits_for_backend = True
-            self._background.spawn(self._go_on_when_drained())
+            self._background.spawn(self._resume_when_drained())
 
     @property
     def waits_for_backend(self) -> bool:
         return self._backend.full and self._waits_for_backend
 
-    async def _go_on_when_drained(self) -> None:
+    async def _resume_when_drained(self) -> None:
         await self._backend.drained()
         self._waits_for_backend = False
         self._turn.run()
@@ -233,7 +240,7 @@ class Writes:
         self._turn.run()
 
     def _check_size(self, kind: int, payload: bytes, caller: Caller | None) -> None:
-        """The limit is on the entry, envelope included."""
+        """Raise REQUEST_TOO_LARGE if the request's entry, envelope included, exceeds the limit."""
         head = len(field_head(kind, len(payload)))
         if caller is not None:
             head += len(caller.encoded)
@@ -273,10 +280,11 @@ class Writes:
     def end_late(self) -> None:
         """Fail the requests that have timed out, and withdraw those still queued."""
         now = self._clock()
-        if now >= self._looked[0] + QUEUE_LOOK_SECONDS:
-            if self._position.index > self._looked[1]:
+        if now >= self._progress_checked_at + QUEUE_LOOK_SECONDS:
+            if self._position.index > self._progress_index:
                 self._note_progress(now)
-            self._looked = (now, self._position.index)
+            self._progress_checked_at = now
+            self._progress_index = self._position.index
         late = self._waiters.expire(now, lambda waiter: self.timed_out(waiter.since))
         if late:
             self._consensus.withdraw(set(late))
@@ -313,7 +321,7 @@ class Writes:
         urls = [url.text for url in self._config.advertise_client_urls]
         request = publish(self._id, shadows.published(self._config.name, self._config.shadow), urls)
         payload = request.SerializeToString()
-        told = ""
+        last_error = ""
         while True:
             asked = self._clock()
             try:
@@ -321,9 +329,9 @@ class Writes:
                 return
             except errors.EtcdError as error:
                 # A member that catches up refuses at once, ten times a second.
-                if error.message != told or not isinstance(error, errors.TOO_MANY_REQUESTS):
-                    told = error.message
-                    _log.warn("failed to publish local member to cluster through raft", {"error": told})
+                if error.message != last_error or not isinstance(error, errors.TOO_MANY_REQUESTS):
+                    last_error = error.message
+                    _log.warn("failed to publish local member to cluster through raft", {"error": last_error})
             # A refusal may be immediate, and only other turns of the loop can remove its cause.
             await asyncio.sleep(max(asked + PUBLISH_RETRY_SECONDS - self._clock(), 0.0))
 

@@ -1,6 +1,6 @@
 """Binds a member's counters to etcd's metric names.
 
-Nothing is counted here. The rooms count in plain attributes, and this module maps each to its metric. They
+Nothing is counted here. The packages count in plain attributes, and this module maps each to its metric. They
 collect durations in lists, which `MemberMetrics.gather` drains at every scrape and ten times a second.
 """
 

@@ -1,6 +1,6 @@
 """Defines a member's metric families, with the names, types, labels and buckets of etcd 3.7.5.
 
-Counts that the rooms keep in plain attributes are attached with `MemberMetrics.bind` when the member is
+Counts that the packages keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
 that dashboards find every name. Other families are in `request_times`, `process_metrics`, `peer_metrics` and
 `api.telemetry.grpc_metrics`.
@@ -153,7 +153,7 @@ class MemberMetrics:
 
     def __init__(self, registry: Registry) -> None:
         self.registry = registry
-        self.gatherers: list[Callable[[], None]] = []  # drain the rooms' sample lists; see `gather`
+        self.gatherers: list[Callable[[], None]] = []  # drain the packages' sample lists; see `gather`
         registry.on_scrape(self.gather)
         self._counters = {name: registry.counter(name, text) for name, text in _COUNTERS.items()}
         self._gauges = {name: registry.gauge(name, text) for name, text in _GAUGES.items()}

@@ -125,7 +125,7 @@ class SlowRequests:
         more: dict[str, Any],
     ) -> None:
         self._number = (self._number + 1) & 0x7FFFFFFF
-        told = [f"'{name}'  (duration: {duration(seconds)})" for name, seconds in steps]
+        step_texts = [f"'{name}'  (duration: {duration(seconds)})" for name, seconds in steps]
         fields: dict[str, Any] = {
             "trace_id": self._number,
             "operation": operation,
@@ -133,8 +133,8 @@ class SlowRequests:
             "duration": duration(took),
             "start": logs.ago(took),
             "end": logs.ago(0.0),
-            "steps": told,
-            "step_count": len(told),
+            "steps": step_texts,
+            "step_count": len(step_texts),
             **more,
         }
         if self._left_out:

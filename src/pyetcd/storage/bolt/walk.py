@@ -168,7 +168,7 @@ class Walk:
             )
         offset = page_id * size
         data = self._map[offset : offset + size]
-        self._prove(page_id, data)
+        self._verify_pages(page_id, data)
         found, kind, count, overflow = page.header.unpack_from(data)
         if found != page_id or kind not in (page.BRANCH, page.LEAF):
             raise self.corrupt(
@@ -184,13 +184,13 @@ class Walk:
             if self._rest is not None:
                 self._fetch(range(page_id + 1, last + 1))
             tail = self._map[offset + size : offset + (overflow + 1) * size]
-            self._prove(page_id + 1, tail)
+            self._verify_pages(page_id + 1, tail)
             data += tail
         if page.HEADER_SIZE + page.ELEMENT_SIZE * count > len(data):
             raise self.corrupt(page_id, f"{count} elements do not fit on the page")
         return kind, count, overflow, data
 
-    def _prove(self, first: int, data: bytes) -> None:
+    def _verify_pages(self, first: int, data: bytes) -> None:
         """Verify the pages' checksums before trusting their content, or record them if none are known."""
         for page_id, found in enumerate(sums_of(data, self._size), first):
             if self._known is None:

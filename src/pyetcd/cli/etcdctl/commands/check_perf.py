@@ -68,16 +68,16 @@ def _measured(crew: Crew, interrupts: Interrupts, duration_seconds: int) -> Tall
     started = time.monotonic()
     shown = 0
 
-    def told(_: int) -> None:
+    def show_progress(_: int) -> None:
         nonlocal shown
         passed = min(int(time.monotonic() - started), duration_seconds)
         bar.advance(passed - shown)
         shown = passed
 
     try:
-        return crew.work(told, lambda: interrupts.came)
+        return crew.work(show_progress, lambda: interrupts.came)
     finally:
-        told(0)
+        show_progress(0)
         bar.close()
 
 

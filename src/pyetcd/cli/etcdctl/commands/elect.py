@@ -119,14 +119,14 @@ def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
     )
     watcher = WatchRunner(client, request, has_leader=False)
     try:
-        for told in watcher.answers():
-            if told.error:
+        for response in watcher.answers():
+            if response.error:
                 break
-            for event in told.events:
-                if not event.number("type") and told.header is not None:
+            for event in response.events:
+                if not event.number("type") and response.header is not None:
                     kv = event.child("kv")
-                    told.header.values["revision"] = kv.number("mod_revision")
-                    return told.header, kv
+                    response.header.values["revision"] = kv.number("mod_revision")
+                    return response.header, kv
     finally:
         watcher.close()
     raise line.LineBroken(LOST)
@@ -137,12 +137,12 @@ def _follow(session: Session, key: bytes, revision: int) -> None:
     request = Message("etcdserverpb.WatchCreateRequest", key=key, start_revision=revision)
     watcher = WatchRunner(session.client, request, has_leader=False)
     try:
-        for told in watcher.answers():
-            for event in told.events:
+        for response in watcher.answers():
+            for event in response.events:
                 if event.number("type") == line.DELETED:
                     return
-                if told.header is not None:
-                    _show(session, told.header, event.child("kv"))
+                if response.header is not None:
+                    _show(session, response.header, event.child("kv"))
     finally:
         watcher.close()
     raise line.LineBroken(LOST)

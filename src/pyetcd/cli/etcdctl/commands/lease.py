@@ -94,11 +94,11 @@ def keep_alive(call: Invocation) -> None:
         session.printer.lease_keep_alive(_keep_alive_once(session, lease))
         return
 
-    def told(answer: Message) -> None:
+    def print_renewal(answer: Message) -> None:
         session.printer.lease_keep_alive(answer)
         flush()
 
-    Keeper(session, lease, told).run()
+    Keeper(session, lease, print_renewal).run()
     if session.settings.format == "simple":
         emit(f"lease {lease:016x} expired or revoked.\n")
 

@@ -94,9 +94,9 @@ class Crew:
     def prepare(self) -> None:
         """Wait until all clients are created. Raise Exit with the reason of the first one that fails."""
         for line in self._lines:
-            told = _received(line)
-            if isinstance(told, tuple):
-                raise Exit(*told)
+            reply = _received(line)
+            if isinstance(reply, tuple):
+                raise Exit(*reply)
 
     def work(self, told: Callable[[int], None], unwanted: Callable[[], bool]) -> Tally:
         """Run the workload.
@@ -170,14 +170,14 @@ def _work(settings: Settings, work: Work, line: Connection, parent: int) -> None
     threads = [Thread(target=writers.write, args=(client,), daemon=True) for client in clients]
     for thread in threads:
         thread.start()
-    told = 0
+    reported = 0
     while any(thread.is_alive() for thread in threads) and os.getppid() == parent:
         if line.poll(TELL_SECONDS):
             line.recv()
             writers.stop()
         done = len(writers.tally.durations)
-        line.send(done - told)
-        told = done
+        line.send(done - reported)
+        reported = done
     line.send(writers.tally)
 
 

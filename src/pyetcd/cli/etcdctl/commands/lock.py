@@ -117,11 +117,11 @@ def _ttl(call: Invocation) -> int:
 
 def _run(held: Lock, program: list[str]) -> None:
     """Run the program, then release the lock. Raises Exit with a failed program's code, or CallError."""
-    told = {"ETCD_LOCK_KEY": os.fsdecode(held.key), "ETCD_LOCK_REV": str(held.revision)}
+    variables = {"ETCD_LOCK_KEY": os.fsdecode(held.key), "ETCD_LOCK_REV": str(held.revision)}
     flush()
     failed: programs.Failed | None = None
     try:
-        programs.run(program, {**told, **os.environ})
+        programs.run(program, {**variables, **os.environ})
     except programs.Failed as error:
         failed = error
     try:

@@ -37,7 +37,7 @@ class Keeper:
     def __init__(self, session: Session, lease: int, told: Callable[[Message], None]) -> None:
         self._session = session
         self._lease = lease
-        self._told = told
+        self._on_renewed = told
         dial = session.settings.dial_timeout
         self._alive = Deadline(dial + 1.0 if dial > 0 else FIRST_ANSWER_SECONDS)
         self._stopped = Event()
@@ -74,7 +74,7 @@ class Keeper:
             ttl = answer.number("TTL")
             if ttl <= 0:
                 return False
-            self._told(answer)
+            self._on_renewed(answer)
             self._alive = Deadline(ttl)
             self._pause(ttl / 3)
         return False

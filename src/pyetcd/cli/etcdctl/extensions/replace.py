@@ -199,8 +199,8 @@ class _Replacement:
         """No request tells this limit, but a member shows its command line."""
         config, endpoints = self._client.config, observed.serving_endpoints or self._client.endpoints
         words = debug_variables(Target(endpoints[0]), config.tls, config.timeout).get("cmdline", ())
-        told = re.findall(r"-max-learners[= ](\d+)", " ".join(words))
-        return self._call.number("max-learners") or (int(told[-1]) if told else 1)
+        limits = re.findall(r"-max-learners[= ](\d+)", " ".join(words))
+        return self._call.number("max-learners") or (int(limits[-1]) if limits else 1)
 
     def _awaits_healing(self) -> bool:
         config = self._client.config
@@ -278,7 +278,7 @@ class _Replacement:
         self, is_done: Callable[[list[Member]], object], change: Callable[[], object] | None = None
     ) -> list[Member]:
         """Repeat a change until the member list shows it, and return that list. Tell each obstacle once."""
-        told = set()
+        reported = set()
         while True:
             try:
                 if is_done(members := self._client.cluster.members()):
@@ -289,8 +289,8 @@ class _Replacement:
             except EtcdError as error:
                 if not isinstance(error, Unavailable | OutcomeUnknown) and error.message not in _PASSING:
                     raise
-                if error.message not in told:
-                    told.add(error.message)
+                if error.message not in reported:
+                    reported.add(error.message)
                     print(f"    waiting: {error}", file=sys.stderr)
             time.sleep(POLL_SECONDS)
 

@@ -65,8 +65,8 @@ class WatchAnswer:
 
     @property
     def is_progress(self) -> bool:
-        told = self.events or self.canceled or self.compact_revision
-        return not told and self.header is not None and self.header.number("revision") != 0
+        has_content = self.events or self.canceled or self.compact_revision
+        return not has_content and self.header is not None and self.header.number("revision") != 0
 
 
 class Printer:

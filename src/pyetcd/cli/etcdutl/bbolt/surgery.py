@@ -189,15 +189,17 @@ class _NotCopied(Exception):
 def _copy_file(files: Files, source: str, target: str) -> None:
     """Copy `source` to `target`, which must not exist."""
     quoted = gotext.quote(target)
-    with _told(f"failed to open source file {gotext.quote(source)}: {{}}", source):
+    with _reporting_errors(f"failed to open source file {gotext.quote(source)}: {{}}", source):
         fd = files.open(source)
     try:
         if files.exists(target):
             raise _NotCopied(f"output file {quoted} already exists")
-        with _told(f"failed to create output file {quoted}: {{}}", target):
+        with _reporting_errors(f"failed to create output file {quoted}: {{}}", target):
             copy = files.open(target, create=True, exclusive=True)
         try:
-            with _told(f"failed to copy database file from {gotext.quote(source)} to {quoted}: {{}}", target):
+            with _reporting_errors(
+                f"failed to copy database file from {gotext.quote(source)} to {quoted}: {{}}", target
+            ):
                 offset = 0
                 while data := files.pread(fd, COPY_BYTES, offset):
                     files.pwrite(copy, data, offset)
@@ -209,7 +211,7 @@ def _copy_file(files: Files, source: str, target: str) -> None:
 
 
 @contextmanager
-def _told(text: str, path: str) -> Iterator[None]:
+def _reporting_errors(text: str, path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
