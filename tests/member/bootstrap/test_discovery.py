@@ -109,7 +109,7 @@ def test_a_member_that_registered_before_comes_back() -> None:
     assert join(registry)[0] == "a=http://a:1,b=http://b:1"
 
 
-def test_who_comes_too_late_is_refused() -> None:
+def test_a_member_is_refused_once_the_cluster_is_full() -> None:
     registry = FakeRegistry("2")
     for id in (2, 3):
         registry.set(f"{MEMBERS}/{id}", f"{id}=http://{id}:1")
@@ -146,13 +146,13 @@ def test_of_members_that_come_at_once_the_first_ones_count() -> None:
         ("9" * 5000, "discovery: size key is bad"),
     ],
 )
-def test_a_size_that_is_none(size: str | None, why: str) -> None:
+def test_an_invalid_cluster_size_is_refused(size: str | None, why: str) -> None:
     with pytest.raises(DiscoveryFailed) as caught:
         join(FakeRegistry(size))
     assert str(caught.value) == f"failed to join discovery cluster ({why})"
 
 
-def test_what_another_registered_may_be_no_url() -> None:
+def test_an_invalid_url_of_another_member_fails_the_discovery() -> None:
     registry = FakeRegistry("2")
     registry.set(f"{MEMBERS}/2", "b=nowhere")
     with pytest.raises(DiscoveryFailed, match="discovery: invalid peer URL"):
@@ -168,7 +168,7 @@ def test_a_registry_that_is_away_is_asked_again_with_longer_pauses() -> None:
     assert join(registry) == ("a=http://a:1", [2.0, 4, 8, 16, 32, 64, 128, 256, 256, 256])
 
 
-def test_pauses_begin_anew_after_a_success() -> None:
+def test_the_backoff_is_reset_after_a_success() -> None:
     registry = FakeRegistry("1")
     original = registry.get_prefix
     registry.failures = 2
@@ -182,7 +182,7 @@ def test_pauses_begin_anew_after_a_success() -> None:
     assert join(registry)[1] == [2.0, 4.0, 2.0]
 
 
-def test_what_is_compacted_before_it_was_seen_is_read_again() -> None:
+def test_the_registrations_are_read_again_after_a_compaction() -> None:
     registry = FakeRegistry("2")
     registry.compactions = 1
     registry.on_watch = lambda: (registry.set(f"{MEMBERS}/2", "b=http://b:1"), None)[1]
@@ -261,7 +261,7 @@ def test_a_service_may_have_a_name() -> None:
     assert pairs == ["own=http://b.example:2380"]
 
 
-def test_a_domain_that_names_none() -> None:
+def test_a_domain_without_srv_records_yields_no_members() -> None:
     assert found({}) == ([], f"{missing('_etcd-server-ssl')}\n{missing('_etcd-server')}")
 
 
@@ -274,7 +274,7 @@ def test_targets_that_are_no_hosts_are_left_out() -> None:
     )
 
 
-def test_another_scheme_than_advertised_is_told() -> None:
+def test_a_scheme_other_than_the_advertised_one_is_reported() -> None:
     assert found({TLS: records("b")}) == (
         [],
         "error querying DNS SRV records for _etcd-server-ssl bootstrap at https://b.example:2380 from DNS "
@@ -283,6 +283,6 @@ def test_another_scheme_than_advertised_is_told() -> None:
     )
 
 
-def test_own_urls_that_are_no_hosts() -> None:
+def test_own_urls_that_do_not_resolve_are_reported() -> None:
     pairs, failure = found({PLAIN: records("b")}, "http://unknown.example:2380")
     assert (pairs, failure) == ([], "\n".join(["lookup unknown.example: no such host"] * 2))

@@ -134,7 +134,7 @@ def test_a_founder_joins_a_restored_go_member_that_has_not_served(tmp_path: Path
     assert found.is_new == (revision == 1)
 
 
-def test_a_first_answer_that_is_none_is_passed_over(tmp_path: Path) -> None:
+def test_an_invalid_first_answer_is_skipped(tmp_path: Path) -> None:
     running = Running()
     running.members[0] = new_member("a", [URLS["a"]], "etcd-cluster").with_attributes("a", ["http://c"])
     running.down.add(URLS["b"])
@@ -181,7 +181,7 @@ def test_flags_that_contradict_each_other_are_refused_in_etcds_words(
     assert str(caught.value) == text
 
 
-def test_a_name_and_its_address_are_the_same_place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_host_name_matches_its_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
     def address(host: str, port: int) -> str:
@@ -209,9 +209,7 @@ def test_two_spellings_of_an_address_need_no_name_server(
         assert find(config(tmp_path, **settings), silent()) is not None
 
 
-def test_a_name_that_is_none_is_asked_for_again_for_a_while(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_name_lookup_is_retried_for_a_while(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
 
     def address(host: str, port: int) -> str:
@@ -277,13 +275,13 @@ def test_the_order_of_flags_does_not_matter_and_names_are_resolved(
     assert by_id == {1: (URLS["a"],), 2: ("http://localhost.example:2381",), 3: (URLS["c"],)}
 
 
-def test_a_cluster_nobody_of_whom_answers(tmp_path: Path) -> None:
+def test_joining_fails_if_no_peer_answers(tmp_path: Path) -> None:
     text = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given"
     with pytest.raises(BadCluster, match=text):
         find(joining(tmp_path), silent())
 
 
-def test_a_cluster_that_has_no_members_yet(tmp_path: Path) -> None:
+def test_joining_fails_if_the_member_list_is_empty(tmp_path: Path) -> None:
     running = Running()
     running.members = []
     text = "cannot fetch cluster info from peer urls: failed to get raft cluster member"
@@ -359,7 +357,7 @@ def test_one_member_that_says_its_version_is_enough(tmp_path: Path) -> None:
     assert find(joining(tmp_path), running.wire()) is not None
 
 
-def test_more_learners_than_may_be(tmp_path: Path) -> None:
+def test_joining_fails_if_there_are_too_many_learners(tmp_path: Path) -> None:
     running = Running()
     running.members = [member._replace(is_learner=True) for member in running.members]
     with pytest.raises(BadCluster, match=r"^membership: too many learner members in cluster$"):
@@ -374,7 +372,7 @@ def test_more_learners_than_may_be(tmp_path: Path) -> None:
         ({"initial_cluster": f"{CLUSTER},d={URLS['b']}"}, "has duplicate url"),
     ],
 )
-def test_flags_of_one_who_joins_are_looked_at_first(
+def test_the_flags_of_a_joining_member_are_checked_first(
     tmp_path: Path, settings: dict[str, object], text: str
 ) -> None:
     wire = silent()
@@ -495,7 +493,7 @@ def test_first_members_come_from_dns(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert found == Beginning(expected, expected.named("a").id, is_unanswered=True)
 
 
-def test_a_domain_that_names_nobody_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_domain_without_srv_records_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     srv(monkeypatch, {})
     text = (
         "^error setting up initial cluster: error querying DNS SRV records for _etcd-server-ssl lookup _etcd"
@@ -522,7 +520,7 @@ def test_certificates_are_for_the_domain_unless_there_is_a_ca(
     assert asyncio.run(find_cluster(settings, UnsyncedFiles(), silent(), InPlace(), initial=initial))
 
 
-def test_who_joins_is_not_told_by_a_registry(tmp_path: Path) -> None:
+def test_a_joining_member_may_not_use_discovery(tmp_path: Path) -> None:
     discovery = DiscoveryConfig(token="token", endpoints=("127.0.0.1:1",))
     with pytest.raises(BadCluster, match="discovery URL should not be set when joining existing initial"):
         find(joining(tmp_path, discovery=discovery), silent())

@@ -137,7 +137,7 @@ def test_a_promotion_that_was_not_stored_counts(tmp_path: Path, where: str) -> N
     assert checked(tmp_path, "warning") == checked(tmp_path, "damage") == []
 
 
-def test_two_such_promotions_are_not_too_many_learners(tmp_path: Path) -> None:
+def test_two_unstored_promotions_do_not_exceed_the_learner_limit(tmp_path: Path) -> None:
     write(tmp_path, "3.5", bucket=[OWN, LEARNER, SECOND_LEARNER], v2=[OWN, OTHER, THIRD])
     assert members(tmp_path) == [OWN, OTHER, THIRD]
 
@@ -159,7 +159,7 @@ def test_new_urls_and_names_that_were_not_stored_count(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("got_in", [True, False])
-def test_the_learner_limit_of_that_time_is_told_by_the_bucket(tmp_path: Path, got_in: bool) -> None:
+def test_the_former_learner_limit_is_inferred_from_the_bucket(tmp_path: Path, got_in: bool) -> None:
     log = [changes.add(1, LEARNER), changes.add(2, SECOND_LEARNER), changes.promote(3, OTHER.id)]
     second = [SECOND_LEARNER] * got_in
     write(tmp_path, "3.5", bucket=[OWN, LEARNER, *second], v2=[OWN], log=log)
@@ -234,7 +234,7 @@ def test_members_that_3_6_lists_against_its_raft_are_refused(
 
 
 @pytest.mark.parametrize("version", ["3.5", "3.6"])
-def test_they_are_accepted_once_3_6_has_removed_the_former_member(tmp_path: Path, version: str) -> None:
+def test_the_members_are_accepted_once_3_6_has_removed_the_former_one(tmp_path: Path, version: str) -> None:
     log = [changes.remove(1, FORMER.id)]
     write(tmp_path, version, bucket=[OWN], v2=[OWN, FORMER], in_raft=[OWN], log=log, stored=[OWN])
     assert members(tmp_path) == [OWN]

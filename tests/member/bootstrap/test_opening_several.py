@@ -93,7 +93,7 @@ def test_members_go_on_where_they_stopped(tmp_path: Path) -> None:
     stop(members)
 
 
-def test_a_name_that_is_not_among_them_is_refused_and_nothing_is_begun(tmp_path: Path) -> None:
+def test_a_name_outside_the_initial_cluster_is_refused_and_no_log_is_created(tmp_path: Path) -> None:
     with pytest.raises(BadCluster, match="couldn't find local name"):
         bare(config(tmp_path, "a", initial_cluster="d=http://127.0.0.1:2380"))
     assert not (tmp_path / "a" / "member" / "wal").exists()
@@ -143,7 +143,7 @@ def test_a_database_of_go_etcd_may_be_ahead_of_its_log(tmp_path: Path) -> None:
     stop(members)
 
 
-def test_such_a_log_may_end_with_entries_that_were_replaced(tmp_path: Path) -> None:
+def test_a_log_behind_a_go_database_may_end_with_replaced_entries(tmp_path: Path) -> None:
     members = trio(tmp_path)
     late = elect(members, 2)
     late.opened.node.propose([b"nobody hears of it"])

@@ -69,7 +69,7 @@ def scene(tmp_path: Path) -> Scene:
     return Scene(tmp_path)
 
 
-def test_what_its_leader_counts_on_and_it_has_not_ends_it_for_good(scene: Scene) -> None:
+def test_a_commit_index_beyond_the_log_stops_the_member_for_good(scene: Scene) -> None:
     assert scene.votes()
     scene.beat(THIRD, commit=LAST + 1)
     assert not scene.votes()
@@ -86,7 +86,7 @@ def test_what_its_leader_counts_on_and_it_has_not_ends_it_for_good(scene: Scene)
 @pytest.mark.parametrize(
     ("lead", "term"), [(0, TERM), (OTHER, TERM + 1)], ids=["no leader yet", "a newer term"]
 )
-def test_a_leader_that_is_not_known_yet_may_say_so(scene: Scene, lead: int, term: int) -> None:
+def test_a_leader_that_is_not_known_yet_may_report_lost_entries(scene: Scene, lead: int, term: int) -> None:
     scene.node.lead = lead
     scene.beat(THIRD, commit=LAST + 1, term=term)
     scene.now += CERTAIN_SECONDS
@@ -94,7 +94,7 @@ def test_a_leader_that_is_not_known_yet_may_say_so(scene: Scene, lead: int, term
     assert scene.is_lost()
 
 
-def test_what_it_has_may_be_committed(scene: Scene) -> None:
+def test_a_commit_index_within_the_log_raises_no_suspicion(scene: Scene) -> None:
     for _ in range(3):
         scene.beat(THIRD, commit=LAST)
         scene.now += CERTAIN_SECONDS
@@ -102,7 +102,7 @@ def test_what_it_has_may_be_committed(scene: Scene) -> None:
     assert not scene.is_lost()
 
 
-def test_who_does_not_lead_cannot_say_so(scene: Scene) -> None:
+def test_only_the_leader_can_report_lost_entries(scene: Scene) -> None:
     for sender in (OTHER, OTHER, OTHER):
         with pytest.raises(InvalidMessage):
             scene.beat(sender, commit=LAST + 1)
@@ -118,7 +118,7 @@ def test_a_learner_does_not_lead_whatever_its_term(scene: Scene) -> None:
     assert scene.votes()
 
 
-def test_who_claims_a_newer_term_is_contradicted_by_the_leader_that_is_there(scene: Scene) -> None:
+def test_the_present_leader_dismisses_a_claim_from_a_newer_term(scene: Scene) -> None:
     for _ in range(3):
         scene.beat(OTHER, commit=LAST + 1, term=TERM + 1)
         assert not scene.votes()
@@ -136,7 +136,9 @@ def test_a_claim_in_the_name_of_the_leader_is_contradicted_by_its_next_heartbeat
 
 
 @pytest.mark.parametrize(("term", "is_lost"), [(TERM, False), (TERM + 1, True)])
-def test_a_doubt_outlasts_a_restart_until_a_leader_decides(tmp_path: Path, term: int, is_lost: bool) -> None:
+def test_a_suspected_loss_survives_a_restart_until_a_leader_decides(
+    tmp_path: Path, term: int, is_lost: bool
+) -> None:
     Scene(tmp_path).beat(THIRD, commit=LAST + 1)
     scene = Scene(tmp_path)
     assert not scene.votes()
@@ -147,7 +149,7 @@ def test_a_doubt_outlasts_a_restart_until_a_leader_decides(tmp_path: Path, term:
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("commit", [LAST, LAST + 1])
-def test_a_replaced_leader_neither_ends_a_doubt_nor_gets_an_answer(
+def test_a_deposed_leader_neither_dismisses_a_suspected_loss_nor_gets_an_answer(
     tmp_path: Path, restarts: bool, commit: int
 ) -> None:
     scene = Scene(tmp_path)
@@ -164,12 +166,12 @@ def test_a_replaced_leader_neither_ends_a_doubt_nor_gets_an_answer(
 
 
 @pytest.mark.parametrize("torn", [b"", b"\0" * 9, b"\xff"])
-def test_a_torn_mark_is_a_doubt_too(scene: Scene, tmp_path: Path, torn: bytes) -> None:
+def test_a_torn_marker_file_counts_as_a_suspected_loss(scene: Scene, tmp_path: Path, torn: bytes) -> None:
     Path(scene.place.doubted).write_bytes(torn)
     assert not Scene(tmp_path).votes()
 
 
-def test_the_only_voter_needs_a_forced_start_to_end_its_doubt(tmp_path: Path) -> None:
+def test_the_only_voter_needs_a_forced_start_after_a_suspected_loss(tmp_path: Path) -> None:
     async def scenario() -> None:
         config, files = configured(tmp_path), UnsyncedFiles()
         async with serving(config, files):
@@ -193,7 +195,7 @@ def test_nothing_fills_a_log_that_may_have_lost_entries(scene: Scene) -> None:
         scene.peers.receive_snapshot(snapshot)
 
 
-def test_a_leader_that_is_accused_still_sends_entries(scene: Scene) -> None:
+def test_a_leader_with_a_suspected_loss_still_sends_entries(scene: Scene) -> None:
     scene.node.lead = LOCAL
     scene.beat(OTHER, commit=LAST + 1, term=TERM + 1)
     assert scene.peers.is_accused
@@ -202,7 +204,7 @@ def test_a_leader_that_is_accused_still_sends_entries(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("leader", [OTHER, THIRD])
-def test_it_does_not_come_back_to_life_in_a_later_term(scene: Scene, leader: int) -> None:
+def test_a_leader_of_a_later_term_confirms_the_loss(scene: Scene, leader: int) -> None:
     """Who leads next begins to count anew, and would bring it up to date."""
     scene.beat(THIRD, commit=LAST + 1)
     scene.node.lead, scene.node.term = leader, TERM + 1
@@ -230,7 +232,7 @@ def served(id: int) -> Member:
     return Member(id, (f"http://m{id}:2380",), False, f"m{id}", (f"http://m{id}:2379",))
 
 
-def test_a_log_that_has_only_begun_is_of_no_account_until_somebody_answers(tmp_path: Path) -> None:
+def test_a_member_with_a_new_log_takes_no_part_until_a_peer_answers(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = started(tmp_path, {})
         await asyncio.sleep(10)
@@ -278,7 +280,7 @@ def test_a_member_that_reaches_nobody_keeps_saying_why_it_does_not_join(
     play(scenario)
 
 
-def test_a_log_that_has_only_begun_of_a_member_that_has_served_is_refused(tmp_path: Path) -> None:
+def test_a_new_log_of_a_member_that_has_served_is_refused(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = started(tmp_path, {"http://m2:2380": [], "http://m3:2380": [served(LOCAL)]})
         await asyncio.gather(*world.tasks)
@@ -288,7 +290,7 @@ def test_a_log_that_has_only_begun_of_a_member_that_has_served_is_refused(tmp_pa
     play(scenario)
 
 
-def test_a_directory_in_which_a_loss_is_noted_is_opened_by_force_alone(tmp_path: Path) -> None:
+def test_a_directory_with_a_recorded_loss_opens_only_by_force(tmp_path: Path) -> None:
     config, files = configured(tmp_path), UnsyncedFiles()
     asyncio.run(opened(config, files).discard())
     (tmp_path / "member" / "forgotten").write_text("because\n")

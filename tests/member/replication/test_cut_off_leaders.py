@@ -55,7 +55,7 @@ async def outlive_nothing(voters: Voters, through: Member, other: Member) -> Non
 
 
 @pytest.mark.parametrize("is_moving", [False, True])
-def test_what_a_cut_off_leader_could_not_put_into_its_log_never_happens(
+def test_forwarded_writes_queued_at_a_partitioned_leader_are_never_applied(
     tmp_path: Path, is_moving: bool
 ) -> None:
     async def main() -> None:
@@ -69,7 +69,7 @@ def test_what_a_cut_off_leader_could_not_put_into_its_log_never_happens(
     run(main())
 
 
-def test_nor_do_the_writes_of_its_own_clients(tmp_path: Path) -> None:
+def test_local_writes_queued_at_a_partitioned_leader_are_never_applied(tmp_path: Path) -> None:
     async def main() -> None:
         async with voting(tmp_path, 5) as voters:
             leader, _, other = await part(voters)

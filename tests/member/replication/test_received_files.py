@@ -154,7 +154,7 @@ def test_a_file_is_not_closed_under_a_write_whose_sender_has_gone(tmp_path: Path
 
 
 @pytest.mark.parametrize("piece", [1, 7, SIZE, PAGE])
-def test_what_is_no_database_is_refused_at_its_beginning(tmp_path: Path, piece: int) -> None:
+def test_a_file_that_is_no_database_is_refused_at_its_first_bytes(tmp_path: Path, piece: int) -> None:
     received = ReceivedDatabase(OsFiles(), str(tmp_path), 7, 1)
     for _ in range((SIZE - 1) // piece):
         received.write(b"y" * piece)
@@ -166,7 +166,7 @@ def test_what_is_no_database_is_refused_at_its_beginning(tmp_path: Path, piece: 
 
 
 @pytest.mark.parametrize("piece", [1, 7, SIZE, PAGE])
-def test_a_database_without_an_end_is_refused_at_the_end_it_should_have(tmp_path: Path, piece: int) -> None:
+def test_a_database_that_exceeds_its_declared_size_is_refused(tmp_path: Path, piece: int) -> None:
     """Nothing of what is beyond gets to the disk."""
     received = ReceivedDatabase(OsFiles(), str(tmp_path), 7, 1)
     whole = BEGINNING + bytes((PAGES - 1) * PAGE)
@@ -204,7 +204,7 @@ def two(
 
 
 @pytest.mark.parametrize("moment", ["tmp-", "rename db", "open db", "restore"])
-def test_a_member_that_stops_meanwhile_leaves_nothing_open(
+def test_a_member_that_stops_during_an_installation_leaves_nothing_open(
     tmp_path: Path, moment: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = Gated()
@@ -231,7 +231,7 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(
     assert files.still_open == {}
 
 
-def test_a_snapshot_of_our_own_that_is_late_leaves_no_marker_behind_the_leaders(tmp_path: Path) -> None:
+def test_a_late_local_snapshot_writes_no_marker_after_the_leaders(tmp_path: Path) -> None:
     files = Gated()
 
     async def act(network: Network, leader: Member, other: Member) -> None:
@@ -253,7 +253,7 @@ def test_a_snapshot_of_our_own_that_is_late_leaves_no_marker_behind_the_leaders(
     two(tmp_path, files, act)
 
 
-def test_entries_that_are_applied_late_before_a_snapshot_are_not_noted_as_one(
+def test_entries_applied_just_before_an_installation_trigger_no_snapshot(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "COMPACT_EVERY_ENTRIES", 2)

@@ -136,7 +136,7 @@ async def grant(member: Member, id: int) -> None:
     await ask(member, LeaseGrantRequest(ID=id, TTL=1000))
 
 
-def test_everything_is_the_sources_and_watchers_miss_nothing(tmp_path: Path) -> None:
+def test_the_installed_state_equals_the_senders_and_watchers_miss_nothing(tmp_path: Path) -> None:
     async def work() -> None:
         network = Network()
         with ThreadPoolExecutor(4) as executor:
@@ -284,7 +284,7 @@ def test_a_compaction_under_way_does_not_touch_the_new_database(tmp_path: Path) 
     with_two(tmp_path, act, **slow)
 
 
-def test_a_large_deletion_under_way_is_let_go_of(tmp_path: Path) -> None:
+def test_a_large_deletion_in_progress_is_abandoned(tmp_path: Path) -> None:
     async def act(network: Network, leader: Member, other: Member) -> None:
         await asyncio.gather(*(put(leader, b"key-%03d" % number, b"") for number in range(KEYS)))
         await level(leader, other)

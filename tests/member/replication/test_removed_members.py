@@ -10,7 +10,7 @@ from tests.member.virtual_time import run
 from tests.member.whole_members import HEALTHY_SECONDS, until, voting
 
 
-def test_who_has_removed_the_only_other_member_leads_alone_after_a_kill(tmp_path: Path) -> None:
+def test_a_member_that_removed_its_only_peer_leads_alone_after_a_kill(tmp_path: Path) -> None:
     """It must not wait for the vote of the other one, which has gone for good."""
 
     async def main() -> None:

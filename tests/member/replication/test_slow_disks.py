@@ -90,7 +90,7 @@ def test_a_leader_whose_disk_hangs_hands_leadership_over_and_nobody_waits(
     run(main())
 
 
-def test_one_that_finds_no_successor_steps_down(tmp_path: Path) -> None:
+def test_a_stalled_leader_without_a_successor_steps_down(tmp_path: Path) -> None:
     async def main() -> None:
         async with voting(tmp_path) as voters:
             leader = await voters.led()

@@ -124,7 +124,7 @@ def test_a_start_reads_a_bounded_log_however_large_the_entries_are(
     assert len(files_of(tmp_path)) <= 5
 
 
-def test_the_log_behind_a_snapshot_is_told_once_the_snapshot_is_on_disk(tmp_path: Path) -> None:
+def test_the_entries_after_a_snapshot_are_returned_once_it_is_on_disk(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(config(tmp_path, snapshot_count=1000), UnsyncedFiles()) as member:
             await put(member, b"a", b"1")
@@ -240,7 +240,7 @@ def test_puts_are_answered_while_a_snapshot_is_being_written(tmp_path: Path) -> 
     asyncio.run(work())
 
 
-def test_a_put_that_waits_for_the_name_of_a_new_segment_is_told_at_once(tmp_path: Path) -> None:
+def test_a_put_is_answered_as_soon_as_its_new_segment_is_renamed(tmp_path: Path) -> None:
     """Not at the next tick, which is a minute away here."""
 
     async def work() -> None:

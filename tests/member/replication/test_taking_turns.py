@@ -34,7 +34,7 @@ def queue_of(backlogs):
     return queue
 
 
-def test_what_fits_leaves_in_the_order_of_arrival():
+def test_proposals_that_fit_into_a_batch_leave_in_order_of_arrival():
     queue = FairQueue()
     arrived = [(2, b"long, but first"), (2, b"b"), (1, b"c")]
     for sender, data in arrived:
@@ -66,7 +66,7 @@ def test_a_light_sender_overtakes_equal_backlogs_each_time(small_backlogs):
         assert not any(len(data) == LARGE for data in iter(lambda: queue.take(1, 0)[0], b"light"))
 
 
-def test_what_has_been_served_is_no_backlog():
+def test_proposals_that_have_left_count_as_no_backlog():
     queue = queue_of({1: (2, 10 * LARGE), 2: (5, LARGE)})
     assert queue.backlog_bytes(2) == 5 * (LARGE + ENTRY_BYTES)
     assert len(queue.take(5 * LARGE, 0)) == 5
@@ -78,7 +78,7 @@ def test_a_large_proposal_is_not_starved_by_small_ones():
     assert named(1, 0, LARGE) in queue.take(2 * (LARGE + ENTRY_BYTES), 0)
 
 
-def test_without_room_only_light_senders_pass_and_only_so_far():
+def test_a_full_window_admits_only_light_senders_up_to_their_allowance():
     queue = queue_of({1: (10, LARGE), 2: (1000, 100)})
     assert len(queue.take(1, 0)) == 1
     assert queue.take(0, 0) == []

@@ -157,7 +157,7 @@ def play(scenario: Callable[[World], Coroutine[Any, Any, None]]) -> None:
 # Whom raft hears
 
 
-def test_members_are_heard_and_nobody_else() -> None:
+def test_only_messages_from_members_are_accepted() -> None:
     world = World()
     assert world.hears(OTHER)
     assert world.hears(THIRD)
@@ -165,7 +165,7 @@ def test_members_are_heard_and_nobody_else() -> None:
         assert not world.hears(sender)
 
 
-def test_only_who_was_removed_is_told_what_a_member_ends_at() -> None:
+def test_only_a_removed_sender_gets_the_status_that_makes_it_exit() -> None:
     """A stranger may be a member whose coming has not been heard of here, even the leader."""
     world = World()
     for sender, status in ((GONE, 403), (NEW, 503), (0, 503)):
@@ -174,7 +174,7 @@ def test_only_who_was_removed_is_told_what_a_member_ends_at() -> None:
         assert refusal.value.status == status
 
 
-def test_what_is_addressed_to_another_one_is_refused() -> None:
+def test_a_message_for_another_member_is_refused() -> None:
     world = World()
     for to in (OTHER, NEW, 0):
         with pytest.raises(PeerRefusal, match="mismatch member"):
@@ -234,14 +234,14 @@ def forwarded(type: int, data: bytes) -> Message:
 
 
 @pytest.mark.parametrize("name", PROPOSED)
-def test_what_members_propose_is_passed_to_raft(name: str) -> None:
+def test_valid_proposals_are_passed_to_raft(name: str) -> None:
     world = World()
     world.peers.process(forwarded(*PROPOSED[name]))
     assert len(world.node.stepped) == 1
 
 
 @pytest.mark.parametrize("name", NEVER_PROPOSED)
-def test_what_no_member_proposes_is_not(name: str) -> None:
+def test_malformed_proposals_do_not_reach_raft(name: str) -> None:
     """Most of it ends every member of real etcd that applies it."""
     world = World()
     with pytest.raises(InvalidMessage):
@@ -253,7 +253,7 @@ def test_what_no_member_proposes_is_not(name: str) -> None:
     assert world.node.stepped == []
 
 
-def test_who_leads_is_who_raft_says_does() -> None:
+def test_the_leader_is_the_one_that_raft_reports() -> None:
     world = World()
     assert not world.peers.leads(OTHER)
     world.node.lead = OTHER
@@ -264,7 +264,7 @@ def test_who_leads_is_who_raft_says_does() -> None:
 # Strangers
 
 
-def test_a_stranger_is_heard_once_a_known_member_names_it() -> None:
+def test_an_unknown_sender_is_accepted_once_a_member_lists_it() -> None:
     async def scenario(world: World) -> None:
         world.known["http://m3:2380"] = [member(OTHER), member(THIRD), member(NEW)]
         await world.introduced(NEW)
@@ -274,7 +274,7 @@ def test_a_stranger_is_heard_once_a_known_member_names_it() -> None:
     play(scenario)
 
 
-def test_a_stranger_whom_nobody_names_stays_one() -> None:
+def test_an_unknown_sender_that_nobody_lists_stays_refused() -> None:
     async def scenario(world: World) -> None:
         world.known["http://m2:2380"] = [member(OTHER), member(THIRD)]
         await world.introduced(NEW)
@@ -306,7 +306,7 @@ def test_nobody_vouches_for_a_member_that_was_removed() -> None:
     play(scenario)
 
 
-def test_who_is_removed_while_it_is_asked_about_stays_a_stranger() -> None:
+def test_a_sender_that_is_removed_during_its_lookup_stays_refused() -> None:
     async def scenario(world: World) -> None:
         world.known["http://m2:2380"] = [member(NEW)]
         world.peers.stranger(NEW, [])
@@ -319,7 +319,7 @@ def test_who_is_removed_while_it_is_asked_about_stays_a_stranger() -> None:
     play(scenario)
 
 
-def test_however_many_strangers_come_the_others_are_asked_once_a_second() -> None:
+def test_unknown_senders_cause_at_most_one_lookup_a_second() -> None:
     async def scenario(world: World) -> None:
         world.known["http://m2:2380"] = []
         for id in range(1000, 1100):
@@ -334,7 +334,7 @@ def test_however_many_strangers_come_the_others_are_asked_once_a_second() -> Non
     play(scenario)
 
 
-def test_a_stranger_without_a_place_to_dial_is_not_taken() -> None:
+def test_an_unknown_sender_without_a_usable_url_is_refused() -> None:
     async def scenario(world: World) -> None:
         world.known["http://m2:2380"] = [Member(NEW, ("nowhere",)), Member(NEW + 1, ())]
         await world.introduced(NEW)
@@ -350,7 +350,7 @@ NOWHERE = "http://nowhere:1"
 
 
 @pytest.mark.parametrize("lead", [0, THIRD], ids=["no leader is known", "the leader cannot be reached"])
-def test_without_a_leader_a_stranger_is_heard_until_another_leads(lead: int) -> None:
+def test_without_a_leader_an_unknown_sender_is_accepted_until_another_leads(lead: int) -> None:
     """Nobody may be left who could name it, and it may be the only one who can be elected."""
     world = World()
     world.node.lead = lead
@@ -368,7 +368,7 @@ def test_without_a_leader_a_stranger_is_heard_until_another_leads(lead: int) -> 
     assert world.wire.asked == []
 
 
-def test_without_a_leader_a_removed_member_is_not_heard_nor_one_that_cannot_be_answered() -> None:
+def test_without_a_leader_removed_and_unanswerable_senders_are_still_refused() -> None:
     async def scenario(world: World) -> None:
         world.node.lead = 0
         world.peers.stranger(GONE, [NOWHERE])
@@ -380,7 +380,7 @@ def test_without_a_leader_a_removed_member_is_not_heard_nor_one_that_cannot_be_a
     play(scenario)
 
 
-def test_a_stranger_that_was_heard_without_a_leader_is_asked_about_once_there_is_one() -> None:
+def test_a_sender_accepted_without_a_leader_is_looked_up_once_there_is_one() -> None:
     async def scenario(world: World) -> None:
         world.node.lead = 0
         await world.introduced(NEW)
@@ -431,7 +431,7 @@ def test_a_member_with_urls_that_cannot_be_dialled_keeps_those_it_had() -> None:
         assert world.hears(OTHER)
 
 
-def test_a_member_that_begins_with_such_urls_is_connected_to_once_it_has_others() -> None:
+def test_a_member_with_unusable_urls_is_connected_once_they_are_updated() -> None:
     world = World()
     added(world, Member(NEW, ("nowhere",)))
     assert NEW not in world.transport.peers
@@ -440,7 +440,7 @@ def test_a_member_that_begins_with_such_urls_is_connected_to_once_it_has_others(
     assert world.hears(NEW)
 
 
-def test_of_urls_some_of_which_can_be_dialled_these_are() -> None:
+def test_the_usable_ones_among_a_members_urls_are_dialled() -> None:
     world = World()
     added(world, Member(NEW, ("nowhere", "http://new:1")))
     assert world.transport.peers[NEW] == ["http://new:1"]
@@ -459,7 +459,7 @@ def test_a_snapshot_brings_another_membership() -> None:
     assert not world.hears(THIRD)
 
 
-def test_its_own_removal_is_told_and_other_news_of_itself_is_none() -> None:
+def test_of_the_changes_to_the_local_member_only_its_removal_is_reported() -> None:
     world = World()
     updated(world, member(LOCAL, "http://elsewhere:1"))
     assert world.removals == 0
