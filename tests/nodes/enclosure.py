@@ -132,7 +132,9 @@ class Enclosure:
 
 
 def _enter_command(pid: int) -> list[str]:
-    return ["nsenter", f"--target={pid}", "--all"]
+    """Name the enclosure's own namespaces. From within a user namespace, `--all` fails on the host's."""
+    user = [] if os.path.samefile(f"/proc/{pid}/ns/user", "/proc/self/ns/user") else ["--user"]
+    return ["nsenter", f"--target={pid}", *user, "--net", "--mount", "--pid", "--uts", "--ipc", "--cgroup"]
 
 
 def _last_descendant(pid: int) -> int:
