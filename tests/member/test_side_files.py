@@ -106,21 +106,26 @@ def test_a_database_that_differed_is_refused_until_it_is_replaced(place: DataDir
     assert not Path(place.forgotten).exists()
 
 
-def test_a_member_that_gave_way_starts_once_another_program_has_written_its_database(tmp_path: Path) -> None:
+@pytest.mark.parametrize("ending", ["stopped", "killed"])
+def test_a_member_that_gave_way_starts_once_another_program_has_written_its_database(
+    tmp_path: Path, ending: str
+) -> None:
     """Go etcd ignores the marker, continues the same log, and may take writes."""
-    place = DataDir(str(tmp_path))
+    stopped = tmp_path / "stopped"
 
     async def give_way() -> None:
-        async with serving(configured(tmp_path), FILES, InPlace(), failures=[]) as member:
+        async with serving(configured(stopped), FILES, InPlace(), failures=[]) as member:
             await member.publish()
             member.incarnation_guard.record()
             headers = [("x-server-from", "7"), (INCARNATION.lower(), STALE.text)]
             member.incarnation_guard.refusal(SimpleNamespace(headers=headers))
+            shutil.copytree(stopped, tmp_path / "killed")
 
     run(give_way())
     for _ in range(2):
         with pytest.raises(Forgotten, match="gives way"):
-            serve(place)
+            serve(DataDir(str(stopped)))
+    place = DataDir(str(tmp_path / ending))
     database = Database.open(FILES, place.database)
     change(database, {b"other": {b"key": b"value"}})
     database.close()

@@ -66,9 +66,9 @@ def why_doubted(files: Files, place: DataDir) -> str | None:
 def condemn_database(files: Files, place: DataDir, why: str) -> None:
     """Refuse later starts until the database, which must be closed, has been replaced.
 
-    A marker with another reason stays as it is.
+    An existing marker stays as it is.
     """
-    if datadir.why_forgotten(files, place) in (None, why):
+    if datadir.why_forgotten(files, place) is None:
         datadir.note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
 
 

@@ -9,7 +9,8 @@ the restored data. Rules that hold here:
   starts again once the operator has finished a restore on the other machines.
 * So is a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
   first member of their cluster, and has begun again alone.
-* An empty member that gives way records that. It must not serve while the member with the data restarts.
+* An empty member that gives way must not serve while the member with the data restarts. So its stop leaves a
+  marker, which counts only for the closed database (`cluster.side_files`).
 * A request of a peer that was restored alike, and has not served, tells a restored member that its ID is new.
 * A member that has missed the birth, or has data of Go etcd, learns its incarnation from the peers that list
   it as published. If all peers could know one and none does, it takes the origin `ADOPTED`.
@@ -23,7 +24,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation, note
+from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation
 from pyetcd.cluster.identity import read_identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.cluster.membership import Membership
@@ -91,7 +92,6 @@ class IncarnationGuard:
         self._warned_at = clock() - WARN_SECONDS
         self._state: ReplicatedState | None = None
         self._is_assumed = False  # the incarnation holds only for this run
-        self._has_given_way = False
 
     @property
     def incarnation(self) -> Incarnation:
@@ -243,7 +243,7 @@ class IncarnationGuard:
                 why = f"theirs was {heard.incarnation.description}"
                 self._on_failure(FalseFounding(why, self._opened.place))
             case Verdict.GIVE_WAY:
-                self._give_way(GaveWay(conflict, self._opened.place))
+                self._on_failure(GaveWay(conflict, self._opened.place))
             case Verdict.EXIT:
                 self._on_failure(OtherIncarnation(conflict, self._opened.place))
             case Verdict.STAY if heard.at - self._warned_at >= WARN_SECONDS:
@@ -282,18 +282,6 @@ class IncarnationGuard:
         unlisted = refused - cluster.members.keys()
         is_outnumbered = not (own.is_restored or self.identity.forced_out) and 0 < len(voters) < len(unlisted)
         return is_outnumbered or (bool(voters & refused) and len(voters - refused) <= len(voters) // 2)
-
-    def _give_way(self, reason: GaveWay) -> None:
-        """Mark the directory and end the member. This blocks the loop, so no write comes between."""
-        if self._has_given_way:
-            return
-        self._has_given_way = True
-        place = self._opened.place
-        try:
-            note(self._opened.files, place, place.forgotten, str(reason))
-        except OSError as error:  # the next start gives way again
-            _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})
-        self._on_failure(reason)
 
 
 def _listed_as(cluster: Membership, sender: int, urls: list[str]) -> list[int]:
