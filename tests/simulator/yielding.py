@@ -6,12 +6,14 @@ import asyncio
 import os
 import shutil
 from pathlib import Path
+from unittest import mock
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, OtherIncarnation
 from pyetcd.cluster.identity import read_identity
 from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.cluster.side_files import GaveWay
 from pyetcd.config.features import FeatureGates
+from pyetcd.member.admin import corruption
 from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.member.lost_files import RESTORE_SECONDS, FilesLost
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse, PutRequest
@@ -102,6 +104,27 @@ async def two_that_differ_wait_for_the_third(stage: Stage) -> None:
     assert has_said(stage, leader, "no quorum has agreed")
     stage.start_again(third)
     await leaves_alone(stage, victim)
+
+
+async def a_member_that_differs_and_reaches_only_one_peer_takes_itself_out(stage: Stage) -> None:
+    """Only that member has a periodic check that is due."""
+    leader = await settled(stage)
+    victim, third = stage.others(leader)
+    restart(stage, victim, **OFTEN)
+    await stage.serves()
+    stage.cluster.network.cut([(victim.name, third.name), (third.name, victim.name)])
+    behind_its_back(victim, garble)
+    await stage.until(lambda: victim.failure is not None, "it serves on", 120.0)
+    assert isinstance(victim.failure, Inconsistent)
+    await stage.put(leader, b"other")
+
+
+async def two_that_differ_raise_the_alarm_if_the_third_stays_away(stage: Stage) -> None:
+    victim, third = stage.others(await settled(stage))
+    third.kill()
+    behind_its_back(victim, garble)
+    with mock.patch.object(corruption, "LATE_SECONDS", 2.0):
+        await stage.until(lambda: victim.member.alarms.corrupt, "no alarm is raised", 120.0)
 
 
 async def two_that_differ_and_have_no_third_raise_the_alarm(stage: Stage) -> None:
@@ -262,6 +285,8 @@ SCHEDULES = (
     Schedule(a_member_that_has_taken_itself_out_is_healed, settings=OFTEN | PILOTED),
     Schedule(a_member_that_differs_and_checks_nothing_is_only_named, settings=OFTEN),
     Schedule(two_that_differ_wait_for_the_third, settings=OFTEN),
+    Schedule(a_member_that_differs_and_reaches_only_one_peer_takes_itself_out),
+    Schedule(two_that_differ_raise_the_alarm_if_the_third_stays_away, settings=OFTEN),
     Schedule(two_that_differ_and_have_no_third_raise_the_alarm, size=2, settings=OFTEN),
     Schedule(an_empty_pair_gives_way_to_the_last_copy),
     Schedule(an_empty_pair_gives_way_to_a_last_copy_of_go_etcd),

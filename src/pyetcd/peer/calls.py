@@ -50,6 +50,7 @@ DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
 AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
 COMPACTION: Final = "/pyetcd/compaction"
 COMPARE: Final = "/pyetcd/compare"
+OUTVOTED: Final = b"outvoted"  # a body for COMPARE
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
@@ -429,11 +430,21 @@ class Calls:
         response = await self._ask(url, "GET", COMPACTION, timeout_seconds=timeout_seconds)
         return (response.status, response.body) == (200, b"unset")
 
-    async def ask_to_compare(self, member: Member, timeout_seconds: float) -> None:
-        """Ask a member to compare its data with the others'. Go etcd does nothing. Raises CallFailed."""
-        await self._anywhere(
-            member, COMPARE, lambda url: self._ask(url, "POST", COMPARE, timeout_seconds=timeout_seconds)
-        )
+    async def ask_to_compare(self, member: Member, timeout_seconds: float, *, is_outvoted: bool) -> bool:
+        """Ask a member to compare its data with the others', and return whether it has accepted that.
+
+        A Go member does not. `is_outvoted` tells the member that a quorum agrees on other data.
+        """
+        body = OUTVOTED if is_outvoted else b""
+
+        async def ask(url: Url) -> Response:
+            return await self._ask(url, "POST", COMPARE, body=body, timeout_seconds=timeout_seconds)
+
+        try:
+            response = await self._anywhere(member, COMPARE, ask)
+        except CallFailed:
+            return False
+        return response.status == 200
 
     async def defrag_states(
         self, members: Iterable[Member], timeout_seconds: float

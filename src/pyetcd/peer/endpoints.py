@@ -37,6 +37,7 @@ from pyetcd.peer.calls import (
     MEMBERS,
     MISMATCH,
     NOT_A_LEARNER,
+    OUTVOTED,
     PROMOTE,
     VERSION,
     PeerHash,
@@ -146,7 +147,7 @@ class PeerHandlers:
         self,
         serving: Serving,
         about: Callable[[], Sequence[tuple[str, str]]] = tuple,
-        compare_soon: Callable[[], None] = lambda: None,
+        compare_soon: Callable[[bool], None] = lambda is_outvoted: None,
     ) -> None:
         self._compare_soon = compare_soon
         self._serving = serving
@@ -210,7 +211,7 @@ class PeerHandlers:
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
             return _not_allowed("POST")
-        self._compare_soon()
+        self._compare_soon(request.body == OUTVOTED)
         return 200, (), b""
 
     async def promote(self, request: HttpRequest, meta: Meta) -> Response:

@@ -6,8 +6,11 @@ is seen twice. Then:
 * A member that differs from a quorum of the voters takes itself out.
 * A member of that quorum logs who differs, and asks that member to compare itself. A Go member cannot, and
   so serves on.
+* A member that cannot compare enough voters asks those that it reaches to compare, because they may reach the
+  rest. If one of them reports a quorum against this member, it takes itself out.
 * If no quorum agrees, nobody knows which data is right, and the alarm CORRUPT is raised. Voters that could
-  not be compared may yet decide, so they get some minutes first.
+  not be compared may yet decide, so they get some minutes first. Beside a Go member, which cannot report
+  what it reaches, the alarm needs the hashes of all voters.
 """
 
 from __future__ import annotations
@@ -56,9 +59,11 @@ class SelfCheck:
         self._leave = leave
         self._raise_alarm = raise_alarm
         self._is_due = asyncio.Event()
+        self._is_outvoted = False  # a peer has said so, and no comparison has ended since
 
-    def check_soon(self) -> None:
-        """Handle a peer's hint that this member differs. Only its own comparison decides."""
+    def check_soon(self, is_outvoted: bool) -> None:
+        """Handle a peer's request to compare. Its verdict counts only if this member sees a difference."""
+        self._is_outvoted |= is_outvoted
         self._is_due.set()
 
     async def check_late(self) -> None:
@@ -87,21 +92,34 @@ class SelfCheck:
 
     async def _check(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
         """Compare the members, act on a difference, and return the last hashes."""
+        comparing = {self._cluster.local_id}
         for _ in range(_UNDECIDED_ROUNDS_MAX):
             hashes = await self._confirmed(fetch)
-            suspects = minority(hashes, self._cluster.list())
+            suspects = self._suspects(hashes)
             if suspects != [0]:
                 await self._blame(suspects)
                 return hashes
             shown = {f"{id:x}": hash for id, hash in hashes.items()}
             _log.error("members hold different data, and no quorum has agreed", {"hashes": shown})
             if self._voters() <= hashes.keys():
-                break
+                self._raise_alarm(0)
+                return hashes
+            comparing |= await self._ask_to_compare(hashes.keys() - comparing, is_outvoted=False)
             await asyncio.sleep(corruption.LATE_SECONDS)
             fetch = self._present_hashes  # a voter that has restarted remembers no compaction
-        if len({hashes[id] for id in self._voters() if id in hashes}) > 1:
+        compared = self._voters() & hashes.keys()
+        if compared <= comparing and len({hashes[id] for id in compared}) > 1:
             self._raise_alarm(0)
         return hashes
+
+    def _suspects(self, hashes: _Hashes) -> list[int]:
+        """Return the members that differ from a quorum, or the ID 0 if no quorum is known to agree."""
+        suspects = minority(hashes, self._cluster.list())
+        if suspects == [0] and self._is_outvoted:
+            return [self._cluster.local_id]
+        if hashes:
+            self._is_outvoted = False
+        return suspects
 
     async def _blame(self, suspects: list[int]) -> None:
         own = self._cluster.local_id
@@ -114,10 +132,17 @@ class SelfCheck:
                 "remedy": "Replace it. If it does not stop by itself, as a Go member cannot, stop it first.",
             }
             _log.error("another member's data differs from the majority's", fields)
-            for member in self._cluster.list():
-                if member.id in suspects:
-                    with suppress(CallFailed):  # it is down, and compares at its next start
-                        await self._calls.ask_to_compare(member, _ANSWER_SECONDS)
+            await self._ask_to_compare(suspects, is_outvoted=True)  # one that is down compares at its start
+
+    async def _ask_to_compare(self, ids: Collection[int], *, is_outvoted: bool) -> set[int]:
+        """Ask these members to compare their data, and return those that have accepted."""
+        accepted = set()
+        for member in self._cluster.list():
+            if member.id not in ids:
+                continue
+            if await self._calls.ask_to_compare(member, _ANSWER_SECONDS, is_outvoted=is_outvoted):
+                accepted.add(member.id)
+        return accepted
 
     async def _confirmed(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
         """Fetch the hashes, and once more if they differ. Return none if this member cannot hash now."""
