@@ -1,6 +1,6 @@
 """A member keeps every acknowledged write through a power loss at any moment.
 
-A member with a known history runs in this process, on a disk that tracks syncs (`crash_power`). It is then
+A member with a known history runs in this process, on a disk that tracks syncs (`power_loss`). It is then
 restarted from many states that the disk could have been left in. It continues from one of them, and the power
 fails again.
 """
@@ -43,7 +43,9 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.wal import WalError
 from tests.crash.crash_member import ROUNDS, SEED
-from tests.crash.crash_power import Image, PowerAppender, PowerFiles
+from tests.crash.power_appender import PowerAppender
+from tests.support.power_loss import Image, place
+from tests.support.recording_files import RecordingFiles
 from tests.support.waiting import until_async
 
 SEGMENT_BYTES = 16 << 10
@@ -106,7 +108,9 @@ def config_of(directory: Path, fsync: bool = True) -> ServerConfig:
 
 
 @asynccontextmanager
-async def running(files: PowerFiles, config: ServerConfig, chance: random.Random) -> AsyncIterator[Member]:
+async def running(
+    files: RecordingFiles, config: ServerConfig, chance: random.Random
+) -> AsyncIterator[Member]:
     """A member that leads. In the end it is dropped as by a crash: nothing is written any more."""
     loop = asyncio.get_running_loop()
     failures: list[BaseException] = []
@@ -131,7 +135,7 @@ async def running(files: PowerFiles, config: ServerConfig, chance: random.Random
 class Clients:
     """Requests of all kinds, several under way at any time, and the past they make."""
 
-    def __init__(self, member: Member, files: PowerFiles, past: Past, chance: random.Random) -> None:
+    def __init__(self, member: Member, files: RecordingFiles, past: Past, chance: random.Random) -> None:
         self.member = member
         self.files = files
         self.past = past
@@ -262,14 +266,12 @@ def check(member: Member, past: Past, told: Told) -> tuple[int, frozenset[int]]:
     return revision, leases
 
 
-HOW = ("none", "all", "some", "some")
+HOW = ("none", "all", "journaled", "journaled")
 
 
-def cuts_of(files: PowerFiles, end: int, chance: random.Random) -> list[int]:
+def cuts_of(files: RecordingFiles, end: int, chance: random.Random) -> list[int]:
     """Moments to fail at: any, and those beside changes of names, of which there are few."""
-    names = [
-        at for at, each in enumerate(files.operations[:end]) if each.kind in ("rename", "unlink", "link")
-    ]
+    names = [at for at, each in enumerate(files.operations[:end]) if each.kind in ("rename", "remove", "add")]
     chosen = [chance.randrange(end + 1) for _ in range(CUTS * ROUNDS)]
     chosen += [at + chance.randrange(3) for at in chance.sample(names, min(len(names), CUTS * ROUNDS))]
     return sorted(min(at, end) for at in chosen)
@@ -282,14 +284,14 @@ async def live_and_die(directory: Path, seed: int, fsync: bool = True) -> None:
     root.mkdir()
     seen: set[str] = set()
     for generation in range(GENERATIONS):
-        files = PowerFiles(root)
+        files = RecordingFiles(root)
         config = config_of(root / "data", fsync)
         async with running(files, config, chance) as member:
             clients = Clients(member, files, past, chance)
             await clients.run(REQUESTS)
             end = len(files.operations)
         seen |= {f"{each.kind} {(each.other or each.name)[-4:]}" for each in files.operations[:end]}
-        image, done = Image(files), 0
+        image, done = Image(files.initial), 0
         cuts = cuts_of(files, end, chance)
         last = chance.randrange(len(cuts))
         for at, cut in enumerate(cuts):
@@ -297,9 +299,9 @@ async def live_and_die(directory: Path, seed: int, fsync: bool = True) -> None:
                 image.advance(operation)
             done = cut
             found = directory / f"{generation}-{at}"
-            image.lose_power(chance, chance.choice(HOW), found)
+            place(found, image.lose_power(chance, chance.choice(HOW)))
             told = past.at(cut)
-            async with running(PowerFiles(found), config_of(found / "data"), chance) as member:
+            async with running(RecordingFiles(found), config_of(found / "data"), chance) as member:
                 revision, leases = check(member, past, told)
             if at == last:
                 root = found
@@ -307,7 +309,7 @@ async def live_and_die(directory: Path, seed: int, fsync: bool = True) -> None:
             else:
                 shutil.rmtree(found)
         past.goes_on_from(*survived)
-    assert seen >= {"rename .wal", "unlink .wal", "rename snap", "unlink snap"}, "all of it happened"
+    assert seen >= {"rename .wal", "remove .wal", "rename snap", "remove snap"}, "all of it happened"
 
 
 @pytest.mark.parametrize("seed", range(SEED, SEED + 2 * ROUNDS))

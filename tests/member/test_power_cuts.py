@@ -17,8 +17,9 @@ import pytest
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage.bolt import database
 from tests.member.member_seams import LaterAppender, UnsyncedFiles
-from tests.member.power_loss import Operation, Past, RecordingFiles, place
 from tests.member.whole_members import configured, content, delete, put, serving
+from tests.support.power_loss import Image, place
+from tests.support.recording_files import Operation, RecordingFiles
 
 SETTINGS = {
     "snapshot_count": 8,
@@ -85,12 +86,12 @@ def test_what_was_acknowledged_is_there_whenever_the_power_fails(
     first = min((tmp_path / "life" / "data" / "member" / "wal").glob("*.wal"))
     assert not first.name.startswith("0" * 16), "the log was released and purged"
     states = {each.revision: each.keys for each in told}
-    rnd, past = random.Random(seed), Past()
+    rnd, image = random.Random(seed), Image()
     checked = 0
     for at, operation in enumerate([*operations, None]):
         if rnd.random() < 0.25:
             how = rnd.choice(HOW)
-            place(tmp_path / "left", past.lose_power(rnd, how))
+            place(tmp_path / "left", image.lose_power(rnd, how))
             revision, keys = asyncio.run(find(tmp_path / "left" / "data", goes_on=checked % 4 == 0))
             due = max(each.revision for each in told if each.operations <= at)
             assert revision >= due, f"after {at} operations ({how}) revision {due} is lost"
@@ -98,5 +99,5 @@ def test_what_was_acknowledged_is_there_whenever_the_power_fails(
             shutil.rmtree(tmp_path / "left")
             checked += 1
         if operation is not None:
-            past.advance(operation)
+            image.advance(operation)
     assert checked > 70

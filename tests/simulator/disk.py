@@ -8,6 +8,9 @@ unsynced changes of names. A power loss reverts a random part of these. Rules th
 * After `cut_after` more changes the power fails, in the middle of whatever is going on.
 * A disk with a size refuses growth beyond it. It has no sparse files.
 * A dead process changes nothing: its `SimulatedFiles` raise `PowerCut`.
+
+`tests.support.power_loss` keeps the whole history, to try each moment afterwards. This disk forgets what is
+synced and reverts its files in place, so that a long run can go on after a power loss.
 """
 
 from __future__ import annotations

@@ -16,9 +16,11 @@ from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, Commit
 from pyetcd.storage.files import OsFiles
 from tests.fuzz.target import traced
 from tests.member.member_seams import InPlace
-from tests.storage.bolt_disk import Image, RecordingFiles, place
+from tests.storage.bolt_disk import FailingFiles, place
 from tests.support.counted_work import TickingLoop, Work
 from tests.support.direct_storage import close_now
+from tests.support.power_loss import Image
+from tests.support.recording_files import RecordingFiles
 
 KEY = b"key"
 
@@ -301,7 +303,7 @@ def test_writes_go_on_while_a_commit_is_written_and_push_back_when_there_are_too
 
 def test_a_failed_commit_is_final_reported_and_harms_no_read(tmp_path: Path) -> None:
     async def work() -> None:
-        files = RecordingFiles()
+        files = FailingFiles(tmp_path)
         backend = Backend.open(files, str(tmp_path / "db"), None)
         backend.append(rev(2), b"safe")
         await backend.commit()
@@ -328,7 +330,7 @@ def test_a_failed_commit_is_final_reported_and_harms_no_read(tmp_path: Path) -> 
 def test_a_crash_at_any_moment_finds_index_and_data_of_one_transaction(tmp_path: Path) -> None:
     """The bug of etcd 3.5: a consistent index that ran ahead of the data it stood for."""
     rnd = random.Random(5)
-    files = RecordingFiles()
+    files = RecordingFiles(tmp_path)
     backend = Backend.open(files, str(tmp_path / "db"), None, sync=True)
     applied = [0]
     backend.before_commit = lambda: backend.put(b"meta", b"consistent_index", b"%d" % applied[0])
@@ -338,11 +340,11 @@ def test_a_crash_at_any_moment_finds_index_and_data_of_one_transaction(tmp_path:
         if index % 9 == 0:
             backend.commit_now()
     close_now(backend)
-    image = Image({})
+    image = Image()
     seen = set()
     for operation in files.operations:
         image.advance(operation)
-        left = image.lose_power(rnd, rnd.choice(["none", "some", "torn", "all"]))
+        left = image.lose_power(rnd, rnd.choice(["none", "any writes", "any sectors", "all"]))
         left = {name: data[: 128 << 10] for name, data in left.items()}  # the rest is room to grow
         found = Backend.open(OsFiles(), str(place(tmp_path / "crash", left)), None)
         index = int(found.get(b"meta", b"consistent_index") or b"0")

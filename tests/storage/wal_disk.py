@@ -1,4 +1,8 @@
-"""Fakes for the log tests: a manual appender, and an in-memory disk that loses power."""
+"""Fakes for the log tests: a manual appender, and an in-memory disk that loses power.
+
+Unlike `tests.support.power_loss`, it makes no system calls, which suits the fuzzer, and tears blocks of any
+size. It cannot hold a database, which needs a real file to map.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,8 @@ from pyetcd.storage.bolt import database
 from pyetcd.storage.defrag import Defragmentation
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.snap import Snapshots
-from tests.member.power_loss import Past, RecordingFiles, Tree, place
+from tests.support.power_loss import Image, Tree, place
+from tests.support.recording_files import RecordingFiles
 
 KEY, META, INDEX = b"key", b"meta", b"consistent_index"
 HOW = ("none", "all", "some", "torn", "torn")
@@ -126,7 +127,7 @@ def test_a_defragmentation_that_is_cut_loses_nothing(seed: int, tmp_path: Path) 
     rnd = random.Random(seed)
     life = Life(root, rnd)
     asyncio.run(life.live())
-    past = Past()
+    image = Image()
     checked = copies = 0
     operations = life.files.operations
     names = [at for at, each in enumerate(operations) if each.kind in ("rename", "add") and at > life.begun]
@@ -135,8 +136,8 @@ def test_a_defragmentation_that_is_cut_loses_nothing(seed: int, tmp_path: Path) 
         if at >= life.begun and (near or rnd.random() < 0.15):
             how = HOW if near else (rnd.choice(HOW),)
             for each in how:
-                copies += check(life, past.lose_power(rnd, each), tmp_path / f"{at}-{checked}", at)
+                copies += check(life, image.lose_power(rnd, each), tmp_path / f"{at}-{checked}", at)
                 checked += 1
-        past.advance(operation)
+        image.advance(operation)
     assert checked > 60
     assert copies > 20, "it was cut in the middle"

@@ -24,8 +24,9 @@ from pyetcd.storage.files import OsFiles
 from tests.member.bootstrap.test_opening_several import CLUSTER, NAMES, URLS, config, stop, trio
 from tests.member.driven_members import BareMember, bare, elect, settle
 from tests.member.member_seams import UnsyncedFiles
-from tests.member.power_loss import Past, RecordingFiles, place
 from tests.member.whole_members import serving
+from tests.support.power_loss import Image, place
+from tests.support.recording_files import RecordingFiles
 
 
 def forced(directory: Path, name: str = "a", **settings: object) -> BareMember:
@@ -305,12 +306,12 @@ def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(
         note(files, where, path, "because")
     began = len(files.operations)
     bare(config(root, "a", force_new_cluster=True), files=files).stop(keep=False)
-    past, chance, ends = Past(), random.Random(1), set()
+    image, chance, ends = Image(), random.Random(1), set()
     for number, operation in enumerate(files.operations):
-        past.advance(operation)
+        image.advance(operation)
         for attempt in range(3 if number >= began else 0):
             after = tmp_path / f"{number}-{attempt}"
-            place(after, past.lose_power(chance, "some"))
+            place(after, image.lose_power(chance, "some"))
             try:
                 started = bare(config(after, "a"))
                 ends.add("started")

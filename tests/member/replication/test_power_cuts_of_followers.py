@@ -17,9 +17,10 @@ from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import Files
 from tests.member.member_seams import Network, SlowDisk, UnsyncedFiles
-from tests.member.power_loss import Operation, Past, RecordingFiles, place
 from tests.member.virtual_time import run
 from tests.member.whole_members import Voters, config_of, content, put, running, until
+from tests.support.power_loss import Image, place
+from tests.support.recording_files import Operation, RecordingFiles
 
 WRITES = 40
 SYNC_SECONDS = 0.02  # of the follower's disk: several messages of the leader's go into each
@@ -98,11 +99,11 @@ def test_whenever_its_power_fails_a_follower_starts_again(
     root, left = tmp_path / "life", tmp_path / "left"
     root.mkdir()
     life = run(live(root))
-    rnd, past, checked = random.Random(7), Past(), 0
+    rnd, image, checked = random.Random(7), Image(), 0
     begun = life.applied[0][0]
     for at, operation in enumerate(life.operations):
         if at >= begun and operation.kind != "sync":
-            place(left, past.lose_power(rnd, how))
+            place(left, image.lose_power(rnd, how))
             last = run(find(left, life))
             due = max(applied for operations, applied in life.applied if operations <= at)
             assert last >= due, f"after {at} operations entry {due} is lost"
@@ -112,5 +113,5 @@ def test_whenever_its_power_fails_a_follower_starts_again(
                 run(go_on(left, life))
             shutil.rmtree(left)
             checked += 1
-        past.advance(operation)
+        image.advance(operation)
     assert checked > 50

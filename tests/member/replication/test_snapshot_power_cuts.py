@@ -20,9 +20,10 @@ from pyetcd.storage.bolt import database
 from pyetcd.storage.files import Data
 from tests.member import member_seams
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
-from tests.member.power_loss import Operation, Past, RecordingFiles, place
 from tests.member.replication.test_received_snapshots import BEHIND, Journal, State, fall_behind, same, write
 from tests.member.whole_members import configured, content, leading, learner_of, level, running, until
+from tests.support.power_loss import Image, place
+from tests.support.recording_files import Operation, RecordingFiles
 
 HOW = ("none", "all", "torn")
 GOES_ON_EVERY = 12
@@ -109,11 +110,11 @@ async def find(root: Path, life: Life, goes_on: bool) -> tuple[int, State]:
 def test_whenever_the_power_fails_there_is_the_old_state_or_the_new_one(tmp_path: Path, late: bool) -> None:
     (tmp_path / "life").mkdir()
     life = asyncio.run(live(tmp_path, late))
-    rnd, past, found = random.Random(late), Past(), set[int]()
+    rnd, image, found = random.Random(late), Image(), set[int]()
     checked = 0
     for at, operation in enumerate([*life.operations, None]):
         for how in HOW if at >= life.begun else ():
-            place(tmp_path / "left", past.lose_power(rnd, how))
+            place(tmp_path / "left", image.lose_power(rnd, how))
             goes_on = checked % GOES_ON_EVERY == 0
             revision, keys = asyncio.run(find(tmp_path, life, goes_on))
             due = max(applied for operations, applied in life.due if operations <= at)
@@ -123,7 +124,7 @@ def test_whenever_the_power_fails_there_is_the_old_state_or_the_new_one(tmp_path
             checked += 1
             shutil.rmtree(tmp_path / "left")
         if operation is not None:
-            past.advance(operation)
+            image.advance(operation)
     old, new, last = (revision for _, revision in life.due)
     assert {old, new, last} <= found
     assert not any(old < revision < new for revision in found)

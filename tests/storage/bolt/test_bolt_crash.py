@@ -9,19 +9,12 @@ import pytest
 
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
-from tests.storage.bolt_disk import (
-    Content,
-    Image,
-    RecordingFiles,
-    applied,
-    change,
-    content,
-    place,
-    random_changes,
-)
+from tests.storage.bolt_disk import Content, FailingFiles, applied, change, content, place, random_changes
+from tests.support.power_loss import Image
+from tests.support.recording_files import RecordingFiles
 
 Changes = dict[bytes, dict[bytes, bytes | None]]
-HOW = ("none", "all", "some", "torn", "torn")
+HOW = ("none", "all", "any writes", "any sectors", "any sectors")
 GROW = 64 << 10
 
 
@@ -38,11 +31,9 @@ def test_a_commit_cut_at_every_write_and_sync_leaves_the_state_before_or_after_i
     seed: int, tmp_path: Path
 ) -> None:
     rnd = random.Random(seed)
-    files = RecordingFiles()
+    files = RecordingFiles(tmp_path)
     database = Database.open(files, str(tmp_path / "db"), grow_bytes=GROW)
-    image = Image({})
-    for operation in files.operations:
-        image.advance(operation)
+    image = Image(files.operations)
     files.operations.clear()
     before: Content = {}
     for revision in range(1, 14):
@@ -51,7 +42,7 @@ def test_a_commit_cut_at_every_write_and_sync_leaves_the_state_before_or_after_i
         change(database, changes, rnd.choice([0.5, 0.9]))
         # An earlier commit makes the checksum file; from then on every state must be checked against its
         # sums.
-        sums_exist = "db.sum" in image.named
+        sums_exist = "db.sum" in image.lose_power(rnd, "none")
         for at, operation in enumerate(files.operations):
             for how in HOW:
                 found, txid, checked = read_back(tmp_path / "crash", image.lose_power(rnd, how))
@@ -74,10 +65,11 @@ def test_crash_after_crash_loses_nothing_that_was_durable(seed: int, tmp_path: P
     left: dict[str, bytes] = {}
     before: Content = {}
     for revision in range(1, 25):
-        files = RecordingFiles()
-        database = Database.open(files, str(place(tmp_path / "run", left)), grow_bytes=GROW)
+        path = place(tmp_path / "run", left)
+        files = RecordingFiles(path.parent)
+        database = Database.open(files, str(path), grow_bytes=GROW)
         assert content(database) == before
-        image = Image(left)
+        image = Image(files.initial)
         states = [before]
         for _ in range(rnd.randrange(1, 4)):
             changes = random_changes(rnd, states[-1], revision)
@@ -124,11 +116,12 @@ def test_a_crash_of_the_commit_that_ties_new_checksums_costs_nothing(sidecar: st
         change(other, {b"key": {b"%03d" % number: rnd.randbytes(200) for number in range(300)}})
         other.close()
         start["db.sum"] = (tmp_path / "other" / "db.sum").read_bytes()
-    files = RecordingFiles()
-    database = Database.open(files, str(place(tmp_path / "run", start)), grow_bytes=GROW)
+    path = place(tmp_path / "run", start)
+    files = RecordingFiles(path.parent)
+    database = Database.open(files, str(path), grow_bytes=GROW)
     assert content(database) == before
     assert not database.checked_sums
-    image = Image(start)
+    image = Image(files.initial)
     for turn in (3, 4):  # the next one as well: it writes but a few of the sums
         changes = random_changes(rnd, before, turn)
         after = applied(before, changes)
@@ -150,9 +143,9 @@ def test_a_crash_of_the_commit_that_ties_new_checksums_costs_nothing(sidecar: st
 @pytest.mark.parametrize("how", HOW)
 def test_the_creation_of_a_database_can_be_cut_anywhere(how: str, tmp_path: Path) -> None:
     rnd = random.Random(7)
-    files = RecordingFiles()
+    files = RecordingFiles(tmp_path)
     Database.open(files, str(tmp_path / "db"), grow_bytes=GROW).close()
-    image = Image({})
+    image = Image()
     for operation in files.operations:
         found, _, _ = read_back(tmp_path / "crash", image.lose_power(rnd, how))
         assert found == {}
@@ -160,15 +153,15 @@ def test_the_creation_of_a_database_can_be_cut_anywhere(how: str, tmp_path: Path
     assert read_back(tmp_path / "crash", image.lose_power(rnd, "none"))[0] == {}
 
 
-@pytest.mark.parametrize("how", ["none", "torn"])
+@pytest.mark.parametrize("how", ["none", "any sectors"])
 def test_what_was_synced_once_is_in_place_even_if_the_first_commit_is_cut(how: str, tmp_path: Path) -> None:
     rnd = random.Random(3)
-    files = RecordingFiles()
+    files = RecordingFiles(tmp_path)
     database = Database.open(files, str(tmp_path / "db"), grow_bytes=GROW)
     created = len(files.operations)
     change(database, {b"key": {b"a": b"1"}})
     database.close()
-    image = Image({})
+    image = Image()
     for at, operation in enumerate(files.operations):
         if at >= created:
             left = image.lose_power(rnd, how)
@@ -179,7 +172,7 @@ def test_what_was_synced_once_is_in_place_even_if_the_first_commit_is_cut(how: s
 
 def test_a_failing_disk_at_any_operation_leaves_the_old_state_and_says_so(tmp_path: Path) -> None:
     rnd = random.Random(11)
-    files = RecordingFiles()
+    files = RecordingFiles(tmp_path)
     path = tmp_path / "db"
     database = Database.open(files, str(path), grow_bytes=GROW)
     change(database, {b"key": {b"%d" % n: rnd.randbytes(300) for n in range(300)}})
@@ -191,8 +184,8 @@ def test_a_failing_disk_at_any_operation_leaves_the_old_state_and_says_so(tmp_pa
     }
     after = applied(before, changes)
     for failures in range(100):
-        files = RecordingFiles()
         again = place(tmp_path / "again", start)
+        files = FailingFiles(again.parent)
         database = Database.open(files, str(again), grow_bytes=GROW)
         files.fail_at = failures
         try:
