@@ -25,6 +25,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.cluster.members import BadMember, Member, from_fields, member_id
+from pyetcd.logs.gotext import GoValueError, parse_bool, parse_uint
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.headers import header
@@ -68,9 +69,6 @@ NOT_A_LEARNER: Final = "membership: can only promote a learner member"
 
 _JSON: Final = ("Content-Type", "application/json")
 _PROTOBUF: Final = ("Content-Type", "application/protobuf")
-_TRUE: Final = frozenset(("1", "t", "T", "true", "TRUE", "True"))
-_FALSE: Final = frozenset(("0", "f", "F", "false", "FALSE", "False"))
-_HEX: Final = frozenset("0123456789abcdefABCDEF")
 _INT64: Final = range(-(1 << 63), 1 << 63)
 
 T = TypeVar("T")
@@ -174,14 +172,17 @@ def token_hash(token: str) -> str:
 def has_served(lists: Sequence[ClusterInfo], id: int, founded: int | None = None) -> bool | None:
     """Return whether any list shows that the member `id` has served clients, or None if none can tell.
 
-    `founded` is the ID of the cluster that started with this member. Another cluster cannot tell, nor can
-    that one if it has served and no longer lists the member.
+    `founded` is the ID of the cluster that started with this member. If it is given, only that cluster's
+    lists can show that the member is new. They cannot show it once the cluster has removed the member,
+    because the record of its service went with it.
     """
     if any(member.id == id and member.client_urls for info in lists for member in info.members):
         return True
     own = [info for info in lists if founded in (None, info.id)]
     is_removed = founded is not None and any(info.has_history and not info.member(id) for info in own)
-    return None if not own or is_removed else False
+    if not own or is_removed:
+        return None
+    return False
 
 
 class PeerHash(NamedTuple):
@@ -249,9 +250,10 @@ class Calls:
         """Ask whether a downgrade is enabled. Raises CallFailed."""
         response = await self._ask(url, "GET", DOWNGRADE_ENABLED, timeout_seconds=timeout_seconds)
         text = response.body[:SHORT_ANSWER_BYTES_MAX].decode("utf-8", "replace")
-        if text in _TRUE or text in _FALSE:
-            return text in _TRUE
-        raise CallFailed(f"strconv.ParseBool: parsing {logs.quote(text)}: invalid syntax")
+        try:
+            return parse_bool(text)
+        except GoValueError as error:
+            raise CallFailed(str(error)) from None
 
     async def promote(
         self, url: Url, member_id: int, timeout_seconds: float, token: str | None = None
@@ -562,12 +564,7 @@ def _cluster_id(response: Response) -> int:
 
 def parse_id(text: str) -> int:
     """Parse a hexadecimal ID as Go's strconv does, or raise ValueError with Go's text."""
-    if not text or not _HEX.issuperset(text):
-        raise ValueError(f"strconv.ParseUint: parsing {logs.quote(text)}: invalid syntax")
-    id = int(text, 16)
-    if id >= 1 << 64:
-        raise ValueError(f"strconv.ParseUint: parsing {logs.quote(text)}: value out of range")
-    return id
+    return parse_uint(text, base=16)
 
 
 M = TypeVar("M", LeaseKeepAliveResponse, LeaseInternalResponse)
