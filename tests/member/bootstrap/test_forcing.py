@@ -76,7 +76,7 @@ def test_a_member_goes_on_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("keep", [True, False], ids=["with its database", "by its log alone"])
-def test_it_may_be_forced_again(tmp_path: Path, keep: bool) -> None:
+def test_a_member_may_be_forced_twice(tmp_path: Path, keep: bool) -> None:
     members = written(tmp_path)
     stop(members)
     for _ in range(2):
@@ -121,7 +121,7 @@ def test_what_the_database_has_applied_is_committed(tmp_path: Path) -> None:
     alone.stop()
 
 
-def test_a_database_ahead_of_the_log_is_gone_on_with(tmp_path: Path) -> None:
+def test_a_forced_start_continues_from_a_database_that_is_ahead_of_the_log(tmp_path: Path) -> None:
     members = written(tmp_path)
     members[0].opened.position.index += 5
     ahead = members[0].opened.position.index
@@ -439,7 +439,7 @@ def test_others_are_removed_in_order() -> None:
     assert [(each.term, each.index, each.type) for each in found] == [(5, 8, 1), (5, 9, 1)]
 
 
-def test_what_is_not_applied_yet_counts() -> None:
+def test_unapplied_membership_changes_count() -> None:
     unapplied = [
         entry(1, changes.add(1, Member(2))),
         entry(2, changes.add(1, Member(3, is_learner=True))),
@@ -459,7 +459,7 @@ def test_a_member_that_is_not_there_is_added_first() -> None:
     assert removed == (changes.REMOVE, 2, b"")
 
 
-def test_a_learner_that_was_promoted_is_none() -> None:
+def test_a_promoted_learner_is_not_promoted_again() -> None:
     learner = Member(1, is_learner=True)
     promoted = [entry(1, changes.promote(1, 1))]
     assert entries_for_one([learner], promoted, 1, 1, 1) == []

@@ -51,9 +51,10 @@ HEARD_MAX: Final = 100  # senders
 REFUSAL: Final = (
     b"the cluster has been restored or founded again, and one of these two members has missed that"
 )
+_CONFLICT: Final = 412, TEXT, REFUSAL
 # A peer reads the status of a stream's response only if that names a version.
 _REMOVED: Final = 410, (*TEXT, ("X-Server-Version", SERVER_VERSION)), b"removed member"
-_LAST_COPY: Final = (
+_LAST_COPY_REMEDY: Final = (
     "That member is empty, and gives way. If too few members with data are left for a quorum, restart one of "
     "them once with --force-new-cluster."
 )
@@ -61,7 +62,7 @@ _LAST_COPY: Final = (
 _log = logs.get("member")
 
 
-class _Heard(NamedTuple):
+class _PeerState(NamedTuple):
     """What a request has said about its sender. One of an earlier version always counts as having data."""
 
     incarnation: Incarnation
@@ -70,7 +71,10 @@ class _Heard(NamedTuple):
 
 
 class IncarnationGuard:
-    """Call `begin` once the store is loaded. `reconnect` ends the streams with a peer."""
+    """Tracks this member's incarnation, and refuses the requests of other ones.
+
+    Call `begin` once the store is loaded. `reconnect` ends the streams with a peer.
+    """
 
     def __init__(
         self,
@@ -88,7 +92,7 @@ class IncarnationGuard:
         self._spawn = spawn
         self._reconnect = reconnect
         self._on_failure = on_failure
-        self._heard: dict[int, _Heard] = {}  # the latest request of each member
+        self._peer_states: dict[int, _PeerState] = {}  # the latest request of each member
         self._warned_at = clock() - WARN_SECONDS
         self._state: ReplicatedState | None = None
         self._is_assumed = False  # the incarnation holds only for this run
@@ -98,9 +102,12 @@ class IncarnationGuard:
         return self.identity.incarnation
 
     def begin(self, revision: int, state: ReplicatedState | None = None) -> None:
+        """Start announcing the incarnation. That of a newly restored member follows from `revision`."""
         self._state = state
-        is_unread = self.incarnation.origin == RESTORED
-        self._become(Incarnation(FOUNDED + revision) if is_unread else self.incarnation)
+        if self.incarnation.origin == RESTORED:
+            self._set_incarnation(Incarnation(FOUNDED + revision))
+        else:
+            self._set_incarnation(self.incarnation)
 
     def record(self) -> None:
         """Make the identity durable. Raises OSError."""
@@ -108,13 +115,15 @@ class IncarnationGuard:
         self._write_identity()
 
     def _write_identity(self) -> None:
-        files, place, identity = self._opened.files, self._opened.place, self.identity
+        files = self._opened.files
+        place = self._opened.place
+        identity = self.identity
         if self._is_assumed:
             identity = identity._replace(incarnation=UNKNOWN)
         if read_identity(files, place) != identity:
             write_identity(files, place, identity)
 
-    def _become(self, incarnation: Incarnation) -> None:
+    def _set_incarnation(self, incarnation: Incarnation) -> None:
         self.identity = self.identity._replace(incarnation=incarnation)
         self.update_headers()
 
@@ -126,10 +135,14 @@ class IncarnationGuard:
         return headers
 
     def update_headers(self) -> None:
-        """Call it at each tick, so that peers learn of the first write."""
+        """Refresh the headers of the requests to peers.
+
+        Call it at each tick, so that peers learn of the first write.
+        """
         self._wire.headers = self.headers() if self.incarnation.origin else ()
 
     def _is_empty(self) -> bool:
+        """Return whether this member's cluster was founded, and it has applied no client's write since."""
         if self._state is None or self.incarnation.origin != FOUNDED or self.identity.forced_out:
             return False
         return not has_applied_write(self._state)
@@ -138,10 +151,10 @@ class IncarnationGuard:
         """Return the members whose latest request showed data of another incarnation."""
         return [
             id
-            for id, heard in self._heard.items()
+            for id, peer in self._peer_states.items()
             if id in self._opened.cluster.members
-            and heard.has_data
-            and self.incarnation.conflicts_with(heard.incarnation)
+            and peer.has_data
+            and self.incarnation.conflicts_with(peer.incarnation)
         ]
 
     # Completing the incarnation
@@ -153,33 +166,48 @@ class IncarnationGuard:
 
     async def learn(self) -> None:
         """Ask the peers until the incarnation is complete. Call it once this member has published itself."""
-        cluster, id, seconds = self._opened.cluster, self.identity.member_id, LEARN_SECONDS
+        pause_seconds = LEARN_SECONDS
         while not self.incarnation.is_complete:
-            others = [member for member in cluster.list() if member.id != id]
-            told = await Calls(self._wire).lists_of(others, RECENT_SECONDS)
-            lists = [info for info in told.values() if info.id == cluster.cluster_id]
-            leader = cluster.members.get(self._opened.node.lead)
-            is_led = leader is not None and (leader.id == id or bool(told.keys() & (leader.peer_urls or ())))
-            known = [info.incarnation for info in lists if info.incarnation.origin and has_served([info], id)]
-            best = max(known, default=UNKNOWN)
-            is_undisputed = not any(map(best.conflicts_with, [self.incarnation, *known]))
-            could_know = [info for info in lists if info.token_hash and info.incarnation == UNKNOWN]
-            if self.incarnation == UNKNOWN and len(could_know) == len(others):
-                self._complete(Incarnation(ADOPTED))
-            elif is_led and is_undisputed and best > self.incarnation:
-                self._complete(best)
+            learned = await self._ask_for_incarnation()
+            if learned is not None:
+                self._complete(learned)
             else:
-                await asyncio.sleep(seconds := min(2 * seconds, LEARN_SECONDS_MAX))
+                pause_seconds = min(2 * pause_seconds, LEARN_SECONDS_MAX)
+                await asyncio.sleep(pause_seconds)
+
+    async def _ask_for_incarnation(self) -> Incarnation | None:
+        """Ask all peers once. Return the incarnation to take, or None if their answers settle nothing."""
+        cluster = self._opened.cluster
+        id = self.identity.member_id
+        others = [member for member in cluster.list() if member.id != id]
+        answers = await Calls(self._wire).lists_of(others, RECENT_SECONDS)
+        lists = [info for info in answers.values() if info.id == cluster.cluster_id]
+
+        could_know = [info for info in lists if info.token_hash and info.incarnation == UNKNOWN]
+        if self.incarnation == UNKNOWN and len(could_know) == len(others):
+            return Incarnation(ADOPTED)
+
+        leader = cluster.members.get(self._opened.node.lead)
+        if leader is None:
+            return None
+        has_leader_answered = leader.id == id or any(url in answers for url in leader.peer_urls or ())
+        known = [info.incarnation for info in lists if info.incarnation.origin and has_served([info], id)]
+        best = max(known, default=UNKNOWN)
+        is_disputed = any(best.conflicts_with(other) for other in (self.incarnation, *known))
+        if has_leader_answered and not is_disputed and best > self.incarnation:
+            return best
+        return None
 
     def _complete(self, incarnation: Incarnation) -> None:
-        self._become(incarnation)
-        self._spawn(self._record_aside())
+        """Take and record the incarnation, and end the streams with peers that may belong to another."""
+        self._set_incarnation(incarnation)
+        self._spawn(self._record_in_executor())
         for id in list(self._opened.cluster.members):
             # Its streams date from before. So do the requests for them that are still on their way to it.
-            if id not in self._heard or incarnation.conflicts_with(self._heard[id].incarnation):
+            if id not in self._peer_states or incarnation.conflicts_with(self._peer_states[id].incarnation):
                 self._reconnect(id)
 
-    async def _record_aside(self) -> None:
+    async def _record_in_executor(self) -> None:
         try:
             await asyncio.get_running_loop().run_in_executor(self._opened.executor, self._write_identity)
         except OSError as error:  # the next start learns it again
@@ -191,71 +219,79 @@ class IncarnationGuard:
         Any quorum has a member with the committed entry that published this one. If that quorum is empty,
         this member stays, and assumes an incarnation that conflicts with theirs.
         """
-        cluster, id = self._opened.cluster, self.identity.member_id
+        cluster = self._opened.cluster
+        id = self.identity.member_id
         if self.incarnation.origin or id not in cluster.members or not cluster.members[id].client_urls:
             return
         others = [voter for voter in cluster.voters() if voter.id != id]
-        lists = (await Calls(self._wire).lists_of(others, RECENT_SECONDS)).values()
-        anew = [info for info in lists if info.id == cluster.cluster_id and info.incarnation.origin]
-        anew = [info for info in anew if info.member(id) and not has_served([info], id)]
-        if len(anew) <= len(cluster.voters()) // 2:
+        answers = await Calls(self._wire).lists_of(others, RECENT_SECONDS)
+        lists = [
+            info for info in answers.values() if info.id == cluster.cluster_id and info.incarnation.origin
+        ]
+        unaware = [info for info in lists if info.member(id) and not has_served([info], id)]
+        if len(unaware) <= len(cluster.voters()) // 2:
             return
-        have_data = not all(info.is_empty for info in anew)
+        have_data = not all(info.is_empty for info in unaware)
         if who_yields(Stake.DATA, other_has_data=have_data, is_outvoted=True) is Verdict.EXIT:
-            why = f"member {id:x} has served, but not in its peers' cluster, which has the same ID and was"
-            raise OtherIncarnation(f"{why} {anew[0].incarnation.description}", self._opened.place)
+            reason = f"member {id:x} has served, but not in its peers' cluster, which has the same ID and was"
+            raise OtherIncarnation(f"{reason} {unaware[0].incarnation.description}", self._opened.place)
         self._is_assumed = True
-        self._become(Incarnation(ADOPTED))
+        self._set_incarnation(Incarnation(ADOPTED))
 
     # Requests of peers
 
     def refusal(self, request: HttpRequest) -> Response | None:
         """Return the response that refuses a request, or None if it may be served."""
-        cluster, headers = self._opened.cluster, request.headers
+        cluster = self._opened.cluster
+        headers = request.headers
         theirs = parse_incarnation(header(headers, INCARNATION.lower()))
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
-        heard = _Heard(theirs, not header(headers, EMPTY.lower()), self._clock())
+        peer = _PeerState(theirs, has_data=not header(headers, EMPTY.lower()), at=self._clock())
         ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
         if sender and sender not in cluster.removed:
-            if len(self._heard) >= HEARD_MAX:
-                self._heard.clear()
-            self._heard.update(dict.fromkeys(ids or [sender], heard))
+            if len(self._peer_states) >= HEARD_MAX:
+                self._peer_states.clear()
+            self._peer_states.update(dict.fromkeys(ids or [sender], peer))
         if self.incarnation.conflicts_with(theirs):
-            return self._judge(sender, heard, is_listed=bool(ids)) if sender else (412, TEXT, REFUSAL)
+            if not sender:
+                return _CONFLICT
+            return self._resolve_conflict(sender, peer, is_listed=bool(ids))
         amnesia = self._opened.amnesia
         if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
             amnesia.told(has_served=False)  # this member may be unable to dial it and ask
         return None
 
-    def _judge(self, sender: int, heard: _Heard, *, is_listed: bool) -> Response:
+    def _resolve_conflict(self, sender: int, peer: _PeerState, *, is_listed: bool) -> Response:
         """Act on the request of another incarnation's member, and return the response."""
         stake = self._stake(sender, is_listed=is_listed)
         conflict = (
             f"this member's cluster was {self.incarnation.description}, but member {sender:x} belongs to one "
-            f"with the same ID that was {heard.incarnation.description}"
+            f"with the same ID that was {peer.incarnation.description}"
         )
-        match who_yields(stake, other_has_data=heard.has_data, is_outvoted=self._is_outvoted(heard)):
+        match who_yields(stake, other_has_data=peer.has_data, is_outvoted=self._is_outvoted(peer)):
             case Verdict.REMOVE_OTHER:
                 return _REMOVED
             case Verdict.GIVE_WAY if stake is Stake.UNANSWERED:
-                why = f"theirs was {heard.incarnation.description}"
-                self._on_failure(FalseFounding(why, self._opened.place))
+                reason = f"theirs was {peer.incarnation.description}"
+                self._on_failure(FalseFounding(reason, self._opened.place))
             case Verdict.GIVE_WAY:
                 self._on_failure(GaveWay(conflict, self._opened.place))
             case Verdict.EXIT:
                 self._on_failure(OtherIncarnation(conflict, self._opened.place))
-            case Verdict.STAY if heard.at - self._warned_at >= WARN_SECONDS:
-                self._warned_at = heard.at
+            case Verdict.STAY if peer.at - self._warned_at >= WARN_SECONDS:
+                self._warned_at = peer.at
                 fields = {"error": conflict}
-                if stake is Stake.DATA and not heard.has_data:
-                    fields["remedy"] = _LAST_COPY
+                if stake is Stake.DATA and not peer.has_data:
+                    fields["remedy"] = _LAST_COPY_REMEDY
                 _log.warn("refusing a member of another incarnation of this cluster", fields)
-        return 412, TEXT, REFUSAL
+        return _CONFLICT
 
     def _stake(self, sender: int, *, is_listed: bool) -> Stake:
-        opened, forced_out = self._opened, self.identity.forced_out
+        """Return what this member would lose by giving way to `sender`."""
+        opened = self._opened
+        forced_out = self.identity.forced_out
         # A forced start no longer concerns a machine that has been added again: it may be restored by now.
         is_being_removed = sender in forced_out and sender in opened.cluster.members
         if is_being_removed or (forced_out and not is_listed):
@@ -268,25 +304,33 @@ class IncarnationGuard:
         is_catching_up = self.incarnation.is_complete and not (own and own.client_urls)
         return Stake.DATA if is_catching_up else Stake.EMPTY
 
-    def _is_outvoted(self, latest: _Heard) -> bool:
-        """Count the members that were just refused, and that have data exactly if the latest has."""
-        own, cluster = self.incarnation, self._opened.cluster
+    def _is_outvoted(self, latest: _PeerState) -> bool:
+        """Return whether the recently refused members leave this one no quorum, or outnumber its cluster.
+
+        Members with data and empty ones are counted apart. Only those of the same kind as `latest` count.
+        """
+        own = self.incarnation
+        cluster = self._opened.cluster
         refused = {
             id
-            for id, heard in self._heard.items()
-            if own.conflicts_with(heard.incarnation)
-            and heard.has_data == latest.has_data
-            and latest.at - heard.at < RECENT_SECONDS
+            for id, peer in self._peer_states.items()
+            if own.conflicts_with(peer.incarnation)
+            and peer.has_data == latest.has_data
+            and latest.at - peer.at < RECENT_SECONDS
         }
         voters = {voter.id for voter in cluster.voters()}
         unlisted = refused - cluster.members.keys()
-        is_outnumbered = not (own.is_restored or self.identity.forced_out) and 0 < len(voters) < len(unlisted)
-        return is_outnumbered or (bool(voters & refused) and len(voters - refused) <= len(voters) // 2)
+        is_founder = not own.is_restored and not self.identity.forced_out
+        if is_founder and 0 < len(voters) < len(unlisted):
+            return True
+        if voters.isdisjoint(refused):
+            return False
+        return len(voters - refused) <= len(voters) // 2
 
 
 def _listed_as(cluster: Membership, sender: int, urls: list[str]) -> list[int]:
     """Return the members that a sender may be. Another incarnation may have replaced its ID."""
-    at_its_urls = (
-        each for each in cluster.list() if each.is_started and set(urls) & set(each.peer_urls or ())
-    )
-    return [sender] if sender in cluster.members else [each.id for each in at_its_urls]
+    if sender in cluster.members:
+        return [sender]
+    started = [member for member in cluster.list() if member.is_started]
+    return [member.id for member in started if set(urls) & set(member.peer_urls or ())]
