@@ -2,15 +2,15 @@
 
 import asyncio
 import inspect
-import socket
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 
 import pyetcd
 from tests.support.ports import free_port
-from tests.support.waiting import until
+from tests.support.relay import Relay
+from tests.support.waiting import until, until_async
 
 PATIENCE = 60.0
 
@@ -88,7 +88,7 @@ class Driven:
             raise StopIteration from None
 
 
-class Relay:
+class FaultyEndpoint(Relay):
     """Forwards TCP connections to a local port, or to several in turn.
 
     While `down`, it closes new connections. While `silent`, it discards all traffic. After a request that
@@ -97,64 +97,45 @@ class Relay:
     """
 
     def __init__(self, port, *more_ports):
+        super().__init__()
         self.port = port
         self._more_ports = more_ports
         self.down = self.silent = False
         self.mute_after = self.stall_at = None
         self.muted = []
         self.accepted = 0
-        self._sockets = []
-        self._lock = threading.Lock()
-        self._listener = socket.create_server(("127.0.0.1", free_port()))
-        self.url = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def _accept(self):
-        with suppress(OSError):
-            while True:
-                near, _ = self._listener.accept()
-                ports = self.port, *self._more_ports
-                port = ports[self.accepted % len(ports)]
-                self.accepted += 1
-                threading.Thread(target=self._serve, args=(near, port), daemon=True).start()
-
-    def _serve(self, near, port):
-        with suppress(OSError), near, socket.create_connection(("127.0.0.1", port)) as far:
-            with self._lock:
-                if self.down:
-                    return
-                self._sockets += [near, far]
-            responses = threading.Thread(target=self._forward, args=(far, near), daemon=True)
-            responses.start()
-            self._forward(near, far)
-            responses.join()
-
-    def _forward(self, source, sink):
-        with suppress(OSError):
-            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 16):
-                if (marker := self.mute_after) and marker in data:
-                    self.mute_after = None
-                    self.muted.append(source)
-                if self.stall_at and self.stall_at[0] in data:
-                    self.stall_at[1].wait()
-                if not self.silent and sink not in self.muted:
-                    sink.sendall(data)
-        with suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
+        listen_port = self.forward(self._next_port, free_port())
+        self.url = f"127.0.0.1:{listen_port}"
 
     def cut(self, *, down=False):
         """Break all connections."""
-        with self._lock:
-            self.down = down
-            while self._sockets:
-                with suppress(OSError):
-                    self._sockets.pop().shutdown(socket.SHUT_RDWR)
+        self._run(self._cut(down))
 
-    def close(self):
-        self.cut(down=True)
-        with suppress(OSError), self._listener:
-            self._listener.shutdown(socket.SHUT_RDWR)
+    async def _cut(self, down):
+        self.down = down
+        for connection in self._connections:
+            connection.reset()
+
+    def _next_port(self):
+        ports = self.port, *self._more_ports
+        port = ports[self.accepted % len(ports)]
+        self.accepted += 1
+        return port
+
+    def _accepts(self):
+        return not self.down
+
+    async def _passes(self, connection, chunk, *, is_request):
+        if is_request and self.mute_after and self.mute_after in chunk:
+            self.mute_after = None
+            self.muted.append(connection)
+        if self.stall_at:
+            marker, resume = self.stall_at
+            if marker in chunk:
+                await until_async(resume.is_set)
+        if self.silent:
+            return False
+        return is_request or connection not in self.muted
 
 
 def prefer(client, url):

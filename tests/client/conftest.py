@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import pyetcd
-from tests.client.client_harness import PATIENCE, Driven, Relay, background_loop
+from tests.client.client_harness import PATIENCE, Driven, FaultyEndpoint, background_loop
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd, RealEtcd
 
@@ -69,7 +69,7 @@ def client(server, other, connect):
 @pytest.fixture
 def relays(server):
     """Two endpoints of the server that can fail separately."""
-    with closing(Relay(server.port)) as first, closing(Relay(server.port)) as second:
+    with closing(FaultyEndpoint(server.port)) as first, closing(FaultyEndpoint(server.port)) as second:
         yield first, second
 
 

@@ -13,7 +13,7 @@ import pytest
 
 import pyetcd
 from pyetcd.testing import cluster
-from tests.client.client_harness import PATIENCE, Relay, only_pyetcd, prefer, until_unavailable_says
+from tests.client.client_harness import PATIENCE, FaultyEndpoint, only_pyetcd, prefer, until_unavailable_says
 from tests.support.ports import free_port
 from tests.support.waiting import until
 
@@ -86,7 +86,7 @@ def test_errors_say_what_is_wrong_with_an_endpoint(connect, server):
 @only_pyetcd
 def test_one_address_is_dialed_again_when_its_member_falls_silent(connect, relays, other):
     frozen, healthy = (int(relay.url.partition(":")[2]) for relay in relays)
-    with closing(Relay(frozen)) as balancer:
+    with closing(FaultyEndpoint(frozen)) as balancer:
         reader, watcher = (connect(balancer.url, failover_timeout=0.05, timeout=15) for _ in range(2))
         watch = watcher.watch("k")
         reader.get("k")
@@ -98,7 +98,7 @@ def test_one_address_is_dialed_again_when_its_member_falls_silent(connect, relay
 
 @only_pyetcd
 def test_one_address_is_dialed_again_when_it_leads_to_another_kind_of_server(connect, server, other):
-    with other_grpc_server() as port, closing(Relay(port)) as balancer:
+    with other_grpc_server() as port, closing(FaultyEndpoint(port)) as balancer:
         client = connect(balancer.url)
         with pytest.raises(pyetcd.EtcdError, match="is not etcd"):
             client.get("k")
@@ -111,7 +111,7 @@ def test_nothing_waits_on_a_connection_that_one_address_has_replaced(connect, re
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"pyetcd.client.{kind}.balancer.PING_SECONDS", 10 * PATIENCE)
     frozen, healthy = (int(relay.url.partition(":")[2]) for relay in relays)
-    with closing(Relay(frozen)) as balancer, ThreadPoolExecutor() as pool:
+    with closing(FaultyEndpoint(frozen)) as balancer, ThreadPoolExecutor() as pool:
         client = connect(balancer.url, failover_timeout=0.05)
         watch = client.watch("k")
         relays[0].mute_after = b"marked"
@@ -132,7 +132,7 @@ def test_one_address_is_dialed_again_when_its_member_has_no_leader(tmp_path):
     with cluster(tmp_path, heartbeat_interval=50, election_timeout=500) as members:
         cut_off = members.followers()[0]
         with (
-            closing(Relay(port_of(cut_off))) as balancer,
+            closing(FaultyEndpoint(port_of(cut_off))) as balancer,
             pyetcd.connect(balancer.url, timeout=PATIENCE, failover_timeout=PATIENCE) as reader,
             reader.at(balancer.url) as watcher,
         ):

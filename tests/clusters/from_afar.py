@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from tests.client.client_harness import Relay
+from tests.client.client_harness import FaultyEndpoint
 from tests.clusters.cluster import Cluster
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
@@ -27,5 +27,5 @@ def hidden_cluster(directory: Path, *, separate_http: bool = False, **flags: obj
 def route_to(*members: Member) -> Iterator[str]:
     """Provide an endpoint that passes each new connection to the next of these members."""
     ports = (int(member.client_url.rpartition(":")[2]) for member in members)
-    with closing(Relay(*ports)) as relay:
+    with closing(FaultyEndpoint(*ports)) as relay:
         yield relay.url
