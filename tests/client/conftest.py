@@ -1,5 +1,6 @@
-"""Runs each test with both clients, against pyetcd and real etcd 3.7 and 3.5.
+"""Runs each test with both clients against pyetcd, and with one client each against real etcd 3.7 and 3.5.
 
+The blocking client is generated from the other, so the two remaining pairs run only with `EXHAUSTIVE=1`.
 `CLIENT_ETCD` names one more etcd executable to test against.
 """
 
@@ -24,6 +25,18 @@ if "CLIENT_ETCD" in os.environ:
 
 
 REAL = [pytest.param(name, marks=pytest.mark.timeout(900)) for name in EXECUTABLES]  # may have to be built
+ONLY_IF_EXHAUSTIVE = (("etcd3.7", "asyncio"), ("etcd3.5", "blocking"))
+
+
+def pytest_collection_modifyitems(config, items):
+    if os.environ.get("EXHAUSTIVE") != "1":
+        config.hook.pytest_deselected(items=[item for item in items if _is_only_exhaustive(item)])
+        items[:] = [item for item in items if not _is_only_exhaustive(item)]
+
+
+def _is_only_exhaustive(item):
+    params = item.callspec.params if hasattr(item, "callspec") else {}
+    return (params.get("server"), params.get("connect")) in ONLY_IF_EXHAUSTIVE
 
 
 @pytest.fixture(scope="module", params=["pyetcd", *REAL])
