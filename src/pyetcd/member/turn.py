@@ -1,6 +1,6 @@
 """One turn of the event loop: the order in which a member takes news in and sends results out.
 
-Four things start a turn, and all four call `Turn.run`:
+Most turns begin with one of these events:
 
 * Client events: `ClientServer._on_wake` passes `Dispatcher.handle_events`.
 * A finished fsync. The log thread shares its wake descriptor with the client port, so that one turn serves
@@ -8,7 +8,8 @@ Four things start a turn, and all four call `Turn.run`:
 * Peer events: `PeerWire` passes its handler.
 * Ticks: `Member._tick`.
 
-Code that queues a proposal or a read outside a turn calls `Turn.soon`. Turns do not nest.
+Any other code that queues or releases a proposal or a read outside a turn starts one too, with `Turn.run` or
+`Turn.soon`. Turns do not nest.
 """
 
 from __future__ import annotations
@@ -68,6 +69,9 @@ class Turn:
         self._reads.flush()
         # 4. Durable, committed entries are applied and answered. Queued proposals go to the log as one batch.
         self._consensus.flush()
+        if self._reads.is_round_due():  # a round has just ended, and no event need follow
+            self._reads.flush()
+            self._consensus.flush()
         # 5. Everything leaves: peer messages, then watch events, then answers.
         self._peers.flush()
         self._times.settle()

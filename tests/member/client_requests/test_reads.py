@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.client_requests.reads import RETRY_SECONDS, ROUTINE, Reads
+from pyetcd.member.client_requests.reads import _UNCONFIRMED_MAX, RETRY_SECONDS, ROUTINE, Reads
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.proto import errors
@@ -79,12 +79,12 @@ def test_a_read_waits_until_the_index_of_its_round_is_applied() -> None:
     assert asked.told == ["a"]
 
 
-def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
+def test_a_read_that_comes_during_a_round_begins_its_own() -> None:
     asked = Asked()
     first = asked.begin("early")
     asked.add("late")
     asked.reads.flush()
-    assert len(asked.questions) == 1
+    assert len(asked.questions) == 2
     asked.answer(first)
     assert asked.told == ["early"]
     asked.reads.flush()
@@ -104,6 +104,66 @@ def test_a_read_that_comes_while_a_round_waits_for_the_log_has_a_question_of_its
     asked.reads.flush()
     asked.answer(asked.questions[1], 5)
     assert asked.told == ["early", "late"]
+
+
+def test_a_response_confirms_the_earlier_rounds_and_no_later_one() -> None:
+    asked = Asked()
+    first, second, third = map(asked.begin, "abc")
+    asked.answer(second, 5)
+    asked.answer(first, 4)
+    asked.apply(5)
+    assert asked.told == ["a", "b"]
+    asked.answer(third, 6)
+    assert asked.told == ["a", "b"]
+    asked.apply(6)
+    assert asked.told == ["a", "b", "c"]
+
+
+def test_one_repeated_request_serves_all_rounds_before_it() -> None:
+    asked = Asked()
+    asked.begin("a")
+    asked.begin("b")
+    asked.pass_time(RETRY_SECONDS)
+    asked.pass_time(0.1)
+    asked.begin("c")
+    _, _, repeated, _ = asked.questions
+    asked.answer(repeated)
+    assert asked.told == ["a", "b"]
+
+
+def test_reads_beyond_the_bound_of_rounds_share_the_next() -> None:
+    asked = Asked()
+    for _ in range(_UNCONFIRMED_MAX + 3):
+        asked.begin("a")
+    assert len(asked.questions) == _UNCONFIRMED_MAX
+    asked.answer(asked.questions[0], 5)
+    asked.reads.flush()
+    asked.answer(asked.questions[_UNCONFIRMED_MAX], 5)
+    asked.apply(5)
+    assert len(asked.told) == _UNCONFIRMED_MAX + 3
+
+
+def test_on_a_busy_member_a_round_waits_briefly_for_the_one_before_it() -> None:
+    asked = Asked()
+    first = asked.begin(*"a" * 200)
+    assert asked.begin("b") == first
+    asked.pass_time(0.005)
+    assert len(asked.questions) == 2
+
+
+def test_an_abandoned_read_ends_once_and_is_not_kept() -> None:
+    asked = Asked()
+    outcomes: list[object] = []
+    for _ in range(3):  # in a confirmed round, in an unconfirmed one, and in none
+        asked.reads.flush()
+        asked.reads.add(lambda: outcomes.append("ran"), lambda error: outcomes.append(type(error)), 7)
+        asked.add("other")
+    asked.answer(asked.questions[0], 5)
+    asked.reads.abandon({7})
+    assert len(asked.reads) == 3
+    asked.answer(asked.begin(), 5)
+    asked.apply(5)
+    assert (outcomes, asked.told) == ([errors.CANCELED] * 3, ["other"] * 3)
 
 
 def test_an_answer_to_a_question_of_an_earlier_round_is_no_answer() -> None:

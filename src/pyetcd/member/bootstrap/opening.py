@@ -494,7 +494,6 @@ class _Opening:
                 max_inflight_bytes=MAX_INFLIGHT_BYTES,
                 check_quorum=True,
                 pre_vote=self.config.pre_vote,
-                gather_reads=True,
                 logger=RaftLogger(),
             )
         )

@@ -2,28 +2,35 @@
 
 A sole member that leads and has committed in its term is always current, because it applies a write before
 acknowledging it. Its reads do not wait. In a cluster, reads are confirmed in rounds (ReadIndex, Raft thesis
-section 6.4), and those that arrive during one round share the next. A round asks raft for the index that its
-reads must see, and runs them once that index is applied.
+section 6.4). A round asks raft for the index that its reads must see, and runs them once that index is
+applied. The reads of one turn share a round, and rounds overlap. Only on a busy member does a round wait for
+the response to the one before it, for `_PATIENCE_SECONDS` at most. The clock decides no more than that.
 
 Rules that hold here:
 
-* A read waits for a round that began after it arrived, never for one already in progress.
-* Each ReadIndex request has a unique context, so a late response cannot be mistaken for that of a later
-  round. A response to any request of the current round is enough.
+* A read takes its index only from a request that was made after it arrived. So a response confirms its own
+  round and all earlier ones, whose responses may be lost or late. It never confirms a later one.
+* Each ReadIndex request has a unique context, by which its response finds its round. A leader of etcd 3.6 or
+  older relies on that too: it tells the responses to its heartbeats apart by these contexts.
+* At most `_UNCONFIRMED_MAX` rounds wait for their index. Further reads share the next round.
 * A request is repeated after half a second without a response. It is also repeated at a leader's first
-  commit, because the leader may have dropped it until then. When the leader changes, the round fails with
-  "leader changed", as in etcd (server/etcdserver/read).
-* Each read fails at its own deadline with "request timed out". The round continues for the others.
-* A read ends with its call, and the round continues then too.
+  commit, because the leader may have dropped it until then.
+* When the leader changes, the oldest unconfirmed round fails with "leader changed", as etcd's only round does
+  (server/etcdserver/read). The later reads ask the new leader.
+* A read fails at its own deadline with "request timed out", and ends with its call. Its round continues.
 """
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable, Collection
+from typing import Final
 
 from pyetcd import logs
 from pyetcd.logs.gotext import duration
+from pyetcd.member._load import Load
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.replication.consensus import is_sole_voter
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, SlowRequests
@@ -32,6 +39,9 @@ from pyetcd.raft import Node, ReadState
 
 RETRY_SECONDS = 0.5
 ROUTINE = -1  # the `call` of a read that a member repeats all the time; a round of only these is not traced
+_UNCONFIRMED_MAX = 32  # enough for a round every 5 ms, through a leader with a round trip of 80 ms
+_BUSY_READS_PER_SECOND = 1000
+_PATIENCE_SECONDS: Final = 0.005
 
 _log = logs.get("member")
 
@@ -49,6 +59,19 @@ class WaitingRead:
         self.run = run
         self.fail = fail
         self.deadline = deadline
+
+
+class _Round:
+    """Reads that share a read index, in the order of their arrival. Times are the loop's."""
+
+    def __init__(self, reads: list[WaitingRead], now: float) -> None:
+        self.reads = reads
+        self.contexts: list[bytes] = []  # of its requests
+        self.begun_at = now
+        self.deadline = reads[-1].deadline
+        self.index = 0  # this and the following are set when it is confirmed
+        self.confirmed_at = 0.0
+        self.applied_when_confirmed = 0
 
 
 class Reads:
@@ -76,17 +99,17 @@ class Reads:
         self._applied = applied
         self._timeout_seconds = timeout_seconds
         self._slow_requests = slow_requests
-        self._gathering: list[WaitingRead] = []
-        self._round: list[WaitingRead] = []
-        self._questions: set[bytes] = set()
-        self._asked_at = 0.0
-        self._begun = 0.0  # when the round began
-        self._told = (0.0, 0)  # when the read index arrived, and the applied index at that time
-        self._index: int | None = None  # the round's read index, once known
+        self._load = Load()
+        # A read passes through these three, each of which has the oldest first.
+        self._gathering: list[WaitingRead] = []  # waiting for a round
+        self._unconfirmed: deque[_Round] = deque()  # waiting for their index
+        self._confirmed: deque[_Round] = deque()  # waiting until it is applied
+        self._repeated_at = -math.inf
+        self._traced_at = -math.inf
         self._stopped = False
 
     def __len__(self) -> int:
-        return len(self._gathering) + len(self._round)
+        return len(self._gathering) + sum(len(round.reads) for round in self._rounds())
 
     def add(self, run: Run, fail: Fail, call: int | None = None) -> None:
         """Call `run` once everything acknowledged before now is applied here, or `fail`."""
@@ -99,118 +122,159 @@ class Reads:
 
     def abandon(self, calls: Collection[int]) -> None:
         """End the reads of calls whose clients have gone, with CANCELED."""
-        readers = self._round + self._gathering
-        self._gathering = [reader for reader in self._gathering if reader.call not in calls]
-        for reader in readers:
-            if reader.call in calls:
-                fail, reader.run, reader.fail = reader.fail, lambda: None, lambda error: None
-                fail(errors.CANCELED())
+        abandoned: list[WaitingRead] = []
+        for round in self._rounds():
+            abandoned += _take_of_calls(round.reads, calls)
+        abandoned += _take_of_calls(self._gathering, calls)
+        self._confirmed = deque(round for round in self._confirmed if round.reads)
+        for read in abandoned:
+            read.fail(errors.CANCELED())
 
     def set_current(self, current: bool) -> None:
         """Set whether reads may skip the wait. If so, run all that are waiting."""
         self.are_current = current
         if current:
-            readers, self._round, self._gathering = self._round + self._gathering, [], []
-            self._end_round()
-            for reader in readers:
-                reader.run()
+            for read in self._take_all():
+                read.run()
+
+    def is_round_due(self) -> bool:
+        """Return whether reads are waiting for a round that may begin now."""
+        if not self._gathering or len(self._unconfirmed) >= _UNCONFIRMED_MAX:
+            return False
+        if not self._unconfirmed:
+            return True
+        now = self._clock()
+        return not self._load.is_high(now) or now - self._unconfirmed[-1].begun_at >= _PATIENCE_SECONDS
 
     def flush(self) -> None:
-        """Start a round for the queued reads, unless one is in progress. Every turn calls this."""
-        if self._gathering and not self._round:
-            self._round, self._gathering = self._gathering, []
-            self._begun = self._clock()
-            self._put_question()
+        """Begin a round if one is due. Every turn calls this."""
+        if not self.is_round_due():
+            return
+        now = self._clock()
+        self._load.add(now, len(self._gathering), _BUSY_READS_PER_SECOND)
+        self._unconfirmed.append(_Round(self._gathering, now))
+        self._gathering = []
+        self._request_index()
 
     def answered(self, state: ReadState) -> None:
         """Handle raft's response to a ReadIndex request."""
-        if state.context not in self._questions:
-            if self._round:
-                self.slow += 1
-                fields = {"received-request-id": int.from_bytes(state.context, "big")}
-                _log.warn(
-                    "ignored out-of-date read index response; local node read indexes queueing up and "
-                    "waiting to be in sync with leader",
-                    fields,
-                )
+        count = self._count_confirmed_by(state.context)
+        if not count:
+            self._report_late_response(state.context)
             return
-        self._questions.clear()
-        self._index = state.index
-        self._told = (self._clock(), self._applied())
+        for _ in range(count):
+            round = self._unconfirmed.popleft()
+            round.index = state.index
+            round.confirmed_at = self._clock()
+            round.applied_when_confirmed = self._applied()
+            self._confirmed.append(round)
         self.applied()
 
     def applied(self) -> None:
-        """Run the round's reads if its index has now been applied."""
-        if self._index is None or self._applied() < self._index:
-            return
-        index = self._index
-        readers, self._round = self._round, []
-        self._end_round()
-        for reader in readers:
-            reader.run()
-        received, applied = self._told
-        now = self._clock()
-        if now - self._begun > SLOW_SECONDS and any(reader.call != ROUTINE for reader in readers):
-            self._slow_requests.agreed(self._begun, received, now, index, applied)
+        """Run the reads whose index has now been applied."""
+        while self._confirmed and self._confirmed[0].index <= self._applied():
+            round = self._confirmed.popleft()
+            for read in round.reads:
+                read.run()
+            self._trace_if_slow(round)
 
     def first_commit_in_term(self) -> None:
         """Repeat the request, which a leader may have dropped before its first commit."""
-        if self._round and self._index is None:
+        if self._unconfirmed:
             _log.info("first commit in current term: resending ReadIndex request")
-            self._put_question()
+            self._repeat_request()
 
     def leader_changed(self) -> None:
-        """Fail a round that is still waiting for its read index."""
-        if self._round and self._index is None:
-            self.failed += 1
-            self._fail_round(errors.LEADER_CHANGED())
+        """Fail the oldest unconfirmed round, and queue the reads of the later ones for a new round."""
+        if not self._unconfirmed:
+            return
+        self.failed += 1
+        oldest = self._unconfirmed.popleft()
+        later = [read for round in self._unconfirmed for read in round.reads]
+        self._unconfirmed.clear()
+        self._gathering = later + self._gathering
+        for read in oldest.reads:
+            read.fail(errors.LEADER_CHANGED())
 
     def tick(self, now: float) -> None:
-        """Repeat an unanswered request, and fail the reads that have timed out."""
-        late, self._round = _split(self._round, now)
-        if late and self._index is None:
-            fields = {"timeout": duration(self._timeout_seconds)}
-            _log.warn(
-                "timed out waiting for read index response (local node might have slow network)", fields
-            )
-            self.slow += 1
-        if late and not self._round:
-            self._end_round()
-        if self._round and self._index is None and now - self._asked_at >= RETRY_SECONDS:
-            _log.warn(
-                "waiting for ReadIndex response took too long, retrying",
-                {"retry-timeout": duration(RETRY_SECONDS)},
-            )
-            self._put_question()
-        too_late, self._gathering = _split(self._gathering, now)
-        for reader in late + too_late:
-            reader.fail(errors.TIMEOUT())
+        """Fail the reads that have timed out, and repeat an unanswered request."""
+        self._expire(now)
+        if self._unconfirmed:
+            asked_at = max(self._unconfirmed[0].begun_at, self._repeated_at)
+            if now - asked_at >= RETRY_SECONDS:
+                fields = {"retry-timeout": duration(RETRY_SECONDS)}
+                _log.warn("waiting for ReadIndex response took too long, retrying", fields)
+                self._repeat_request()
         self.flush()
 
     def stop(self) -> None:
         """Fail all waiting and future reads with STOPPED."""
         self._stopped = True
         self.are_current = False
-        self._fail_round(errors.STOPPED())
-        readers, self._gathering = self._gathering, []
-        for reader in readers:
-            reader.fail(errors.STOPPED())
+        for read in self._take_all():
+            read.fail(errors.STOPPED())
 
-    def _put_question(self) -> None:
+    def _rounds(self) -> list[_Round]:
+        return [*self._confirmed, *self._unconfirmed]
+
+    def _take_all(self) -> list[WaitingRead]:
+        reads = [read for round in self._rounds() for read in round.reads] + self._gathering
+        self._confirmed.clear()
+        self._unconfirmed.clear()
+        self._gathering = []
+        return reads
+
+    def _request_index(self) -> None:
+        """Send a request for the newest round, and thereby for all earlier ones."""
         context = self._next_id().to_bytes(8, "big")
-        self._questions.add(context)
-        self._asked_at = self._clock()
+        self._unconfirmed[-1].contexts.append(context)
         self._ask(context)
 
-    def _fail_round(self, error: Exception) -> None:
-        readers, self._round = self._round, []
-        self._end_round()
-        for reader in readers:
-            reader.fail(error)
+    def _repeat_request(self) -> None:
+        self._repeated_at = self._clock()
+        self._request_index()
 
-    def _end_round(self) -> None:
-        self._questions.clear()
-        self._index = None
+    def _count_confirmed_by(self, context: bytes) -> int:
+        """Count the unconfirmed rounds up to the one that made this request. Return 0 if none did."""
+        for position, round in enumerate(self._unconfirmed):
+            if context in round.contexts:
+                return position + 1
+        return 0
+
+    def _expire(self, now: float) -> None:
+        """Fail the reads whose deadline has passed, and drop the rounds that end with them."""
+        rounds_before = len(self._unconfirmed)
+        unapplied = _expire_rounds(self._confirmed, now)
+        unanswered = _expire_rounds(self._unconfirmed, now)
+        unasked = _take_expired(self._gathering, now)
+        if unanswered or len(self._unconfirmed) < rounds_before:
+            self.slow += 1
+            _log.warn(
+                "timed out waiting for read index response (local node might have slow network)",
+                {"timeout": duration(self._timeout_seconds)},
+            )
+        for read in unapplied + unanswered + unasked:
+            read.fail(errors.TIMEOUT())
+
+    def _report_late_response(self, context: bytes) -> None:
+        if self._unconfirmed:
+            self.slow += 1
+            _log.warn(
+                "ignored out-of-date read index response; local node read indexes queueing up and "
+                "waiting to be in sync with leader",
+                {"received-request-id": int.from_bytes(context, "big")},
+            )
+
+    def _trace_if_slow(self, round: _Round) -> None:
+        """Log a slow round that has just ended. Of rounds that overlap, only the first is logged."""
+        now = self._clock()
+        if now - round.begun_at <= SLOW_SECONDS or round.begun_at < self._traced_at:
+            return
+        if any(read.call != ROUTINE for read in round.reads):
+            self._traced_at = now
+            self._slow_requests.agreed(
+                round.begun_at, round.confirmed_at, now, round.index, round.applied_when_confirmed
+            )
 
 
 class ImmediateReads:
@@ -245,9 +309,27 @@ class ImmediateReads:
             self.decide()
 
 
-def _split(readers: list[WaitingRead], now: float) -> tuple[list[WaitingRead], list[WaitingRead]]:
-    """Split readers, which are sorted by deadline, into the expired ones and the rest."""
-    if not readers or readers[0].deadline > now:
-        return [], readers
-    count = bisect_right(readers, now, key=lambda reader: reader.deadline)
-    return readers[:count], readers[count:]
+def _take_of_calls(reads: list[WaitingRead], calls: Collection[int]) -> list[WaitingRead]:
+    """Remove and return the reads that belong to `calls`."""
+    taken = [read for read in reads if read.call in calls]
+    if taken:
+        reads[:] = [read for read in reads if read.call not in calls]
+    return taken
+
+
+def _expire_rounds(rounds: deque[_Round], now: float) -> list[WaitingRead]:
+    """Remove the expired rounds and reads, and return those reads."""
+    expired: list[WaitingRead] = []
+    while rounds and rounds[0].deadline <= now:
+        expired += rounds.popleft().reads
+    if rounds:
+        expired += _take_expired(rounds[0].reads, now)
+    return expired
+
+
+def _take_expired(reads: list[WaitingRead], now: float) -> list[WaitingRead]:
+    """Remove and return the expired ones of `reads`, which are sorted by deadline."""
+    count = bisect_right(reads, now, key=lambda read: read.deadline)
+    expired = reads[:count]
+    del reads[:count]
+    return expired
