@@ -28,9 +28,10 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.simulator import limits
 from tests.simulator.cluster import CLIENTS
 from tests.simulator.pages import ColdMap, watched_lookups
-from tests.simulator.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
+from tests.simulator.stage import KV, LIMITS, MANY, MANY_END, Schedule, Stage, failure_of
 
 
 async def new_member_whose_disk_hangs(stage: Stage) -> None:
@@ -211,16 +212,15 @@ async def start_during_a_compaction(stage: Stage) -> None:
 
 async def old_leader_with_a_follower(stage: Stage) -> None:
     """Writes sent to a partitioned leader and its follower do not overwrite newer values later."""
+    limits.apply(LIMITS | limits.tiny("member.replication.window.WINDOW_BYTES"))
     leader = await stage.leader()
     follower, *others = stage.others(leader)
-    for _ in range(3):  # teach the pacing that commits are quick, so that each batch waits for the last
-        await stage.put(follower, b"before")
     links = [(one.name, other.name) for one in (leader, follower) for other in others]
     links += [(other, one) for one, other in links]
     stage.cluster.network.cut(links)
     leader.disk.hangs = True
-    first = asyncio.ensure_future(failure_of(stage.put(follower, b"first")))
-    await asyncio.sleep(0.05)  # all others wait for that one
+    first = asyncio.ensure_future(failure_of(stage.put(leader, b"first", bytes(40_000))))
+    await asyncio.sleep(0.05)  # that one fills the window, so all others wait in the leader's queue
     keys = [b"key %d" % count for count in range(60)]
     olds = [asyncio.ensure_future(failure_of(stage.put(follower, key, b"old"))) for key in keys]
     await asyncio.sleep(7.5)

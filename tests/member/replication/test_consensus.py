@@ -372,10 +372,10 @@ def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_u
             consensus.propose(b"next %d" % number)
             consensus.flush()
             assert node.last_index == before + 2
-            done = consensus._appending[-1][0]
+            done = consensus._appending[-1].sequence
             consensus.flush()
             assert node.last_index == before + 5
-            done = consensus._appending[-1][0]
+            done = consensus._appending[-1].sequence
             consensus.flush()
     assert member.applied[:5] == [b"own 0", b"theirs 0", b"b0", b"c0", b"next 0"]
     assert len(member.applied) == 25

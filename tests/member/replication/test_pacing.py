@@ -38,6 +38,16 @@ def test_at_first_nothing_is_waited_for() -> None:
     assert Pacing(lambda: 0.0).is_open(0)
 
 
+@pytest.mark.parametrize(("per_second", "is_busy"), [(1000, False), (4000, True)])
+def test_a_cluster_is_busy_only_while_it_commits_many_entries(per_second: int, is_busy: bool) -> None:
+    leader = Leader(disk=1 / per_second, others=0.0)
+    for _ in range(per_second):
+        leader.wait()
+    assert leader.pacing.is_busy() == is_busy
+    leader.now += 0.06
+    assert not leader.pacing.is_busy()
+
+
 def test_where_the_others_are_near_a_batch_waits_for_the_last_to_be_committed() -> None:
     leader = Leader(disk=0.01, others=PATIENCE_SECONDS * 0.9)
     assert [leader.wait() for _ in range(3)] == ["commit", "commit", "commit"]

@@ -1,11 +1,10 @@
 """Drives raft for a member: proposes entries, writes them to the log, and hands committed ones on to be
 applied.
 
-`raft.Node` runs with asynchronous storage writes (see `pyetcd.raft`). The unit of work is a batch. Proposals
-that arrive while one batch is in flight form the next (`pacing`), so a busier member needs fewer fsyncs per
-write. Appends from other members do not delay them. Proposals also wait while there is no leader or the
-leadership is moving. A leader batches forwarded proposals with its own (`proposals`). What does not
-fit into the pipeline waits too (`window`). Rules that hold here:
+`raft.Node` runs with asynchronous storage writes (see `pyetcd.raft`). The unit of work is a batch. On a busy
+member, the proposals that arrive while one batch is in flight form the next (`pacing`). Proposals also wait
+while there is no leader or the leadership is moving. A leader batches forwarded proposals with its own
+(`proposals`). What does not fit into the pipeline waits too (`window`). Rules that hold here:
 
 * Nothing is applied, and so nothing answered, before it is durable here and committed.
 * Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
@@ -80,8 +79,36 @@ def is_sole_voter(node: Node) -> bool:
     return voters.is_singleton() and node.id in voters
 
 
+class _Append:
+    """A Ready that is being written. It is durable once the log has completed `sequence`."""
+
+    def __init__(self, sequence: int, ready: Ready) -> None:
+        self.sequence = sequence
+        self.ready = ready
+
+
+class _Marker:
+    """Any other record that is being written, and what to call once the log has completed `sequence`."""
+
+    def __init__(self, sequence: int, on_durable: Callable[[], None]) -> None:
+        self.sequence = sequence
+        self.on_durable = on_durable
+
+
 class Consensus:
-    """One member's log and consensus. Use it only on the loop."""
+    """One member's log and consensus. Use it only on the loop.
+
+    It hands its results to these callbacks:
+
+    * `apply` gets each committed entry, and `on_applied` follows a run of them.
+    * `look_ahead` is shown what follows an entry that needs more turns.
+    * `on_leadership` is called when the leader or this member's role has changed.
+    * `on_read_state` gets each read index, and `send` the messages for other members.
+    * `on_dropped` gets the proposals that raft has refused, and `on_failure` a fatal error.
+
+    `is_full` tells whether proposals must wait. `is_behind` tells whether the database commits more slowly
+    than it is written to.
+    """
 
     def __init__(
         self,
@@ -104,8 +131,6 @@ class Consensus:
         is_behind: Callable[[], bool] = lambda: False,
         look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
     ) -> None:
-        """`is_behind` tells whether the database commits more slowly than it is written to. `look_ahead` is
-        shown what follows an entry that needs more turns."""
         self.node = node
         self._storage = storage
         self._wal = wal
@@ -128,17 +153,17 @@ class Consensus:
         self._queue = self._proposals.queue
         self._window = Window(node)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
-        self._appending: deque[tuple[int, Ready]] = deque()  # by the sequence number that makes it durable
-        self._markers: deque[tuple[int, Callable[[], None]]] = deque()  # the same
+        self._appending: deque[_Append] = deque()
+        self._markers: deque[_Marker] = deque()
         self._committed: deque[Entry | Snapshot] = deque()
         # Called just before the waiting proposals go out.
         self.on_leader_found: Callable[[], None] = lambda: None
-        self._is_led = False
+        self._has_leader = False
         self._is_flush_due = False
         self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
         self._known_commit = node.committed_index  # the commit index handed to the log
         self._waits_for_commit = False  # that index is not durable yet
-        self._busy = False
+        self._busy = False  # applying waits for `resume`
         self._ended = False
         self.begun_anew_at = 0  # index of the last leader's snapshot that is marked in the log
         self.applied_index = node.applied_index
@@ -209,28 +234,45 @@ class Consensus:
             self._pacing.committed(self.node.committed_index)
             if self._as_leader:
                 self._propose_as_leader()
-            if self._is_led != bool(self.node.lead):
-                self._is_led = not self._is_led
-                if self._is_led:
-                    self.on_leader_found()
-            if for_successor := self._proposals.settle():
-                self._propose(for_successor)
-            proposed = self._propose_batch()
+            self._follow_leader()
+            has_proposed = self._propose_batch()
             applied_before = self.applied_index
             self._take_readys()
-            if not self.node.lead and not self._appending and self._is_alone():
-                self.node.campaign()
-                self._take_readys()
-            if proposed and self._appending:
-                last = self.node.last_index
-                awaited = self.node.is_leader and last > self.node.committed_index
-                self._pacing.sent(self._appending[-1][0], last if awaited else 0)
-            if applied_before < self.applied_index < self.node.committed_index:
+            self._campaign_if_alone()
+            if has_proposed:
+                self._record_batch()
+            has_applied = self.applied_index > applied_before
+            if has_applied and self.applied_index < self.node.committed_index:
                 self._flush_soon()  # raft hands out committed entries in parts, and no event need follow
-            elif (proposed or self.applied_index > applied_before) and self._may_propose():
+            elif (has_proposed or has_applied) and self._may_propose():
                 self._flush_soon()  # the window may have room
         except (OSError, InvariantBroken) as error:
             self._fail(error)
+
+    def _follow_leader(self) -> None:
+        """Report that there is a leader again, and pass forwarded proposals on to a successor."""
+        had_leader = self._has_leader
+        self._has_leader = bool(self.node.lead)
+        if self._has_leader and not had_leader:
+            self.on_leader_found()
+        for_successor = self._proposals.settle()
+        if for_successor:
+            self._propose(for_successor)
+
+    def _campaign_if_alone(self) -> None:
+        if not self.node.lead and not self._appending and self._is_alone():
+            self.node.campaign()
+            self._take_readys()
+
+    def _record_batch(self) -> None:
+        """Tell the pacing which write, and on a leader which commit, completes the batch just proposed."""
+        if not self._appending:
+            return
+        node = self.node
+        awaited_index = 0
+        if node.is_leader and node.last_index > node.committed_index:
+            awaited_index = node.last_index
+        self._pacing.sent(self._appending[-1].sequence, awaited_index)
 
     def _flush_soon(self) -> None:
         if not self._is_flush_due:
@@ -260,15 +302,21 @@ class Consensus:
         node = self.node
         return (
             len(self._queue) > 0
-            and self._pacing.is_open(self._oldest_append())
+            and self._is_batch_due()
             and bool(node.lead)
             and not node.transferee
             and not self._is_full()
         )
 
+    def _is_batch_due(self) -> bool:
+        if self._pacing.is_open(self._oldest_append()):
+            return True
+        # A sole voter gains nothing by an early batch, which would only wait for the same disk.
+        return not self._pacing.is_busy() and not is_sole_voter(self.node)
+
     def _oldest_append(self) -> int:
         """Return the sequence number of the oldest unfinished append, or 0."""
-        return self._appending[0][0] if self._appending else 0
+        return self._appending[0].sequence if self._appending else 0
 
     def save_snapshot(self, index: int, term: int, conf_state: bytes, saved: Callable[[], None]) -> None:
         """Mark in the log that the database has everything up to `index`. `saved` is called once the marker
@@ -276,7 +324,8 @@ class Consensus:
         if self._ended:
             return
         try:
-            self._markers.append((self._wal.save_snapshot(index, term, conf_state), saved))
+            sequence = self._wal.save_snapshot(index, term, conf_state)
+            self._markers.append(_Marker(sequence, saved))
         except OSError as error:
             self._fail(error)
 
@@ -352,16 +401,16 @@ class Consensus:
         if not appending and not markers:
             return False
         done = self._wal.completed()
-        while markers and markers[0][0] <= done:
-            markers.popleft()[1]()
-        if not appending or appending[0][0] > done:
-            return False
+        while markers and markers[0].sequence <= done:
+            marker = markers.popleft()
+            marker.on_durable()
         acknowledged = False
-        while appending and appending[0][0] <= done:
-            snapshot = appending[0][1].snapshot
+        while appending and appending[0].sequence <= done:
+            ready = appending[0].ready
+            snapshot = ready.snapshot
             if snapshot is not None and (self._busy or self._committed):
                 break  # raft counts a durable snapshot as applied, so earlier entries go first
-            sequence, ready = appending.popleft()
+            sequence = appending.popleft().sequence
             if ready.entries:
                 self._phases.durable()
             self._pacing.durable(sequence)
@@ -374,6 +423,7 @@ class Consensus:
         return acknowledged
 
     def _take_readys(self) -> None:
+        """Carry out all work that raft has, and apply what is committed."""
         node = self.node
         while True:
             while self._saving is None and (ready := node.ready()) is not None:
@@ -411,7 +461,7 @@ class Consensus:
         if ready.entries:
             self._phases.appended(ready.entries)
         sequence = self._wal.save(ready.hard_state, ready.entries, sync)
-        self._appending.append((sequence, ready))
+        self._appending.append(_Append(sequence, ready))
 
     def _snapshot_saved(self) -> None:
         """Mark the snapshot in the log, now that its file is durable."""
@@ -436,9 +486,11 @@ class Consensus:
         self.flush()
 
     def _apply_committed(self) -> None:
+        """Apply committed entries and snapshots, until one has to wait or the turn's time is used up."""
         committed = self._committed
         until = self._loop.time() + APPLY_SECONDS
         has_time = True
+        untimed_entries = 0
         superseded = self.node.restoring_index
         while committed and not self._busy and has_time:
             item = committed[0]
@@ -453,11 +505,10 @@ class Consensus:
                 self._busy = True
                 self._snapshots.install(item)
             else:
-                self._window.applied(item.data)
-                self._busy = not self._apply(item)
-                if self._busy:
-                    self._look_ahead(committed)
-                if len(committed) % TIMED_ENTRIES == 1:
+                self._apply_entry(item)
+                untimed_entries += 1
+                if untimed_entries == TIMED_ENTRIES and committed:
+                    untimed_entries = 0
                     has_time = self._loop.time() < until
         self.node.applied(self.applied_index)
         if self._busy:
@@ -466,6 +517,13 @@ class Consensus:
             self._busy = True
             self._loop.call_soon(self.resume)
         self._on_applied()
+
+    def _apply_entry(self, entry: Entry) -> None:
+        self._window.applied(entry.data)
+        is_done = self._apply(entry)
+        self._busy = not is_done
+        if self._busy:
+            self._look_ahead(self._committed)
 
     def _is_known_committed(self, index: int) -> bool:
         """Return whether the log durably records `index` as committed. If not, start that write. Applying
@@ -476,7 +534,7 @@ class Consensus:
             sequence = self._wal.save(state, (), True)
             if sequence > self._wal.completed():
                 self._waits_for_commit = True
-                self._markers.append((sequence, self._commit_known))
+                self._markers.append(_Marker(sequence, self._commit_known))
         return not self._waits_for_commit
 
     def _commit_known(self) -> None:
