@@ -299,6 +299,23 @@ class Forwarding:
         return [(lease_id, what) for lease_id, what, _ in self.heard]
 
 
+@pytest.fixture
+def busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyetcd.member.leasing.leader_leases._BUSY_RENEWALS_PER_SECOND", 1)
+
+
+def test_a_few_renewals_leave_at_once_and_many_share_a_request() -> None:
+    async def scenario() -> None:
+        follower = Forwarding()
+        await follower.ask(*range(100, 200))
+        assert len(follower.requests) < 20
+        await follower.ask(5, 6, 7)
+        assert follower.requests == [5, 6, 7]
+
+    play(scenario)
+
+
+@pytest.mark.usefixtures("busy")
 def test_renewals_behind_another_share_a_request_and_none_waits_for_a_slow_one() -> None:
     async def scenario() -> None:
         follower = Forwarding()
@@ -313,6 +330,7 @@ def test_renewals_behind_another_share_a_request_and_none_waits_for_a_slow_one()
     play(scenario)
 
 
+@pytest.mark.usefixtures("busy")
 def test_a_go_leader_is_asked_for_one_batch_in_its_term() -> None:
     async def scenario() -> None:
         follower = Forwarding(has_batches=False)
@@ -325,6 +343,7 @@ def test_a_go_leader_is_asked_for_one_batch_in_its_term() -> None:
 
 
 @pytest.mark.parametrize(("failure", "told"), [(WeLead(), "again"), (RuntimeError(), RuntimeError)])
+@pytest.mark.usefixtures("busy")
 def test_all_in_a_failed_batch_are_told_once(failure: Exception, told: object) -> None:
     async def scenario() -> None:
         follower = Forwarding()

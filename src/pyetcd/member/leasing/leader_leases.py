@@ -1,7 +1,8 @@
 """Forwards lease renewals and time-to-live requests from a follower to the leader.
 
-A renewal leaves at once if no other is under way. Otherwise it waits for an answer to one of those, at most
-`LINGER_SECONDS`, and then travels in one request with all that have gathered (`peer/lease_batch.py`).
+A renewal leaves at once, unless the member forwards very many and some are under way. It then waits for an
+answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
+(`peer/lease_batch.py`).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import NamedTuple, TypeVar
 
 from pyetcd._native import FAILURES
+from pyetcd.member._load import Load
 from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.net.urls import Url
@@ -22,6 +24,7 @@ from pyetcd.raft import Node
 
 ASK_SECONDS = 2.0  # for one answer, before another URL is tried
 LINGER_SECONDS = 0.005
+_BUSY_RENEWALS_PER_SECOND = 200  # up to this rate, lingering would seldom find a second renewal
 
 T = TypeVar("T")
 
@@ -52,6 +55,7 @@ class LeaderLeases:
         self._calls = calls
         self._spawn = spawn
         self._ask_seconds = ask_seconds
+        self._load = Load()
         self._under_way = 0  # requests with renewals
         self._gathered: list[_Renewal] = []
         self._lingers = False
@@ -59,18 +63,17 @@ class LeaderLeases:
 
     def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
         """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
-        renewal = _Renewal(lease_id, again, answered, fail)
         if self._is_leading():
             self._leases.when_primary(again, fail)
-        elif not self._under_way or self._term_without_batches == self._node.term:
-            self._send([renewal])
+            return
+        renewal = _Renewal(lease_id, again, answered, fail)
+        now = asyncio.get_running_loop().time()
+        self._load.add(now, 1, _BUSY_RENEWALS_PER_SECOND)
+        leader_takes_batches = self._term_without_batches != self._node.term
+        if self._under_way and self._load.is_high(now) and leader_takes_batches:
+            self._gather(renewal)
         else:
-            self._gathered.append(renewal)
-            if len(self._gathered) == BATCH_MAX:
-                self._send_gathered()
-            elif not self._lingers:
-                self._lingers = True
-                self._spawn(self._linger())
+            self._send([renewal])
 
     def time_to_live(
         self,
@@ -88,10 +91,18 @@ class LeaderLeases:
         def question(url: Url) -> Awaitable[LeaseTimeToLiveResponse]:
             return self._calls.time_to_live(url, lease_id, keys, self._ask_seconds)
 
-        self._spawn(self._put(question, again, answered, fail))
+        self._spawn(self._ask_leader(question, again, answered, fail))
 
     def _is_leading(self) -> bool:
         return self._node.is_leader or self._leases.lessor.is_primary
+
+    def _gather(self, renewal: _Renewal) -> None:
+        self._gathered.append(renewal)
+        if len(self._gathered) == BATCH_MAX:
+            self._send_gathered()
+        elif not self._lingers:
+            self._lingers = True
+            self._spawn(self._linger())
 
     async def _linger(self) -> None:
         await asyncio.sleep(LINGER_SECONDS)
@@ -111,7 +122,7 @@ class LeaderLeases:
         try:
             if len(renewals) == 1:
                 lease_id, again, answered, fail = renewals[0]
-                await self._put(
+                await self._ask_leader(
                     lambda url: self._calls.renew(url, lease_id, self._ask_seconds), again, answered, fail
                 )
             else:
@@ -133,7 +144,8 @@ class LeaderLeases:
                 renewal.fail(error)
             return
         if ttls is None:
-            self._term_without_batches, ttls = self._node.term, [ASK_ALONE] * len(leases)
+            self._term_without_batches = self._node.term
+            ttls = [ASK_ALONE] * len(leases)
         for renewal, ttl in zip(renewals, ttls, strict=True):
             if ttl > 0:
                 renewal.answered(ttl)
@@ -142,7 +154,7 @@ class LeaderLeases:
             else:
                 self._send([renewal])
 
-    async def _put(
+    async def _ask_leader(
         self,
         question: Callable[[Url], Awaitable[T]],
         again: Run,
