@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.checkpointer import Checkpointer
-from pyetcd.lease.checkpointer import Done as Told
+from pyetcd.lease.checkpointer import Done as CheckpointDone
 from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.lessor import Lessor
@@ -62,38 +62,46 @@ class LogIndexes(Protocol):
     def applied_index(self) -> int: ...
 
 
+class _Waiter:
+    def __init__(self, index: int, deadline: float, run: Run, fail: Fail) -> None:
+        self.index = index
+        self.deadline = deadline
+        self.run = run
+        self.fail = fail
+
+
 class Parked:
     """A queue of callbacks that each wait for an index until a deadline. Indexes and deadlines ascend."""
 
     def __init__(self, timeout_seconds: float, error: type[errors.KnownError]) -> None:
         self._timeout_seconds = timeout_seconds
         self._error = error
-        self._waiting: deque[tuple[int, float, Run, Fail]] = deque()
+        self._waiting: deque[_Waiter] = deque()
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
     def add(self, index: int, now: float, run: Run, fail: Fail) -> None:
-        self._waiting.append((index, now + self._timeout_seconds, run, fail))
+        self._waiting.append(_Waiter(index, now + self._timeout_seconds, run, fail))
 
     def release(self, index: int) -> None:
         """Run the callbacks waiting for `index` or less. One that queues again waits for the next call."""
         waiting = self._waiting
         for _ in range(len(waiting)):
-            if not waiting or waiting[0][0] > index:
+            if not waiting or waiting[0].index > index:
                 break
-            waiting.popleft()[2]()
+            waiting.popleft().run()
 
     def expire(self, now: float) -> None:
         waiting = self._waiting
-        while waiting and waiting[0][1] <= now:
-            waiting.popleft()[3](self._error())
+        while waiting and waiting[0].deadline <= now:
+            waiting.popleft().fail(self._error())
 
     def fail(self, error: Exception) -> None:
         """Fail all waiting callbacks."""
         waiting, self._waiting = self._waiting, deque()
-        for _, _, _, fail in waiting:
-            fail(error)
+        for waiter in waiting:
+            waiter.fail(error)
 
 
 class Hold:
@@ -202,7 +210,9 @@ class Leases:
         return hold
 
     def release(self, hold: Hold) -> None:
-        hold.is_over, holds = True, self._holds
+        """End a hold, so that only the remaining ones keep leases alive."""
+        hold.is_over = True
+        holds = self._holds
         while holds and holds[0].is_over:
             holds.popleft()
         self.lessor.hold_at(holds[0].since if holds else math.inf)
@@ -246,16 +256,17 @@ class Leases:
     def _revoked(self, lease: Lease, answer: Answer | None, error: Exception | None) -> None:
         self.revoker.done(lease, error)
 
-    def _checkpoint(self, request: LeaseCheckpointRequest, told: Told) -> None:
+    def _checkpoint(self, request: LeaseCheckpointRequest, done: CheckpointDone) -> None:
         payload = request.SerializeToString()
-        self._propose(self._term, CHECKPOINT, payload, request, _tell, told)
+        self._propose(self._term, CHECKPOINT, payload, request, _checkpointed, done)
         self._flush_soon()
 
 
-def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
-    told(error)
+def _checkpointed(done: CheckpointDone, answer: Answer | None, error: Exception | None) -> None:
+    done(error)
 
 
 def min_ttl_seconds(config: ServerConfig) -> int:
     """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
-    return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)
+    ticks = 3 * config.election_ticks // 2
+    return math.ceil(ticks * config.heartbeat_interval_ms / 1000)

@@ -32,7 +32,7 @@ class Requester(Protocol):
         """Called before each attempt. False drops the renewal: the client is gone or lacks permission."""
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
-        """A TTL of 0 means that the lease does not exist."""
+        """Take the new TTL. A TTL of 0 means that the lease does not exist."""
 
     def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
         """This member does not keep the time of leases. `retry` is for when that has changed."""
@@ -76,7 +76,7 @@ class _Waiting:
 
 
 class Renewals:
-    """`is_fast` is the feature gate FastLeaseKeepAlive."""
+    """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive."""
 
     def __init__(self, leases: Leases, member: Certainty, is_fast: bool) -> None:
         self._leases = leases
@@ -84,7 +84,7 @@ class Renewals:
         self._is_fast = is_fast
 
     def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
-        """`caught_up` says that the requester has already waited for the committed entries."""
+        """Renew a lease. `caught_up` says that the requester has waited for the committed entries."""
         if not self._member.is_certain:
             requester = self._waiting(requester)
             self._member.when_current(partial(self._try, lease_id, requester, caught_up), requester.failed)
@@ -97,9 +97,10 @@ class Renewals:
         return requester if isinstance(requester, _Waiting) else _Waiting(self._leases, requester)
 
     def _catch_up(self, lease_id: int, requester: Requester) -> None:
-        self._leases.when_applied(partial(self._try, lease_id, requester, True), requester.failed)
+        self._leases.when_applied(partial(self._try, lease_id, requester, caught_up=True), requester.failed)
 
     def _try(self, lease_id: int, requester: Requester, caught_up: bool, is_current: bool = False) -> None:
+        """Make one attempt. `is_current` says that the requester has waited for a linearizable read."""
         if not requester.may_renew(lease_id):
             return
         leases = self._leases
@@ -108,10 +109,11 @@ class Renewals:
             requester.renewed(lease_id, ttl)
             return
         if ttl is NotRenewed.NOT_PRIMARY:
-            requester.not_primary(lease_id, partial(self._try, lease_id, requester, False))
+            requester.not_primary(lease_id, partial(self._try, lease_id, requester, caught_up=False))
             return
         requester = self._waiting(requester)
-        retry, fail = partial(self._try, lease_id, requester, False), requester.failed
+        retry = partial(self._try, lease_id, requester, caught_up=False)
+        fail = requester.failed
         if ttl is NotRenewed.EXPIRED:
             leases.when_ended(lease_id, retry, fail)
         elif ttl is NotRenewed.CHECKPOINTED:
@@ -119,6 +121,7 @@ class Renewals:
         elif is_current:
             requester.renewed(lease_id, 0)
         elif caught_up or leases.is_applied:
-            self._member.when_current(partial(self._try, lease_id, requester, True, True), fail)
+            last_try = partial(self._try, lease_id, requester, caught_up=True, is_current=True)
+            self._member.when_current(last_try, fail)
         else:
             self._catch_up(lease_id, requester)
