@@ -110,6 +110,30 @@ ONCE_THERE = (  # faults that pyetcd has had
         ),
     ),
     _defect(
+        "overlapping rounds all take the first read index that arrives",
+        ("member/client_requests/reads.py", "return position + 1", "return len(self._unconfirmed)"),
+        schedule="read_indexes_lost_and_reordered",
+    ),
+    _defect(
+        "overlapping rounds take the late read index of a round that has ended",
+        ("member/client_requests/reads.py", "return 0\n", "return len(self._unconfirmed)\n"),
+        schedule="read_indexes_lost_and_reordered",
+    ),
+    _defect(
+        "overlapping rounds count as confirmed when the leader changes",
+        (
+            "member/client_requests/reads.py",
+            "later = [read for round in self._unconfirmed for read in round.reads]",
+            "later = []; self._confirmed.extend(self._unconfirmed); self.applied()",
+        ),
+        schedule="read_rounds_across_a_change_of_leader",
+    ),
+    _defect(
+        "reads behind overlapping rounds wait for a tick",
+        ("member/turn.py", "if self._reads.is_round_due():", "if False:"),
+        schedule="more_reads_than_rounds",
+    ),
+    _defect(
         "a read index is the leader's applied index",
         ("raft/leader.py", "add(message, raft.log.committed)", "add(message, raft.log.applied)"),
     ),

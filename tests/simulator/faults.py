@@ -14,6 +14,7 @@ from functools import partial
 from itertools import permutations
 
 from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
+from pyetcd.raft import Message, MessageType
 from tests.simulator.client import Stream
 from tests.simulator.cluster import CLIENTS, MACHINES, Cluster
 from tests.simulator.disk import PLENTY_BYTES
@@ -30,11 +31,13 @@ DELICATE = {  # half of the faults of these kinds wait for one of these moments
 }
 TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would rarely have
     ("falls behind", "applying stalls", "cut off"),
+    ("reads jumbled", "applying stalls", "SIGTERM"),
     ("lull", "leader moved in vain"),
     ("starved", "kill -9", "slow disk"),
     ("disk emptied", "disk rolled back", "SIGTERM"),
     ("cut off", "power lost in a write"),
 )
+LOST_READS = 0.2  # the share of the jumbled messages that never arrive
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
 SLOW_TURN_SECONDS = 1e-3
@@ -311,6 +314,19 @@ class Faults:
         network.slow_down(link, 10 ** (-3 * fault.amount))
         self._undo(fault, lambda: network.slow_down(link, None))
 
+    def jumble_reads(self, fault: Fault) -> None:
+        """The ReadIndex requests and responses of all members are lost, or overtake each other."""
+        for machine in self._machines(fault):
+            machine.intercept(partial(self._jumble, machine, fault.amount))
+            self._undo(fault, partial(machine.intercept, None))
+
+    def _jumble(self, machine: Machine, seconds: float, message: Message, send: Callable[[], None]) -> None:
+        chance = self._cluster.world.random
+        if message.type not in (MessageType.MsgReadIndex, MessageType.MsgReadIndexResp):
+            send()
+        elif chance.random() >= LOST_READS and machine.around is not None:
+            machine.around.loop.call_later(seconds * chance.random() ** 3, send)
+
     def reset(self, fault: Fault) -> None:
         """All connections between two machines break."""
         self._cluster.network.reset(*self._link(fault))
@@ -408,6 +424,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "partition": (8, Faults.partition),
     "cut one way": (8, Faults.one_way),
     "slow link": (5, Faults.slow_link),
+    "reads jumbled": (6, Faults.jumble_reads),
     "connections reset": (6, Faults.reset),
     "clients cut off": (4, Faults.cut_off_clients),
     "clients reset": (5, Faults.reset_clients),

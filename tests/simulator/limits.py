@@ -48,6 +48,10 @@ TINY: Sequence[Limits] = (
     _of("member.admin.auto_defrag", FREE_BYTES_MIN=16 << 10),
     _of("member.admin.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
     _of("member.replication.consensus", WAITING_BYTES_MAX=2000),
+    _of("member.replication.pacing", _BUSY_ENTRIES_PER_SECOND=1),
+    _of("member.client_requests.reads", _BUSY_READS_PER_SECOND=1),
+    _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),
+    _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1),
     _of("member.replication.window", WINDOW_BYTES=16_000)
     | _of("containers.turns", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),

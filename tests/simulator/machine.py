@@ -7,6 +7,7 @@ import math
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from pyetcd.cluster.datadir import Forgotten
@@ -16,7 +17,7 @@ from pyetcd.cluster.membership import MEMBERS
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.net.urls import parse_urls
-from pyetcd.raft import Entry
+from pyetcd.raft import Entry, Message
 from pyetcd.server.run import run
 from tests.clusters.history import Violation
 from tests.simulator.disk import PLENTY_BYTES, Disk
@@ -70,6 +71,7 @@ class Machine:
         self.compactable: Callable[[], float] = lambda: math.inf  # the checks need the history behind it
         self._step_seconds = 0.0
         self._stalled: Callable[[], None] | None = None  # ends the stall of applying
+        self._is_intercepted = False
         self._lost: list[tuple[object, object]] = []
         self._end: Callable[[int], None] | None = None
 
@@ -116,6 +118,7 @@ class Machine:
         return (
             around is not None
             and self.is_ready
+            and not self._is_intercepted
             and not (self.is_ending or self.is_starved or self._stalled is not None or around.loop.is_held_up)
             and (self.stutters or not around.loop.suspended)
             and not (disk.is_full or disk.is_small or disk.is_broken or disk.hangs or disk.is_slow)
@@ -238,6 +241,7 @@ class Machine:
         self.disk_fails_until = min(self.disk_fails_until, self.world.now)
         self.starve(0.0)
         self.apply_again()
+        self.intercept(None)
         if self.around is None:
             self.power_back()
         elif self.around.loop.suspended:
@@ -248,6 +252,20 @@ class Machine:
         self.is_starved, self._step_seconds = bool(step_seconds), step_seconds
         if self.around is not None:
             self.around.loop.step_seconds = step_seconds
+
+    def intercept(self, route: Callable[[Message, Callable[[], None]], None] | None) -> None:
+        """Give each raft message of this start to `route`, with a function that sends it. None ends that."""
+        if self.member is None:
+            return
+        transport = self.member.transport
+        send = partial(type(transport).send, transport)
+
+        def route_each(messages: Sequence[Message]) -> None:
+            for message in messages:
+                route(message, partial(send, [message]))
+
+        self._is_intercepted = route is not None
+        transport.send = route_each if self._is_intercepted else send
 
     def stall_applying(self) -> None:
         """Let the next entry take until `apply_again`, while the log goes on."""
@@ -297,6 +315,7 @@ class Machine:
     def _gone(self) -> Surroundings | None:
         around, self.around = self.around, None
         self._end = self.member = self._stalled = None
+        self._is_intercepted = False
         self.is_ready = False
         if around is not None:
             self.uptime = around.loop.time()

@@ -18,6 +18,7 @@ MODULES = (
     "past_membership",
     "past_etcd",
     "promises",
+    "overlapping",
     "archiving",
     "piloting",
     "belonging",
