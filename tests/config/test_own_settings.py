@@ -207,8 +207,11 @@ def test_the_file_takes_durations_as_the_flag_does() -> None:
         ("autopilot", "yes", "true or false"),
         ("auto-defrag-free-percent", "30%", "without a unit"),
         ("max-requests-per-user", "100/s", "without a unit"),
-        *(("archive", text, "a directory") for text in ("false", "--autopilot", "~/archive", "s3:/bucket")),
-        *(("audit-log-path", text, "a file") for text in ("true", "-", "stdout")),
+        *(
+            ("archive", text, "a directory")
+            for text in ("false", "stdout", "--autopilot", "~/archive", "s3:/bucket")
+        ),
+        *(("audit-log-path", text, "a file") for text in ("true", "-", "STDOUT")),
     ],
 )
 def test_another_value_is_refused_with_the_form(read: Reader, name: str, text: str, form: str) -> None:

@@ -250,8 +250,10 @@ def _check_paths(config: ServerConfig) -> None:
     """Refuse what would become a file's name by mistake: a switch's value, the next flag, an unexpanded ~."""
     for name, path, form in (
         ("archive", config.archive.place, "a directory or s3://BUCKET/PREFIX"),
-        ("audit-log-path", config.audit.path, "a file"),
+        ("audit-log-path", config.audit.path, "a file, stdout or stderr"),
     ):
+        if name == "audit-log-path" and path in ("stdout", "stderr"):
+            continue
         if re.match(_NOT_A_PATH, path):
             raise ConfigError(
                 f"--{name} must be {form}, or empty for none (set to {logs.quote(path)}). "

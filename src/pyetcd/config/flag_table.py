@@ -614,7 +614,7 @@ _LOGGING_FLAGS: Final = (
         _S,
         "audit.path",
         "",
-        "Audit log file, with the user, address and outcome of each call (empty: none). Not in etcd.",
+        "Audit log of each call's user and outcome: a file, stdout or stderr (empty: none). Not in etcd.",
     ),
     (
         "audit-log-rotation-config-json",

@@ -13,6 +13,9 @@ from pyetcd.logs.gotext import os_error
 if TYPE_CHECKING:
     from pyetcd.api.telemetry.audit_writer import AuditWriter
 
+# A stream is never rotated: that would rename the link in /dev.
+_STREAMS = {"stdout": 1, "/dev/stdout": 1, "stderr": 2, "/dev/stderr": 2}
+
 
 class CannotAudit(Exception):
     """The audit log cannot be opened."""
@@ -24,13 +27,19 @@ def open_audit(
     """Return the writer, or None if auditing is off. Raise CannotAudit."""
     if not config.path:
         return None
-    from pyetcd.api.telemetry.audit_writer import AuditWriter
+    from pyetcd.api.telemetry.audit_writer import AuditStream, AuditWriter
     from pyetcd.config.rotation_config import rotation_of
     from pyetcd.logs.files import File
 
+    if config.path in _STREAMS:
+        return AuditWriter(AuditStream(_STREAMS[config.path], _now), executor, loop, _now)
     try:
         file = File(config.path, rotation_of(config.rotation_json), private=True)
     except OSError as error:
         why = os_error(error)
         raise CannotAudit(f"cannot open the audit log {config.path}: {why}") from None
-    return AuditWriter(file, executor, loop, lambda: logs.ago(0.0))
+    return AuditWriter(file, executor, loop, _now)
+
+
+def _now() -> str:
+    return logs.ago(0.0)

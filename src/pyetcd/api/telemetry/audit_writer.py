@@ -14,11 +14,43 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.logs.files import File
+from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.logs.thread import SinkThread
 
 WAITING_BYTES_MAX: Final = 16 << 20
 CHUNK_BYTES: Final = 64 << 10  # written at once; a file is rotated between chunks
+_CLOSE_SECONDS: Final = 1.0  # so long a stopping member waits for a stream's reader
 
 _log = logs.get("audit")
+
+
+def _loss_line(time: str, count: int) -> bytes:
+    return json.dumps({"ts": time, "lost_lines": count}).encode()
+
+
+class AuditStream:
+    """Stands in for the file, and writes to standard output or standard error.
+
+    It has its own thread and queue, so that a stalled reader holds up neither a worker nor the member's exit.
+    """
+
+    def __init__(self, fd: int, wall: Callable[[], str]) -> None:
+        self._wall = wall
+        self._thread = SinkThread(DescriptorSink(fd), self._report_loss)
+
+    def write_all(self, data: bytes) -> bool:
+        """Queue the lines singly: a pipe may split a large write, and put a log line into its middle."""
+        for line in data.splitlines(keepends=True):
+            self._thread.put(logs.INFO, line)
+        return True
+
+    def _report_loss(self, count: int) -> bytes:
+        _log.warn("lines of the audit log were lost; its reader is gone or too slow", {"lost": count})
+        return _loss_line(self._wall(), count) + b"\n"
+
+    def close(self) -> None:
+        if not self._thread.end(_CLOSE_SECONDS):
+            _log.warn("the last lines of the audit log are lost; its reader is too slow")
 
 
 class AuditWriter:
@@ -26,7 +58,7 @@ class AuditWriter:
 
     def __init__(
         self,
-        file: File,
+        file: File | AuditStream,
         executor: Executor,
         loop: asyncio.AbstractEventLoop,
         wall: Callable[[], str],
@@ -50,7 +82,7 @@ class AuditWriter:
             return
         if self._lost:
             lost, self._lost = self._lost, 0
-            self._append(json.dumps({"ts": self._wall(), "lost_lines": lost}).encode())
+            self._append(_loss_line(self._wall(), lost))
         self._append(line)
         if self._writing is None:
             self._start()
