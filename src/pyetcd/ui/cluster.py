@@ -12,6 +12,7 @@ from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.overview import overview_of
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
+from pyetcd.ui.outages import cause_of, trouble_of
 from pyetcd.ui.values import preview
 
 DEFRAGMENT_SECONDS: Final = 600.0
@@ -40,9 +41,19 @@ def report_on(context: Context, observed: doctor.Observed) -> dict[str, object]:
 
 
 def overview(context: Context) -> object:
-    found = overview_of(observed := latest(context))
-    report, serves = report_on(context, observed), bool(observed.serving_endpoints)
-    return fields(found) | {"report": report, "serves": serves, "has_archive": context.has_archive}
+    observed = latest(context)
+    found = overview_of(observed)
+    members = [
+        fields(member) | {"problem": cause_of(member.error) if member.role == "unreachable" else None}
+        for member in found.members
+    ]
+    return fields(found) | {
+        "members": members,
+        "trouble": trouble_of(found),
+        "report": report_on(context, observed),
+        "serves": bool(observed.serving_endpoints),
+        "has_archive": context.has_archive,
+    }
 
 
 def move_leader(context: Context, *, member: Id) -> None:
