@@ -1,16 +1,20 @@
 """Programs that use the names of earlier releases keep working, and get a warning."""
 
 import importlib
+import pickle
+import subprocess
 import sys
 from pathlib import Path
 from pkgutil import resolve_name
 
 import pytest
 
+import pyetcd
 from pyetcd.api.interceptors import permissions
-from pyetcd.cli.etcdctl.connection import balancer, client
 from pyetcd.cli.fast_start import write_cache
 from pyetcd.former_names.modules import MODULES
+from pyetcd.former_names.names import NAMES
+from pyetcd.lease.lease import Lease
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, serving
@@ -19,6 +23,7 @@ from tests.member.whole_members import configured, serving
 @pytest.mark.parametrize("former", MODULES)
 def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
     successor, renamed = MODULES[former]
+    sys.modules.pop(former, None)
     with pytest.warns(DeprecationWarning, match=successor):
         old = importlib.import_module(former)
     del sys.modules[former]
@@ -29,6 +34,7 @@ def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
 
 
 def test_a_setting_changed_through_a_former_name_takes_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+    sys.modules.pop("pyetcd.cluster.dns", None)
     with pytest.warns(DeprecationWarning, match="pyetcd.net.dns"):
         old = importlib.import_module("pyetcd.cluster.dns")
     del sys.modules["pyetcd.cluster.dns"]
@@ -62,6 +68,33 @@ def test_a_method_that_has_moved_into_a_part_of_the_member_still_works(tmp_path:
     virtual_time.run(scenario())
 
 
-def test_etcdctls_client_keeps_the_names_that_moved_to_its_balancer() -> None:
-    for name in ("CallError", "FIRST_ROUND_SECONDS", "LONGEST_DIAL_SECONDS", "UNAVAILABLE"):
-        assert getattr(client, name) is getattr(balancer, name)
+@pytest.mark.parametrize("module", NAMES)
+def test_each_former_name_is_found_and_warns(module: str) -> None:
+    for former in NAMES[module]:
+        with pytest.warns(DeprecationWarning, match=f"{former} is now"):
+            resolve_name(f"{module}:{former}")
+
+
+def test_the_warning_names_the_line_that_uses_a_former_attribute() -> None:
+    lease = Lease(1, 60)
+    with pytest.warns(DeprecationWarning, match="ttl_seconds") as caught:
+        lease.ttl += 1
+    assert lease.ttl_seconds == 61
+    assert {warning.filename for warning in caught} == {__file__}
+
+
+def test_importing_all_names_includes_the_former_ones() -> None:
+    names: dict[str, object] = {}
+    with pytest.warns(DeprecationWarning, match="Doors"):
+        exec("from pyetcd.api.interceptors.permissions import *", names)
+    assert names["Doors"] is names["PermissionInterceptor"]
+
+
+def test_a_package_can_be_sent_to_another_process() -> None:
+    assert pickle.loads(pickle.dumps(pyetcd)) is pyetcd
+
+
+def test_a_program_loads_no_retired_code() -> None:
+    program = "import sys, pyetcd.cli.etcdctl.tree, pyetcd.server.run; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert "pyetcd.former_names.retired" not in loaded

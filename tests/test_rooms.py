@@ -10,6 +10,7 @@ import pytest
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
 LEAVES = {"logs", "runtime", "former_names"}  # known to everyone but to each other
+RETIRED = "pyetcd.former_names.retired"  # may know every room, because none imports it
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
 MEMBER = {*STATE, "config", "net", "metrics", "_native"}
 TOOLS = {"archive", "client", "decoding", "doctor", "explore", "ui"}
@@ -61,7 +62,7 @@ def imported(module: str) -> set[str]:
     return {name for name in names if name.startswith("pyetcd.")} - {module}
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd"])
+@pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd" and RETIRED not in name])
 def test_a_module_imports_only_the_rooms_it_may_know(module: str) -> None:
     room = module.split(".")[1]
     rooms = {name.split(".")[1] for name in imported(module)} - {room}

@@ -10,11 +10,12 @@ import hashlib
 import json
 import zlib
 from contextlib import suppress
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, read_metadata
 from pyetcd.cluster.datadir import DataDir, note_whole
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
+from pyetcd.former_names.tuples import FormerTuple
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 from pyetcd.storage.snap import Snapshots
@@ -22,8 +23,11 @@ from pyetcd.storage.wal.scan import Contents, read_segment
 from pyetcd.storage.wal.segments import list_segments
 
 
-class Identity(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class Identity(FormerTuple):
     """An ID that cannot be read is 0. `forced_out` has the members that `--force-new-cluster` has removed."""
+
+    _fields = ("member_id", "cluster_id", "incarnation", "forced_out")
 
     member_id: int = 0
     cluster_id: int = 0

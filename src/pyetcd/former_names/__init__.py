@@ -3,6 +3,7 @@
 * `modules.py` lists the modules that have moved.
 * `names.py` lists the functions, classes, constants and attributes that were renamed or have moved.
 * `retired/` has the code that only programs of former releases still call.
+* `tuples.py` lets a released named tuple gain fields.
 
 Using a former name emits a DeprecationWarning with the present one.
 
@@ -18,7 +19,6 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.former_names.names import NAMES
-from pyetcd.former_names.retired.former_names import renamed as renamed
 
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec

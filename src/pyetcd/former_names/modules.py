@@ -10,6 +10,8 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
+from pyetcd.former_names.names import NAMES
+
 MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.api.around": ("pyetcd.api.interceptors.stream_interceptor", {"Around": "StreamInterceptor"}),
     "pyetcd.api.audit": ("pyetcd.api.telemetry.audit", {}),
@@ -34,6 +36,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.api.http_vars": ("pyetcd.api.plain_http.variables", {}),
     "pyetcd.api.inside": ("pyetcd.api.local.client", {"Inside": "LocalClient"}),
     "pyetcd.api.keep_alive": ("pyetcd.api.services.keep_alive", {}),
+    "pyetcd.api.key_pairs": ("pyetcd.former_names.retired.key_pairs", {}),
     "pyetcd.api.kv": ("pyetcd.api.services.kv", {}),
     "pyetcd.api.leader_interceptor": ("pyetcd.api.interceptors.leader_interceptor", {}),
     "pyetcd.api.leadership": ("pyetcd.api.interceptors.leadership", {}),
@@ -241,6 +244,10 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.mvcc.watch_progress": ("pyetcd.mvcc.watch.progress", {}),
     "pyetcd.mvcc.watch_seams": ("pyetcd.mvcc.watch.seams", {}),
     "pyetcd.mvcc.watch_send": ("pyetcd.mvcc.watch.send", {}),
+    "pyetcd.peer.entries": (
+        "pyetcd.former_names.retired.peer",
+        {"read_entry": "pyetcd.raft.codec:read_entry"},
+    ),
     "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
     "pyetcd.ui.connections": ("pyetcd.explore.connections", {}),
     "pyetcd.version": ("pyetcd.runtime.version", {}),
@@ -266,6 +273,8 @@ class _AliasLoader:
         for former, now in changed.items():
             home, _, name = now.rpartition(":")
             setattr(module, former, getattr(import_module(home or successor), name))
+        offered = (*vars(module), *NAMES.get(successor, ()))
+        vars(module)["__all__"] = [name for name in offered if name.isidentifier() and name[0] != "_"]
 
 
 def find_spec(name: str) -> ModuleSpec | None:

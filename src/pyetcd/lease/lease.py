@@ -7,7 +7,6 @@ expiry, which is never stored. Points in time are loop times in seconds.
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Collection, Iterator
 from typing import Final, TypeAlias
 
@@ -69,16 +68,6 @@ class Lease:
     def expiry_from(self, start: float) -> float:
         """Return the expiry after a refresh at `start`: the full TTL, or what the last checkpoint left."""
         return start + (self.checkpoint_seconds if self.checkpoint_seconds > 0 else self.ttl_seconds)
-
-    @property
-    def ttl(self) -> int:
-        warnings.warn("ttl is now ttl_seconds", DeprecationWarning, stacklevel=2)
-        return self.ttl_seconds
-
-    @property
-    def remaining_ttl(self) -> int:
-        warnings.warn("remaining_ttl is now checkpoint_seconds", DeprecationWarning, stacklevel=2)
-        return self.checkpoint_seconds
 
     @property
     def keys(self) -> Collection[bytes]:

@@ -105,10 +105,6 @@ class Jobs:
         """The number of jobs, by `Meta.connection`."""
         return Counter(running.meta.connection for running in self._all if running.meta is not None)
 
-    def is_full_for(self, meta: Meta) -> bool:
-        """For programs of earlier releases: reads wait, and are no longer refused."""
-        return False
-
     def start(
         self,
         job: Job[Result],

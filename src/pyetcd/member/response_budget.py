@@ -83,10 +83,6 @@ class ResponseBudget:
         elif (unsent := self.wire.unsent_bytes(meta)) <= self.size_bytes // 4:
             self._overdrawn = (meta, unsent)
 
-    def is_short_only_of_kept(self, meta: Meta) -> bool:
-        """For programs of earlier releases: whether a job may go alone at once."""
-        return not self.pause_seconds(meta)
-
     def _unsent(self) -> int:
         return 0 if self.wire is None else self.wire.held_bytes()[1]
 

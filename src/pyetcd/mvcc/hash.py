@@ -165,7 +165,7 @@ class HashSource(Protocol):
     ) -> list[tuple[bytes, bytes]]: ...
 
 
-def hash_database(
+def hash_and_revision(
     database: HashSource, has_after: Callable[[bytes, bytes, int], bool]
 ) -> Job[tuple[int, int]]:
     """Return the hash of the whole database (Maintenance.Hash) and the database's revision.

@@ -135,11 +135,12 @@ def value_of(record: bytes) -> bytes:
     return record[seen.value_start : seen.value_end]
 
 
-def without_value(record: bytes) -> bytes:
+def without_value(record: bytes, keep_lease: bool = True) -> bytes:
     """A record for keys_only."""
     seen = view(record)
     key = record[seen.key_start : seen.key_end]
-    return key_value(key, seen.create_revision, seen.mod_revision, seen.version, b"", seen.lease)
+    lease = seen.lease if keep_lease else 0
+    return key_value(key, seen.create_revision, seen.mod_revision, seen.version, b"", lease)
 
 
 def key_of(record: bytes) -> bytes:

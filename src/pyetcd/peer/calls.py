@@ -18,6 +18,7 @@ import hashlib
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -25,6 +26,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.cluster.members import BadMember, Member, from_fields, member_id
+from pyetcd.former_names.tuples import FormerTuple
 from pyetcd.logs.gotext import GoValueError, parse_bool, parse_uint
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
@@ -141,8 +143,11 @@ class Versions(NamedTuple):
     storage: str
 
 
-class ClusterInfo(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class ClusterInfo(FormerTuple):
     """A cluster as one of its members describes it. Go etcd tells neither its incarnation nor its token."""
+
+    _fields = ("id", "members", "incarnation", "token_hash")
 
     id: int
     members: Sequence[Member]

@@ -23,7 +23,6 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster import gojson
 from pyetcd.cluster.members import Member, to_json
-from pyetcd.former_names import renamed
 from pyetcd.peer.calls import (
     CLUSTER_ID,
     COMPACTION,
@@ -403,6 +402,3 @@ def _revision(body: bytes) -> int:
                 raise ValueError("revision is not a 64-bit integer")
             revision = value
     return revision
-
-
-__getattr__ = renamed(globals(), Endpoints="PeerHandlers")

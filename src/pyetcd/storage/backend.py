@@ -25,7 +25,6 @@ at random.
 from __future__ import annotations
 
 import asyncio
-import warnings
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
@@ -295,16 +294,6 @@ class Backend:
         if self._pauses == 0 and self._resumed is not None:
             self._resumed.set_result(None)
             self._resumed = None
-
-    def hold(self) -> None:
-        """Deprecated alias of `pause_commits`."""
-        warnings.warn("Backend.hold is deprecated: use pause_commits", DeprecationWarning, stacklevel=2)
-        self.pause_commits()
-
-    def release(self) -> None:
-        """Deprecated alias of `resume_commits`."""
-        warnings.warn("Backend.release is deprecated: use resume_commits", DeprecationWarning, stacklevel=2)
-        self.resume_commits()
 
     @property
     def is_behind(self) -> bool:

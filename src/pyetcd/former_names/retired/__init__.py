@@ -1,1 +1,1 @@
-"""Code that pyetcd no longer uses, but that a release offered. Each file serves the package of its name."""
+"""Code that a release offered, and that pyetcd itself no longer calls."""

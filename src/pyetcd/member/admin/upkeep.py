@@ -13,7 +13,7 @@ from pyetcd.member.background import Background
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.replication.snapshot_out import PinnedDatabase
-from pyetcd.mvcc.hash import KeyValueHash, hash_database
+from pyetcd.mvcc.hash import KeyValueHash, hash_and_revision
 from pyetcd.mvcc.store import Store
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto import errors
@@ -113,7 +113,7 @@ class Upkeep:
             return paging is None or paging.of(pinned).has_after(bucket, start, rows)
 
         try:
-            return await self._jobs.run(hash_database(pinned, has_after))
+            return await self._jobs.run(hash_and_revision(pinned, has_after))
         finally:
             pinned.close()
             self.hash_seconds.append(self._loop.time() - begun)

@@ -74,7 +74,7 @@ class Database:
         read_only: bool,
         sync: bool,
         grow_bytes: int,
-        rest: Callable[[], object] | None,
+        rest: Callable[[], object] | None = None,
         advance: Advance | None = None,
     ) -> None:
         self.path = path

@@ -96,7 +96,7 @@ class Wal:
         on_named: Callable[[], object] | None,
         segment_bytes: int,
         fsync: bool,
-        encoder: Encoder,
+        encoder: Encoder | None = None,
     ) -> None:
         self._files = files
         self._directory = directory
@@ -107,7 +107,7 @@ class Wal:
         self.on_named = on_named
         self._segment_bytes = segment_bytes
         self._fsync = fsync
-        self._encoder = encoder
+        self._encoder = Encoder() if encoder is None else encoder
         self._offset = self._zeros_end = 0
         self._last_index = 0
         self._state: HardStateLike | None = None

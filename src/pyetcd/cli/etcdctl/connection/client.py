@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
-from pyetcd.cli.etcdctl.connection.balancer import FIRST_ROUND_SECONDS as FIRST_ROUND_SECONDS
-from pyetcd.cli.etcdctl.connection.balancer import LONGEST_DIAL_SECONDS as LONGEST_DIAL_SECONDS
 from pyetcd.cli.etcdctl.connection.balancer import Balancer
 from pyetcd.cli.etcdctl.connection.balancer import CallError as CallError
 from pyetcd.cli.etcdctl.settings import Settings
@@ -78,10 +76,6 @@ class Client:
     def has_others(self) -> bool:
         """Whether there is another endpoint to fail over to."""
         return len(self._balancer.targets) > 1
-
-    def is_alive(self, seconds: float) -> bool:
-        """Return whether the current endpoint responds within `seconds`. Kept for released programs."""
-        return self._balancer.is_alive(seconds)
 
     def next_endpoint(self) -> None:
         """Switch to the next endpoint after this thread's stream has failed."""

@@ -1,0 +1,26 @@
+"""Former methods of a member's parts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pyetcd._native import Meta
+from pyetcd.member.jobs import Jobs
+from pyetcd.member.leasing.leases import Leases
+from pyetcd.member.response_budget import ResponseBudget
+
+
+def keys_of(leases: Leases, lease_id: int) -> Collection[bytes]:
+    """Return the keys of a lease, or none if there is no such lease."""
+    lease = leases.lessor.lookup(lease_id)
+    return lease.keys if lease is not None else ()
+
+
+def is_full_for(jobs: Jobs, meta: Meta) -> bool:
+    """Return whether a read must be refused. None is, because reads wait instead."""
+    return False
+
+
+def is_short_only_of_kept(budget: ResponseBudget, meta: Meta) -> bool:
+    """Return whether a job may run alone at once."""
+    return not budget.pause_seconds(meta)

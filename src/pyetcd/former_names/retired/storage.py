@@ -1,0 +1,34 @@
+"""What the backend, its schema and its files had in 0.1.0."""
+
+from __future__ import annotations
+
+from pyetcd._native import Map
+from pyetcd.storage.backend import COMMIT_WRITES, Backend
+from pyetcd.storage.files import OsFiles
+
+Buffer = bytes | memoryview
+FULL_WRITES = 4 * COMMIT_WRITES  # with the default --backend-batch-limit
+
+
+def grow_map(files: OsFiles, view: Map, length: int) -> None:
+    view.grow(length)
+
+
+def member_key(member: int) -> bytes:
+    """Return a member's key in the buckets `members` and `members_removed`."""
+    return b"%x" % member
+
+
+def close_now(backend: Backend) -> None:
+    """Commit, unless the backend has failed, and close its file."""
+    if backend.failure is None:
+        backend.commit_now()
+    backend.database.close()
+
+
+def _pinned_bytes(backend: Backend) -> int:
+    """Return the space that open pins keep from reuse."""
+    return backend.database.pinned_pages * backend.database.pages.page_size
+
+
+pinned_bytes = property(_pinned_bytes)

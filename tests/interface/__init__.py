@@ -1,0 +1,1 @@
+"""Compares the interface with that of each release. `records.py` says how."""
