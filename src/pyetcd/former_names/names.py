@@ -248,7 +248,8 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.replication.fair_queue": {"LIGHT_BYTES": "pyetcd.containers.turns:LIGHT_BYTES"},
     "pyetcd.member.replication.snapshot_in": {"TOO_LARGE": "pyetcd.former_names.retired.constants:TOO_LARGE"},
     "pyetcd.member.response_budget": {
-        "ResponseBudget.is_short_only_of_kept": "pyetcd.former_names.retired.member:is_short_only_of_kept"
+        "ResponseBudget.is_short_only_of_kept": "pyetcd.former_names.retired.member:is_short_only_of_kept",
+        "SHARE": "pyetcd.member.memory_shares:RESPONSE_SHARE",
     },
     "pyetcd.member.telemetry.raft_log": {"RaftLog": "RaftLogger"},
     "pyetcd.metrics.histogram": {
