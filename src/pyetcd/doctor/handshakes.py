@@ -28,51 +28,57 @@ def certificates(
     if not owners:
         return [], []
     with ThreadPoolExecutor(len(owners)) as pool:
-        asked = {url: pool.submit(_served, Target(url), tls, seconds) for url in owners}
-    met, unchecked = [], []
-    for url, answer in asked.items():
+        handshakes = {url: pool.submit(_fetch_certificate, Target(url), tls, seconds) for url in owners}
+    found = []
+    unchecked = []
+    for url, handshake in handshakes.items():
         try:
-            met.append((answer.result(), f"served at {url}"))
+            found.append((handshake.result(), f"served at {url}"))
         except (OSError, ValueError, Unknown) as error:
             if owners[url].status:
                 unchecked.append(f"The certificate at {url} was not read: {error}.")
     if tls is not None:
-        met += [(each, "given to this client") for each in _in_pem(tls.cert)]
-        issuers = {each.issuer for each, _ in met}
+        found += [(each, "given to this client") for each in _parse_pem(tls.cert)]
+        issuers = {each.issuer for each, _ in found}
         # A bundle may hold unrelated authorities, and an expired one beside its renewal.
-        newest = {each.subject: each for each in sorted(_in_pem(tls.ca), key=_expires)}
-        met += [(each, "trusted by this client") for each in newest.values() if each.subject in issuers]
-    return [_described(each, place) for each, place in met], unchecked
+        newest = {each.subject: each for each in sorted(_parse_pem(tls.ca), key=_expires)}
+        found += [(each, "trusted by this client") for each in newest.values() if each.subject in issuers]
+    return [_describe(each, place) for each, place in found], unchecked
 
 
-def _described(certificate: x509.Certificate, place: str) -> Certificate:
+def _describe(certificate: x509.Certificate, place: str) -> Certificate:
     expires = _expires(certificate)
     lifetime_seconds = expires - certificate.not_valid_before_utc.timestamp()
     return Certificate(certificate.subject.rfc4514_string(), place, expires, lifetime_seconds)
 
 
 def _urls(seen: Seen) -> list[str]:
-    return [*([seen.endpoint] if seen.endpoint else seen.member.client_urls), *seen.member.peer_urls]
+    if seen.endpoint:
+        return [seen.endpoint, *seen.member.peer_urls]
+    return [*seen.member.client_urls, *seen.member.peer_urls]
 
 
 def _speaks_tls(target: Target, tls: Tls | None) -> bool:
     return target.speaks_tls(tls is not None) and not target.problem and not target.address.startswith("unix")
 
 
-def _served(target: Target, tls: Tls | None, seconds: float) -> x509.Certificate:
+def _fetch_certificate(target: Target, tls: Tls | None, seconds: float) -> x509.Certificate:
+    """Return the certificate that a port presents in a handshake."""
     from cryptography import x509
 
-    context = tls_context(Tls(None, tls.cert if tls else None, tls.key if tls else None, skip_verify=True))
-    address = target.server_name, int(target.address.rpartition(":")[2])
-    name = (tls.server_name if tls else "") or target.server_name
+    if tls is None:
+        tls = Tls(ca=None, cert=None, key=None, skip_verify=True)
+    context = tls_context(Tls(ca=None, cert=tls.cert, key=tls.key, skip_verify=True))
+    port = int(target.address.rpartition(":")[2])
+    name = tls.server_name or target.server_name
     with (
-        connect(*address, seconds) as plain,
+        connect(target.server_name, port, seconds) as plain,
         context.wrap_socket(plain, server_hostname=name) as secure,
     ):
         return x509.load_der_x509_certificate(secure.getpeercert(binary_form=True) or b"")
 
 
-def _in_pem(text: bytes | None) -> list[x509.Certificate]:
+def _parse_pem(text: bytes | None) -> list[x509.Certificate]:
     from cryptography import x509
 
     try:

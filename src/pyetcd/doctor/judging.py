@@ -38,34 +38,60 @@ CHECKS = (
 
 
 def judge(observed: Observed, variables: Mapping[str, str] | None = None) -> Report:
-    """Each command of a cure names the endpoints that serve, and sets `variables`, which must be quoted."""
+    """Run all checks, and return their findings in the order in which to act on them.
+
+    Each command of a cure names the endpoints that serve, and sets `variables`, which must be quoted.
+    """
     found = [finding for check in CHECKS for finding in check(observed)]
     # Making room comes last, because a defragmentation waits for members that other cures stop.
     found.sort(key=lambda each: data.DEFRAGMENT in each.cure or each.check == "size")
     if observed.failed:
         cure = ("etcdctl doctor --full",)
-        found.append(Finding("unchecked", "warning", "The examination is incomplete.", observed.failed, cure))
+        found.append(
+            Finding(
+                "unchecked",
+                "warning",
+                summary="The examination is incomplete.",
+                evidence=observed.failed,
+                cure=cure,
+            )
+        )
     endpoints = observed.serving_endpoints or [seen.endpoint for seen in observed.endpoints]
     variables = {"ETCDCTL_ENDPOINTS": shlex.quote(",".join(endpoints)), **(variables or {})}
-    found = [replace(each, cure=tuple(_addressed(line, variables) for line in each.cure)) for each in found]
-    problems = [each for severity in ("critical", "warning") for each in found if each.severity == severity]
-    notes = [each for each in found if each.severity == "note"]
-    return Report(tuple(problems), tuple(notes), (*_gaps(observed), *observed.unchecked, *observed.failed))
+    found = [_with_variables(finding, variables) for finding in found]
+    critical = [finding for finding in found if finding.severity == "critical"]
+    warnings = [finding for finding in found if finding.severity == "warning"]
+    return Report(
+        findings=(*critical, *warnings),
+        notes=tuple(finding for finding in found if finding.severity == "note"),
+        unchecked=(*_gaps(observed), *observed.unchecked, *observed.failed),
+    )
 
 
-def _addressed(line: str, variables: Mapping[str, str]) -> str:
-    missing = [f"{name}={value}" for name, value in variables.items() if f"{name}=" not in line]
-    return line if line.startswith("#") else " ".join([*missing, line])
+def _with_variables(finding: Finding, variables: Mapping[str, str]) -> Finding:
+    """Prefix each command of the cure with the environment variables that it does not set itself."""
+    cure = []
+    for line in finding.cure:
+        if line.startswith("#"):
+            cure.append(line)
+        else:
+            missing = [f"{name}={value}" for name, value in variables.items() if f"{name}=" not in line]
+            cure.append(" ".join([*missing, line]))
+    return replace(finding, cure=tuple(cure))
 
 
 def _gaps(observed: Observed) -> Iterator[str]:
+    """Yield a sentence for each thing that the samples do not show."""
     if not observed.is_listed:
         yield "Only the endpoints were examined: none gave the list of members."
     if observed.responding and not any(status.cluster_id for _, status in observed.responding):
         yield "The alarms are unknown: no member gave its status to this client."  # metrics stood in for it
     hidden = [seen for seen in observed.members if not seen.status and observed.takes_part(seen)]
     if hidden:
-        how = "was seen only through its peers" if len(hidden) == 1 else "were seen only through their peers"
+        if len(hidden) == 1:
+            how = "was seen only through its peers"
+        else:
+            how = "were seen only through their peers"
         causes = dict.fromkeys(seen.last.error for seen in hidden)
         yield f"{names(hidden)} {how}: {'; '.join(causes)}."
     unknown = [seen for seen in observed.members if observed.presence(seen) == "unknown"]

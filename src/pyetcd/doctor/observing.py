@@ -34,6 +34,8 @@ _NO_USER = "the certificate or token names no user of this cluster; log in with 
 
 
 class Effort(Enum):
+    """How much load an examination may put on the cluster."""
+
     LIGHT = auto()  # asks only for status, metrics and one key, so it may be repeated every few seconds
     BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads a part of a crowded database
     FULL = auto()
@@ -73,23 +75,24 @@ def _with_gap(observed: Observed, sentence: str) -> Observed:
 
 
 def unhashed(observed: Observed) -> Observed:
-    """Note what the observer's samples alone cannot show."""
-    gap = f"{NOT_HASHED}: only a thorough check does that."
-    return replace(observed, unchecked=(gap,)) if len(observed.voters) > 1 else observed
+    """Add the remark that the hashes were not compared, if there are several voters."""
+    if len(observed.voters) <= 1:
+        return observed
+    return replace(observed, unchecked=(f"{NOT_HASHED}: only a thorough check does that.",))
 
 
-def _current(observed: Observed) -> list[Seen]:
+def _up_to_date_voters(observed: Observed) -> list[Seen]:
     """Return the voters that can be asked for data, the leader last."""
     current = [seen for seen, _ in observed.responding if seen.serves and not observed.entries_behind(seen)]
     return sorted(current, key=lambda seen: seen.role == "leader")
 
 
 def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Observed:
-    """Hash the voters at one revision. A difference counts only if a second round shows it too.
+    """Add the voters' hashes, if the database is small enough for `effort`.
 
     A single voter is hashed too, because that makes pyetcd verify its pages.
     """
-    current = _current(observed)
+    current = _up_to_date_voters(observed)
     if len(current) == 1 and len(observed.voters) > 1:
         observed = _with_gap(observed, f"{NOT_HASHED}: only {current[0].name} could be asked.")
     if not current or (len(current) == 1 and current[0].is_go):
@@ -97,30 +100,42 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
     size = max(seen.status.db_size_in_use for seen in current if seen.status)
     if size > HASH_BYTES_MAX and effort is not Effort.FULL:
         raise explore.Refused(f"each member would read {decimal_size(size)}, which needs `doctor --full`")
-    asked = {seen.member.id: observer.client_at(seen.endpoint) for seen in current}
-    has_differed, revision = False, min(seen.status.revision for seen in current if seen.status)
+    clients = {seen.member.id: observer.client_at(seen.endpoint) for seen in current}
+    revision = min(seen.status.revision for seen in current if seen.status)
+    return _compare_hashes(observed, clients, revision)
+
+
+def _compare_hashes(observed: Observed, clients: dict[int, Client], revision: int) -> Observed:
+    """Hash the members at one revision. A difference counts only if a second round shows it too.
+
+    `clients` are by member ID, and `revision` is the lowest that the members have reported so far.
+    """
+    has_differed = False
     for _ in range(HASH_ROUNDS):
-        latest = {client.maintenance.status().revision for client in asked.values()}
+        latest = {client.maintenance.status().revision for client in clients.values()}
+        is_idle = latest == {revision}
+        revision = min(latest)
         # An idle cluster may be compacted at its latest revision. Only 0 then gives a fresh hash.
-        is_idle, revision = latest == {revision}, min(latest)
+        hash_revision = 0 if is_idle else revision
         with suppress(Compacted):
-            told = {id: _hash(each, 0 if is_idle else revision) for id, each in asked.items()}
-            found = {id: each for id, each in told.items() if each}
-            observed = replace(observed, unreadable=tuple(told.keys() - found.keys()))
-            if len({(each.revision, each.compact_revision) for each in found.values()}) > 1:
+            responses = {id: _hash(client, hash_revision) for id, client in clients.items()}
+            hashes = {id: response for id, response in responses.items() if response}
+            observed = replace(observed, unreadable=tuple(responses.keys() - hashes.keys()))
+            if len({(each.revision, each.compact_revision) for each in hashes.values()}) > 1:
                 continue
-            if len(set(found.values())) < 2:
-                return replace(observed, hashes=found)
+            if len(set(hashes.values())) < 2:
+                return replace(observed, hashes=hashes)
             if has_differed:
+                if any(_may_have_keys(client, revision) for client in clients.values()):
+                    return replace(observed, hashes=hashes)
                 # Healthy members have several hashes for a compacted store without keys (see `mvcc.hash`).
-                has_keys = any(_may_have_keys(each, revision) for each in asked.values())
-                return replace(observed, hashes=found) if has_keys else observed
+                return observed
             has_differed = True
     raise explore.Refused("the members were at different revisions or compactions each time")
 
 
 def _hash(client: Client, revision: int) -> KvHash | None:
-    """Return None if the member meets damage."""
+    """Return a member's hash at a revision, or None if it finds its database damaged."""
     try:
         return client.maintenance.hash_kv(revision, timeout=HASH_SECONDS)
     except EtcdError as error:
@@ -140,24 +155,26 @@ def _may_have_keys(client: Client, revision: int) -> bool:
 
 def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Observed:
     """Read history and keys from a follower, if a finding will show them. The progress is in keys."""
-    current = [seen for seen in _current(observed) if seen.member.id not in observed.unreadable]
+    current = [seen for seen in _up_to_date_voters(observed) if seen.member.id not in observed.unreadable]
     if not current or not any(seen.is_crowded for seen, _ in observed.responding):
         return observed
-    began, scan = time.monotonic(), None
+    began = time.monotonic()
+    scan = None
     for step in explore.space(observer.client_at(current[0].endpoint), depth=2, most=5, history="latest"):
-        if (replayed := step.result.replayed) is None:  # the history comes first, and has its own bound
+        replayed = step.result.replayed
+        if replayed is None:  # the history comes first, and has its own bound
             began = time.monotonic()
             continue
         scan = Progress(step.done - replayed.revisions, step.total - replayed.revisions, step.result)
-        is_much = step.result.total.size > SCAN_BYTES_MAX or time.monotonic() - began > SCAN_SECONDS
-        if is_much and effort is not Effort.FULL:
+        is_over_budget = step.result.total.size > SCAN_BYTES_MAX or time.monotonic() - began > SCAN_SECONDS
+        if is_over_budget and effort is not Effort.FULL:
             break
     return replace(observed, space=scan)
 
 
 def _with_roles(observed: Observed, observer: Observer, effort: Effort) -> Observed:
     """Read each role's permissions. That goes through the log, so a cluster without accounts is spared."""
-    current = _current(observed)
+    current = _up_to_date_voters(observed)
     if not current:
         return observed
     client = observer.client_at(current[0].endpoint)

@@ -23,41 +23,63 @@ HISTORY_REVISIONS = 100_000
 REVISIONS_KEPT = 1000  # by the suggested compaction, for watchers that are a little behind
 
 _ALARM = re.compile(r"(?:memberID:(\d+)\s+)?alarm:(\w+)")
-_PATIENTLY = "ETCDCTL_COMMAND_TIMEOUT=10m"  # etcdctl refuses the flag if the user has set the variable
-DEFRAGMENT = f"{_PATIENTLY} etcdctl defrag"  # `judge` names the members that serve
+_LONG_TIMEOUT = "ETCDCTL_COMMAND_TIMEOUT=10m"  # etcdctl refuses the flag if the user has set the variable
+DEFRAGMENT = f"{_LONG_TIMEOUT} etcdctl defrag"  # `judge` names the members that serve
 _ARCHIVE_START_SECONDS = 60
 _DISARM = "etcdctl alarm disarm"
 
 
-def _raised(observed: Observed) -> list[tuple[int, str]]:
+def _active_alarms(observed: Observed) -> list[tuple[int, str]]:
     """Return each alarm's member ID and kind."""
     texts = " ".join(text for _, status in observed.responding for text in status.errors)
     return sorted({(int(id or 0), kind) for id, kind in _ALARM.findall(texts)})
 
 
 def alarms(observed: Observed) -> Iterator[Finding]:
-    raised = _raised(observed)
-
-    def evidence(kind: str) -> tuple[str, ...]:
-        ids = [id for id, each in raised if each == kind]
-        return tuple(f"{kind} for {observed.name_of(id) if id else 'an unknown member'}" for id in ids)
-
-    if evidence("NOSPACE"):
+    """Report the active alarms NOSPACE and CORRUPT."""
+    evidence = _alarm_evidence(observed, "NOSPACE")
+    if evidence:
         summary = "The alarm NOSPACE stops writes."
-        yield Finding("alarms", "critical", summary, evidence("NOSPACE"), (*_making_room(observed), _DISARM))
-    if evidence("CORRUPT"):
-        blamed = [seen for seen in observed.members if (seen.member.id, "CORRUPT") in raised]
-        # A leader that differs blames a sound follower, so the hashes have the last word.
-        cures = {line for finding in hashes(observed) for line in finding.cure}
-        odd = [seen for seen in observed.members if replacement(seen) in cures]
-        steps = list(replacing(observed, odd or blamed)) or ["# etcdctl member replace NAME"]
+        cure = (*_steps_to_free_space(observed), _DISARM)
+        yield Finding("alarms", "critical", summary, evidence, cure)
+    evidence = _alarm_evidence(observed, "CORRUPT")
+    if evidence:
+        summary = "The alarm CORRUPT stops all service."
+        steps = list(replacing(observed, _corrupt_members(observed))) or ["# etcdctl member replace NAME"]
         cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *steps)
-        yield Finding("alarms", "critical", "The alarm CORRUPT stops all service.", evidence("CORRUPT"), cure)
+        yield Finding("alarms", "critical", summary, evidence, cure)
+
+
+def _alarm_evidence(observed: Observed, kind: str) -> tuple[str, ...]:
+    """Return a line for each active alarm of one kind."""
+    lines = []
+    for member_id, active_kind in _active_alarms(observed):
+        if active_kind == kind:
+            name = observed.name_of(member_id) if member_id else "an unknown member"
+            lines.append(f"{kind} for {name}")
+    return tuple(lines)
+
+
+def _corrupt_members(observed: Observed) -> list[Seen]:
+    """Return the members to replace because of the alarm CORRUPT.
+
+    A leader that differs blames a sound follower, so the hashes take precedence over the alarm.
+    """
+    cures = {line for finding in hashes(observed) for line in finding.cure}
+    differing = [seen for seen in observed.members if replacement(seen) in cures]
+    if differing:
+        return differing
+    active = _active_alarms(observed)
+    return [seen for seen in observed.members if (seen.member.id, "CORRUPT") in active]
 
 
 def damage(observed: Observed) -> Iterator[Finding]:
-    ids = observed.unreadable
-    damaged = [seen for seen, st in observed.responding if DAMAGED in st.errors or seen.member.id in ids]
+    """Report each member that has read a damaged page of its database."""
+    damaged = [
+        seen
+        for seen, status in observed.responding
+        if DAMAGED in status.errors or seen.member.id in observed.unreadable
+    ]
     has_sound_quorum = len(observed.voters) - _votes(damaged) > len(observed.voters) // 2
     for seen in damaged:
         cure = [f"# Once the other members work, stop {seen.name}. Then:", *replacing(observed, [seen])]
@@ -66,44 +88,73 @@ def damage(observed: Observed) -> Iterator[Finding]:
         elif _has_autopilot(seen):
             cure = ["# Its autopilot replaces it. If that takes long, its log says what it waits for."]
         evidence = (f"{seen.name} has read a damaged page; check its disk",)
-        yield Finding("damage", "critical", f"The database of {seen.name} is damaged.", evidence, tuple(cure))
+        yield Finding(
+            "damage",
+            "critical",
+            summary=f"The database of {seen.name} is damaged.",
+            evidence=evidence,
+            cure=tuple(cure),
+        )
 
 
 def hashes(observed: Observed) -> Iterator[Finding]:
-    hashed = [(seen, found) for seen in observed.voters if (found := observed.hashes.get(seen.member.id))]
-    yield from _differences(observed, [(s, f"hash {h.hash} at revision {h.revision}") for s, h in hashed])
-    # A member that has lost the last write has the same hash as the others, up to its own revision.
-    resting = at_rest(seen for seen, _ in observed.responding)
-    newest = max((status.raft_applied_index for _, status in resting), default=0)
-    level = [(seen, status) for seen, status in resting if status.raft_applied_index == newest]
-    told = [(seen, f"revision {status.revision} at index {newest}") for seen, status in level]
-    if len({each for _, each in hashed}) < 2:
-        yield from _differences(observed, told)
+    """Report members whose data differs, by their hashes or else by their revisions."""
+    distinct_hashes = set()
+    states = []
+    for seen in observed.voters:
+        result = observed.hashes.get(seen.member.id)
+        if result:
+            distinct_hashes.add(result)
+            states.append((seen, f"hash {result.hash} at revision {result.revision}"))
+    yield from _differences(observed, states)
+    if len(distinct_hashes) < 2:
+        # A member that has lost the last write has the same hash as the others, up to its own revision.
+        yield from _differences(observed, _revisions_at_newest_index(observed))
 
 
-def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
-    """Return the members that applied nothing between the samples. Only their revision and index belong
-    together, because Go etcd reads the two one after the other."""
+def _revisions_at_newest_index(observed: Observed) -> list[tuple[Seen, str]]:
+    """Describe the revision of each idle member that has applied the most entries."""
+    idle = at_rest(seen for seen, _ in observed.responding)
+    newest = max((status.raft_applied_index for _, status in idle), default=0)
     return [
-        (seen, last)
-        for seen in members
-        if seen.first is not seen.last and (first := seen.first.status) and (last := seen.status)
-        if (first.revision, first.raft_applied_index) == (last.revision, last.raft_applied_index)
+        (seen, f"revision {status.revision} at index {newest}")
+        for seen, status in idle
+        if status.raft_applied_index == newest
     ]
 
 
-def _differences(observed: Observed, told: list[tuple[Seen, str]]) -> Iterator[Finding]:
+def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
+    """Return the members that applied nothing between the samples.
+
+    Only their revision and index belong together, because Go etcd reads the two one after the other.
+    """
+    idle = []
+    for seen in members:
+        first = seen.first.status
+        last = seen.status
+        if seen.first is seen.last or first is None or last is None:
+            continue
+        if first.revision == last.revision and first.raft_applied_index == last.raft_applied_index:
+            idle.append((seen, last))
+    return idle
+
+
+def _differences(observed: Observed, states: list[tuple[Seen, str]]) -> Iterator[Finding]:
+    """Yield a finding unless the members' states all have the same description."""
     groups: dict[str, list[Seen]] = defaultdict(list)
-    for seen, text in told:
+    for seen, text in states:
         groups[text].append(seen)
     if len(groups) < 2:
         return
     evidence = tuple(f"{names(group)}: {text}" for text, group in groups.items())
     largest = max(groups.values(), key=_votes)
     if _votes(largest) > len(observed.voters) // 2:
-        odd = [seen for seen, _ in told if seen not in largest]
-        summary = f"The data of {names(odd)} differs from the majority's."
-        cure = (f"# Once the other members work, stop {names(odd)}. Then:", *replacing(observed, odd))
+        minority = [seen for seen, _ in states if seen not in largest]
+        summary = f"The data of {names(minority)} differs from the majority's."
+        cure = (
+            f"# Once the other members work, stop {names(minority)}. Then:",
+            *replacing(observed, minority),
+        )
     else:
         summary = "The members hold different data, and no majority agrees."
         cure = ("# Save each member's data with etcdctl snapshot save, and restore the best copy on all.",)
@@ -115,26 +166,34 @@ def _votes(members: Iterable[Seen]) -> int:
 
 
 def size(observed: Observed) -> Iterator[Finding]:
+    """Report a database that is near its quota, or whose file is mostly free pages."""
     crowded = [(seen, status) for seen, status in observed.responding if seen.is_crowded]
-    hollow = [
+    fragmented = [
         (seen, status)
         for seen, status in observed.responding
         if status.db_size - status.db_size_in_use > max(FREE_BYTES_MIN, status.db_size_in_use)
     ]
-    is_stopped = any(kind == "NOSPACE" for _, kind in _raised(observed))
-    by_alarm = ("# The cure of the alarm NOSPACE mends this too.",) if is_stopped else ()
+    severity: Severity = "warning"
     if crowded:
         share = max(status.db_size / seen.quota for seen, status in crowded)
-        severity: Severity = "critical" if share >= FULL_SHARE else "warning"
-        evidence = (*_sizes(crowded), *_contents(observed))
+        if share >= FULL_SHARE:
+            severity = "critical"
         summary = f"The database takes {share:.0%} of its quota."
-        yield Finding("size", severity, summary, evidence, by_alarm or tuple(_making_room(observed)))
-    elif hollow:
+        evidence = (*_sizes(crowded), *_contents(observed))
+        cure = tuple(_steps_to_free_space(observed))
+    elif fragmented:
         summary = "More than half of the database file is free pages."
-        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), by_alarm or (DEFRAGMENT,))
+        evidence = tuple(_sizes(fragmented))
+        cure = (DEFRAGMENT,)
+    else:
+        return
+    if any(kind == "NOSPACE" for _, kind in _active_alarms(observed)):
+        cure = ("# The cure of the alarm NOSPACE mends this too.",)
+    yield Finding("size", severity, summary, evidence, cure)
 
 
 def free_space(observed: Observed) -> Iterator[Finding]:
+    """Report each member whose disk is too full for a defragmentation."""
     for seen, _ in observed.responding:
         missing = seen.metrics.whole("pyetcd_defrag_missing_bytes")
         if not missing or seen.metrics.member_id not in (0, seen.member.id):
@@ -149,11 +208,15 @@ def free_space(observed: Observed) -> Iterator[Finding]:
 def _sizes(members: Iterable[tuple[Seen, Status]]) -> Iterator[str]:
     for seen, status in members:
         sizes = f"{decimal_size(status.db_size)} in the file, {decimal_size(status.db_size_in_use)} in use"
-        yield f"{seen.name}: {sizes}" + (f", quota {decimal_size(seen.quota)}" if seen.quota else "")
+        if seen.quota:
+            sizes += f", quota {decimal_size(seen.quota)}"
+        yield f"{seen.name}: {sizes}"
 
 
 def _contents(observed: Observed) -> Iterator[str]:
-    if (scan := observed.space) is None:
+    """Describe what fills the database, if its keys were scanned."""
+    scan = observed.space
+    if scan is None:
         return
     found = scan.result
     keys = counted(found.total.keys, "key")
@@ -167,33 +230,36 @@ def _contents(observed: Observed) -> Iterator[str]:
         yield f"history, which a compaction frees: {about}{decimal_size(found.total.history)}"
     for row in found.prefixes:
         prefix = key_text(row.prefix) or "(no prefix)"
-        history = f", and {about}{decimal_size(row.history)} of history" if row.history else ""
-        yield f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}{history}"
+        line = f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}"
+        if row.history:
+            line += f", and {about}{decimal_size(row.history)} of history"
+        yield line
     for entry in found.most_history[:1]:
         yield f"most history: {key_text(entry.key)}, {about}{decimal_size(entry.history)}"
 
 
 def _share_in_use(observed: Observed) -> float:
-    """Return the largest share of its quota that a member uses, or 1 if none tells."""
+    """Return the largest share of its quota that a member uses, or 1 if none reports a quota."""
     shares = [status.db_size_in_use / seen.quota for seen, status in observed.responding if seen.quota]
     return max(shares, default=1.0)
 
 
-def _making_room(observed: Observed) -> Iterator[str]:
-    """Yield only the steps that would gain something."""
+def _steps_to_free_space(observed: Observed) -> Iterator[str]:
+    """Yield the steps that shrink the database, without those that would gain nothing."""
     in_use = _share_in_use(observed)
     if in_use >= CROWDED_SHARE:
-        if in_use * _current_share(observed) > ROOMY_SHARE:
+        if in_use * _live_share(observed) > ROOMY_SHARE:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
             yield "# After deleting, compact at the new revision instead."
-        yield from _compacting(observed, max(status.revision for _, status in observed.responding))
+        yield from _compaction_commands(observed, max(status.revision for _, status in observed.responding))
     yield DEFRAGMENT
-    if missed := names(seen for seen in observed.voters if not seen.serves):
+    missed = names(seen for seen in observed.voters if not seen.serves)
+    if missed:
         yield f"# Defragment {missed} too, as soon as you can reach it."
 
 
-def _current_share(observed: Observed) -> float:
+def _live_share(observed: Observed) -> float:
     """Estimate which share of the data a compaction would keep. It is 1 if that is unknown."""
     scan = observed.space
     if scan is None or scan.result.restricted or not scan.result.total.history:
@@ -202,44 +268,63 @@ def _current_share(observed: Observed) -> float:
     return current / (current + scan.result.total.history)
 
 
-def _compacting(observed: Observed, revision: int) -> Iterator[str]:
-    """`--physical` waits only for the member that is asked, also if the revision is compacted already."""
+def _compaction_commands(observed: Observed, revision: int) -> Iterator[str]:
+    """Yield a command to compact at `revision` for each member that serves.
+
+    `--physical` waits only for the member that is asked, also if the revision is compacted already.
+    """
     for endpoint in map(shlex.quote, observed.serving_endpoints):
-        command = f"ETCDCTL_ENDPOINTS={endpoint} {_PATIENTLY} etcdctl compaction --physical {revision}"
+        command = f"ETCDCTL_ENDPOINTS={endpoint} {_LONG_TIMEOUT} etcdctl compaction --physical {revision}"
         yield repeatable(command, "has been compacted")
 
 
 def compaction(observed: Observed) -> Iterator[Finding]:
-    """History is a finding once it is large and nothing has compacted it for a day."""
+    """Report a large history that was never compacted, or not for a day."""
     members = [(seen, status) for seen, status in observed.responding if seen.metrics.families]
     if not members or any(_has_autopilot(seen) for seen, _ in members):
         return
     seen, status = max(members, key=lambda each: each[0].uptime_seconds)
     compacted = max(0, seen.metrics.whole("etcd_debugging_mvcc_compact_revision"))
-    last = seen.metrics.value("etcd_debugging_mvcc_db_compaction_last")
-    rest_seconds = observed.now - last if last else seen.uptime_seconds
+    compacted_at = seen.metrics.value("etcd_debugging_mvcc_db_compaction_last")
+    if compacted_at:
+        age_seconds = observed.now - compacted_at
+    else:
+        age_seconds = seen.uptime_seconds
     keys = seen.metrics.whole("etcd_debugging_mvcc_keys_total")
     history = status.revision - compacted
-    is_long = history - keys >= HISTORY_REVISIONS and rest_seconds > DAY
+    is_old = age_seconds > DAY
+    is_long = history - keys >= HISTORY_REVISIONS
     is_large = 0 < HISTORY_SHARE * seen.quota <= status.db_size_in_use and history > 2 * keys + 1
-    if is_long or (is_large and (not compacted or rest_seconds > DAY)):
-        when = f"not been compacted for {period(rest_seconds)}" if compacted else "never been compacted"
-        kept = f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}"
-        evidence = (kept, *_sizes([(seen, status)]))
-        flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
-        steps = list(_compacting(observed, status.revision - min(REVISIONS_KEPT, history // 10)))
-        if seen.is_crowded and _share_in_use(observed) >= CROWDED_SHARE:
-            steps = ["# The cure that makes room in the database compacts it."]
-        cure = (*steps, f"# To keep it small, start the members with {flag}.")
-        yield Finding("compaction", "warning", f"The history has {when}.", evidence, cure)
+    is_overdue = (is_old and (is_long or is_large)) or (is_large and not compacted)
+    if not is_overdue:
+        return
+    if compacted:
+        summary = f"The history has not been compacted for {period(age_seconds)}."
+    else:
+        summary = "The history has never been compacted."
+    kept = f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}"
+    evidence = (kept, *_sizes([(seen, status)]))
+    revision = status.revision - min(REVISIONS_KEPT, history // 10)
+    cure = tuple(_compaction_cure(observed, seen, revision))
+    yield Finding("compaction", "warning", summary, evidence, cure)
+
+
+def _compaction_cure(observed: Observed, seen: Seen, revision: int) -> Iterator[str]:
+    if seen.is_crowded and _share_in_use(observed) >= CROWDED_SHARE:
+        yield "# The cure that makes room in the database compacts it."
+    else:
+        yield from _compaction_commands(observed, revision)
+    flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
+    yield f"# To keep it small, start the members with {flag}."
 
 
 def _has_autopilot(seen: Seen) -> bool:
-    """The autopilot keeps all history for as long as there is room."""
+    """Return whether a member runs the autopilot, which keeps all history for as long as there is space."""
     return bool(seen.metrics.series("pyetcd_autopilot_actions_total", action="compact"))
 
 
 def archive(observed: Observed) -> Iterator[Finding]:
+    """Report the members that call their archive unhealthy."""
     failing = [seen for seen, _ in observed.responding if seen.metrics.value("pyetcd_archive_healthy") == 0]
     evidence = tuple(
         f"{seen.name}: {counted(seen.metrics.whole('pyetcd_archive_behind_revisions'), 'revision')} and "
@@ -247,15 +332,21 @@ def archive(observed: Observed) -> Iterator[Finding]:
         f"{counted(seen.metrics.whole('pyetcd_archive_errors_total'), 'error')}"
         for seen in failing
     )
-    if failing and all(map(_starts_archiving, failing)):
+    if failing and all(map(_is_archive_starting, failing)):
         cure = ("# Ask again in a minute.",)
-        yield Finding("archive", "note", "The archive is starting, and may lack a base.", evidence, cure)
+        yield Finding(
+            "archive",
+            "note",
+            summary="The archive is starting, and may lack a base.",
+            evidence=evidence,
+            cure=cure,
+        )
     elif failing:
         cure = ("# Remove the cause that etcdctl archive status names. The members then continue.",)
         summary = "The archive could not restore the cluster's present state."
         yield Finding("archive", "warning", summary, evidence, cure)
 
 
-def _starts_archiving(seen: Seen) -> bool:
+def _is_archive_starting(seen: Seen) -> bool:
     is_new = 0 < seen.uptime_seconds < _ARCHIVE_START_SECONDS
     return is_new and not seen.metrics.whole("pyetcd_archive_errors_total")

@@ -18,14 +18,15 @@ from pyetcd.doctor.checks.wording import (
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.explore.facts import Observed, Seen
 
-_GROW = ("# Add members until there are three: etcdctl member add NAME --learner --peer-urls URL",)
-_LOST = (
+_ADD_MEMBERS = ("# Add members until there are three: etcdctl member add NAME --learner --peer-urls URL",)
+_RESTORE_QUORUM = (
     "# Start the missing members, or mend the network between them.",
     "# If they are gone for good, follow 'The quorum is lost' in the manual.",
 )
 
 
 def quorum(observed: Observed) -> Iterator[Finding]:
+    """Report a quorum that is lost, has absent voters, or survives no failure."""
     voters = observed.voters
     absent = [seen for seen in voters if not observed.takes_part(seen)]
     evidence = tuple(_why_absent(observed, seen) for seen in absent)
@@ -39,34 +40,52 @@ def quorum(observed: Observed) -> Iterator[Finding]:
             "# Check --endpoints and the TLS flags, and whether the members run.",
             "# A member that has started without a quorum does not respond. Its log says what it waits for.",
         )
-        yield Finding("quorum", "critical", "No member responds.", evidence, cure)
+        yield Finding("quorum", "critical", summary="No member responds.", evidence=evidence, cure=cure)
     elif not any(seen.serves or (seen.member.is_learner and seen.knows_leader) for seen in observed.members):
         summary = "The cluster has no quorum, so it serves no writes."
-        yield Finding("quorum", "critical", summary, evidence, _LOST)
+        yield Finding("quorum", "critical", summary=summary, evidence=evidence, cure=_RESTORE_QUORUM)
     elif not observed.is_listed or margin < 0 or sees_too_few:
         # A read has proved the quorum, or only learners respond.
         cure = ("# Name all voters in --endpoints, by addresses that work from here.",)
-        yield Finding("quorum", "warning", "The quorum's margin is unknown.", evidence, cure)
+        yield Finding(
+            "quorum", "warning", summary="The quorum's margin is unknown.", evidence=evidence, cure=cure
+        )
     elif absent:
-        left = f"It survives {counted(margin, 'more failure')}." if margin else "One more failure stops it."
-        summary = f"The cluster works with {len(voters) - len(absent)} of {len(voters)} voters. {left}"
+        severity: Severity = "warning" if margin else "critical"
+        working = f"{len(voters) - len(absent)} of {len(voters)} voters"
         if has_unknown:
-            summary = f"Only {len(voters) - len(absent)} of {len(voters)} voters are known to work."
-        lost = [seen for seen in absent if seen.abstains or observed.presence(seen) == "down"]
-        lost = [seen for seen in lost if not _witnesses_of_copy(observed, seen)]  # see `copies`
-        cures = [*_possible_copies(lost), *replacing(observed, lost)]
-        advice = "# Start the member, or mend its network." + " If its data is lost or damaged:" * bool(lost)
-        if all(_witnesses_of_copy(observed, seen) for seen in absent):
-            advice = "# Decide which copy of the data to keep."
-        yield Finding("quorum", "warning" if margin else "critical", summary, evidence, (advice, *cures))
+            summary = f"Only {working} are known to work."
+        elif margin:
+            summary = f"The cluster works with {working}. It survives {counted(margin, 'more failure')}."
+        else:
+            summary = f"The cluster works with {working}. One more failure stops it."
+        cure = _cure_for_absent_voters(observed, absent)
+        yield Finding("quorum", severity, summary, evidence, cure)
     elif not margin:
-        severity: Severity = "note" if len(voters) == 1 else "warning"
+        severity = "note" if len(voters) == 1 else "warning"
         summary = f"A cluster of {counted(len(voters), 'voter')} survives no failure."
-        yield Finding("quorum", severity, summary, (f"voters: {names(voters)}",), _GROW)
+        yield Finding(
+            "quorum", severity, summary=summary, evidence=(f"voters: {names(voters)}",), cure=_ADD_MEMBERS
+        )
+
+
+def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str, ...]:
+    """Return how to bring voters back. One with another copy of the data is left to `copies`."""
+    replaceable = [seen for seen in absent if not _witnesses_of_copy(observed, seen)]
+    if not replaceable:
+        return ("# Decide which copy of the data to keep.",)
+    lost = [seen for seen in replaceable if seen.abstains or observed.presence(seen) == "down"]
+    advice = "# Start the member, or mend its network."
+    if lost:
+        advice += " If its data is lost or damaged:"
+    return (advice, *_warnings_about_copies(lost), *replacing(observed, lost))
 
 
 def copies(observed: Observed) -> Iterator[Finding]:
-    """Report members that hold the data of another incarnation. Only a person can choose, so nothing runs."""
+    """Report members that hold the data of another incarnation.
+
+    Only a person can choose between the copies, so the cure consists of comments.
+    """
     for seen in observed.members:
         witnesses = _witnesses_of_copy(observed, seen)
         if witnesses:
@@ -89,6 +108,7 @@ def _why_absent(observed: Observed, seen: Seen) -> str:
 
 
 def _witnesses_of_copy(observed: Observed, holder: Seen) -> list[Seen]:
+    """Return the members that refuse `holder` because its data is of another incarnation."""
     if observed.takes_part(holder):
         return []
     return [
@@ -96,7 +116,7 @@ def _witnesses_of_copy(observed: Observed, holder: Seen) -> list[Seen]:
     ]
 
 
-def _possible_copies(lost: list[Seen]) -> Iterator[str]:
+def _warnings_about_copies(lost: list[Seen]) -> Iterator[str]:
     """Warn of founders that have never served here. Their peers may not have heard them since a restart."""
     for seen in lost:
         if seen.status is None and seen.member.name and not seen.member.client_urls:
@@ -105,17 +125,20 @@ def _possible_copies(lost: list[Seen]) -> Iterator[str]:
 
 
 def learners(observed: Observed) -> Iterator[Finding]:
+    """Report learners that take no part, and those that are ready for promotion."""
     for seen in observed.members:
         if not seen.member.is_learner or seen.is_shadow or not observed.is_listed:
             continue
         if not observed.takes_part(seen) and observed.presence(seen) != "unknown":
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
             choice = ("# Start it, or:", removal(seen))
-            yield Finding("learners", "warning", summary, (absence(seen),), choice)
+            yield Finding("learners", "warning", summary=summary, evidence=(absence(seen),), cure=choice)
         elif seen.status and not observed.entries_behind(seen):
             evidence = (f"{seen.name} is a learner",)
             cure = (repeatable(f"etcdctl member promote {seen.hex_id}", "promote a learner member[^ ]*$"),)
-            yield Finding("learners", "note", f"{seen.name} has no vote yet.", evidence, cure)
+            yield Finding(
+                "learners", "note", summary=f"{seen.name} has no vote yet.", evidence=evidence, cure=cure
+            )
 
 
 def release(version: str) -> tuple[int, ...]:
@@ -124,6 +147,7 @@ def release(version: str) -> tuple[int, ...]:
 
 
 def versions(observed: Observed) -> Iterator[Finding]:
+    """Report mixed minor versions, and releases that are known to lose writes."""
     running = {seen.name: status.version for seen, status in observed.responding}
     evidence = tuple(f"{name} runs {version}" for name, version in running.items())
     releases = set(map(release, running.values()))
@@ -137,19 +161,28 @@ def versions(observed: Observed) -> Iterator[Finding]:
 
 
 def lag(observed: Observed) -> Iterator[Finding]:
+    """Report each member that takes part, but lacks committed entries."""
     for seen in observed.members:
-        if not seen.is_shadow and observed.takes_part(seen) and (behind := observed.entries_behind(seen)):
+        if seen.is_shadow or not observed.takes_part(seen):
+            continue
+        behind = observed.entries_behind(seen)
+        if behind:
             summary = f"{seen.name} is at least {counted(behind, 'entry', 'entries')} behind."
-            evidence = ["the leader reports this"]
-            if (first := seen.first.status) and (last := seen.status):
-                evidence = [
-                    f"its applied index went from {first.raft_applied_index} to {last.raft_applied_index}"
-                ]
-            if seen.uptime_seconds:
-                evidence.append(f"it has run for {period(seen.uptime_seconds)}")
+            evidence = tuple(_lag_evidence(seen))
             cure = (
                 "# A member that has just started catches up. Otherwise look at its CPU, disk and network:",
                 "etcdctl top --cluster --once",
                 "# If it stays behind, stop it, and use etcdctl member replace.",
             )
-            yield Finding("lag", "warning", summary, tuple(evidence), cure)
+            yield Finding("lag", "warning", summary, evidence, cure)
+
+
+def _lag_evidence(seen: Seen) -> Iterator[str]:
+    first = seen.first.status
+    last = seen.status
+    if first and last:
+        yield f"its applied index went from {first.raft_applied_index} to {last.raft_applied_index}"
+    else:
+        yield "the leader reports this"
+    if seen.uptime_seconds:
+        yield f"it has run for {period(seen.uptime_seconds)}"

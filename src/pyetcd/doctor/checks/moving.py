@@ -15,7 +15,7 @@ from pyetcd.runtime.version import SERVER_VERSION
 
 _CPU = "process_cpu_seconds_total"
 _BACKUP = "#   etcdctl snapshot save backup.db"
-_TRY = (
+_TRY_A_SHADOW = (
     "# Try it on your own traffic first, with a learner that cannot affect the cluster's data:",
     "#   etcdctl member add NAME --learner --peer-urls URL",
     "#   Start that learner with --shadow.",
@@ -23,12 +23,15 @@ _TRY = (
 
 
 def migration(observed: Observed) -> Iterator[Finding]:
+    """Say how a cluster with Go members can move to pyetcd."""
     go = {seen.name: status.version for seen, status in observed.responding if seen.is_go}
     if not go or not observed.is_listed:
         return
-    oldest, newest = (pick(release(version)[:2] for version in go.values()) for pick in (min, max))
+    releases = [release(version)[:2] for version in go.values()]
+    oldest = min(releases)
+    newest = max(releases)
     ours = release(SERVER_VERSION)[:2]
-    trial_first = () if any(seen.is_shadow for seen in observed.members) else _TRY
+    trial_first = () if any(seen.is_shadow for seen in observed.members) else _TRY_A_SHADOW
     cure: tuple[str, ...]
     if newest > ours:
         target = ".".join(map(str, ours))
@@ -55,6 +58,7 @@ def migration(observed: Observed) -> Iterator[Finding]:
 
 
 def trial(observed: Observed) -> Iterator[Finding]:
+    """Give a verdict on each shadow, and warn of one that was promoted."""
     for seen in observed.members:
         if seen.is_shadow:
             yield _verdict(observed, seen)
@@ -66,25 +70,36 @@ def trial(observed: Observed) -> Iterator[Finding]:
 
 
 def _verdict(observed: Observed, shadow: Seen) -> Finding:
+    """Judge whether a shadow reports, has the cluster's data, and keeps up."""
     end = ("# To end the trial:", removal(shadow))
     if shadow.metrics.value("pyetcd_shadow_comparisons_total") is None:
         summary = f"The trial has no verdict, because {shadow.name} does not report."
         why = shadow.last.error or f"{shadow.endpoint} serves no metrics"
         if not shadow.status and observed.presence(shadow) != "down":
             cure = ("# Add an address of the shadow that works from here to --endpoints.",)
-            return Finding("trial", "warning", summary, (why,), cure)
-        return Finding("trial", "warning", summary, (why,), ("# Its log says why if it has stopped.", *end))
-    comparisons, differences, revisions = (
-        shadow.metrics.whole(f"pyetcd_shadow_{name}_total")
-        for name in ("comparisons", "differences", "revisions")
-    )
+            return Finding("trial", "warning", summary=summary, evidence=(why,), cure=cure)
+        return Finding(
+            "trial",
+            "warning",
+            summary=summary,
+            evidence=(why,),
+            cure=("# Its log says why if it has stopped.", *end),
+        )
+    comparisons = shadow.metrics.whole("pyetcd_shadow_comparisons_total")
+    differences = shadow.metrics.whole("pyetcd_shadow_differences_total")
+    revisions = shadow.metrics.whole("pyetcd_shadow_revisions_total")
+    mismatch = _revision_mismatch(observed, shadow)
     behind = observed.entries_behind(shadow)
     lag_max = counted(shadow.metrics.whole("pyetcd_shadow_lag_revisions_max"), "revision")
     evidence = (
         f"{counted(comparisons, 'comparison')} of hashes, {counted(differences, 'difference')}",
-        *(mismatch := _revision_mismatch(observed, shadow)),
+        *mismatch,
         f"lag: {counted(behind, 'entry', 'entries')} now, and at most {lag_max} at a comparison",
-        *(_cost(seen) for seen in (shadow, *observed.voters) if seen.metrics.value(_CPU) is not None),
+        *(
+            _resource_usage(seen)
+            for seen in (shadow, *observed.voters)
+            if seen.metrics.value(_CPU) is not None
+        ),
     )
     so_far = f"{period(shadow.uptime_seconds)} and {counted(revisions, 'revision')}"
     if differences or mismatch:
@@ -92,31 +107,47 @@ def _verdict(observed: Observed, shadow: Seen) -> Finding:
             "# Do not migrate. The cluster is unharmed. Keep the shadow's log and directory for a bug report."
         )
         summary = f"The trial has failed: the data of {shadow.name} differs, after {so_far}."
-        return Finding("trial", "warning", summary, evidence, (keep, *end))
+        return Finding("trial", "warning", summary=summary, evidence=evidence, cure=(keep, *end))
     if behind or not shadow.knows_leader:
         summary = f"{shadow.name} does not keep up, after {so_far}."
         advice = "# A new shadow needs time to catch up. Otherwise give it the CPU and disk of a voter."
-        return Finding("trial", "warning", summary, evidence, (advice, *end))
+        return Finding("trial", "warning", summary=summary, evidence=evidence, cure=(advice, *end))
     if not revisions:
         summary = f"The trial has no verdict yet: {shadow.name} has compared no new revision."
-        return Finding("trial", "note", summary, evidence, ("# Ask again after some writes.",))
-    return Finding("trial", "note", f"{shadow.name} has had the cluster's data for {so_far}.", evidence, end)
+        return Finding(
+            "trial", "note", summary=summary, evidence=evidence, cure=("# Ask again after some writes.",)
+        )
+    return Finding(
+        "trial",
+        "note",
+        summary=f"{shadow.name} has had the cluster's data for {so_far}.",
+        evidence=evidence,
+        cure=end,
+    )
 
 
 def _revision_mismatch(observed: Observed, shadow: Seen) -> list[str]:
+    """Return a line of evidence if the shadow's revision differs from the voters' at the same index."""
     voters = at_rest(observed.voters)
     for _, own in at_rest([shadow]):
-        level = [(seen, st) for seen, st in voters if st.raft_applied_index == own.raft_applied_index]
-        if level and all(status.revision != own.revision for _, status in level):
-            theirs = f"{names(seen for seen, _ in level)} at {level[0][1].revision}"
+        peers = [
+            (seen, status) for seen, status in voters if status.raft_applied_index == own.raft_applied_index
+        ]
+        revisions = [status.revision for _, status in peers]
+        if revisions and own.revision not in revisions:
+            theirs = f"{names(seen for seen, _ in peers)} at {revisions[0]}"
             return [f"at index {own.raft_applied_index} it is at revision {own.revision}, and {theirs}"]
     return []
 
 
-def _cost(seen: Seen) -> str:
+def _resource_usage(seen: Seen) -> str:
     used = seen.metrics.value(_CPU) or 0
-    shares = [f"{used / seen.uptime_seconds:.1%} of a core since its start"] if seen.uptime_seconds else []
-    if (now := seen.rate(_CPU)) is not None:
+    shares = []
+    if seen.uptime_seconds:
+        shares.append(f"{used / seen.uptime_seconds:.1%} of a core since its start")
+    now = seen.rate(_CPU)
+    if now is not None:
         shares.append(f"{now:.1%} now")
     memory = decimal_size(seen.metrics.whole("process_resident_memory_bytes"))
-    return f"{seen.name} ({'Go' if seen.is_go else 'pyetcd'}): CPU {', '.join(shares)}; memory {memory}"
+    program = "Go" if seen.is_go else "pyetcd"
+    return f"{seen.name} ({program}): CPU {', '.join(shares)}; memory {memory}"

@@ -29,9 +29,15 @@ def permissions(observed: Observed) -> Iterator[Finding]:
     )
     if any(len(set(accesses)) > 1 for accesses in granted.values()):
         summary = "A role has different permissions for one range, and all of them hold."
-        yield Finding("permissions", "warning", summary, evidence, _CURE)
+        yield Finding("permissions", "warning", summary=summary, evidence=evidence, cure=_CURE)
     elif evidence:
-        yield Finding("permissions", "note", "A role has the same permission twice.", evidence, _CURE)
+        yield Finding(
+            "permissions",
+            "note",
+            summary="A role has the same permission twice.",
+            evidence=evidence,
+            cure=_CURE,
+        )
 
 
 def _range_words(key: bytes, end: bytes) -> str:
@@ -41,4 +47,6 @@ def _range_words(key: bytes, end: bytes) -> str:
         return start
     if end == b"\0":
         return f"{start} --from-key"
-    return f"{start} --prefix" if end == prefix_end(key) else f"{start} {key_text(end)}"
+    if end == prefix_end(key):
+        return f"{start} --prefix"
+    return f"{start} {key_text(end)}"

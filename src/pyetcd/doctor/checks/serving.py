@@ -17,22 +17,34 @@ _REFUSALS = {  # by the label `reason`: the cause, and the flag that sets the li
 
 
 def clusters(observed: Observed) -> Iterator[Finding]:
-    asked = {seen.endpoint: seen for seen in (*observed.endpoints, *observed.members)}.values()
-    if any(_are_apart(a.first, b.first) and _are_apart(a.last, b.last) for a, b in combinations(asked, 2)):
+    """Report endpoints that belong to different clusters in both samples."""
+    sampled = {seen.endpoint: seen for seen in (*observed.endpoints, *observed.members)}.values()
+    pairs = combinations(sampled, 2)
+    if any(_clusters_differ(a.first, b.first) and _clusters_differ(a.last, b.last) for a, b in pairs):
         evidence = tuple(
-            f"{seen.endpoint}: cluster {status.cluster_id:x}, {seen.role}, revision {status.revision}"
-            for seen in asked
-            if (status := seen.status)
+            f"{seen.endpoint}: cluster {seen.status.cluster_id:x}, {seen.role}, "
+            f"revision {seen.status.revision}"
+            for seen in sampled
+            if seen.status
         )
         cure = (
             "# If an endpoint is wrong, correct it in every client. Otherwise back up each cluster.",
             "# Then keep one cluster, and add the other members to it with empty data directories.",
         )
-        yield Finding("clusters", "critical", "The endpoints belong to different clusters.", evidence, cure)
+        yield Finding(
+            "clusters",
+            "critical",
+            summary="The endpoints belong to different clusters.",
+            evidence=evidence,
+            cure=cure,
+        )
 
 
-def _are_apart(a: Sample, b: Sample) -> bool:
-    """Equal IDs prove nothing: `--force-new-cluster` keeps them, and equal flags give equal IDs."""
+def _clusters_differ(a: Sample, b: Sample) -> bool:
+    """Return whether two samples come from different clusters.
+
+    Equal IDs prove nothing: `--force-new-cluster` keeps them, and equal flags give equal IDs.
+    """
     if not (a.status and b.status and a.status.cluster_id and b.status.cluster_id):
         return False
     both_serve = a.read_seconds is not None and b.read_seconds is not None
@@ -44,36 +56,48 @@ def _are_apart(a: Sample, b: Sample) -> bool:
 
 
 def endpoints(observed: Observed) -> Iterator[Finding]:
-    """Account for the given endpoints that neither serve nor appear in a finding about their member."""
+    """Report the given endpoints that neither serve nor appear in a finding about their member."""
     absent = [seen.member for seen in observed.members if not observed.takes_part(seen)]
     useless = [seen for seen in observed.endpoints if not seen.serves and seen.member not in absent]
     if useless and any(seen.serves for seen in observed.members):
         summary = f"Clients cannot write through {', '.join(seen.endpoint for seen in useless)}."
         cure = ("# Mend the connection, or take the endpoint out of every client's list.",)
-        yield Finding("endpoints", "warning", summary, tuple(map(absence, useless)), cure)
+        yield Finding(
+            "endpoints", "warning", summary=summary, evidence=tuple(map(absence, useless)), cure=cure
+        )
 
 
 def commits(observed: Observed) -> Iterator[Finding]:
-    """A read does not prove that writes work, because pyetcd answers heartbeats while its disk hangs."""
+    """Report a cluster whose log entries are not being committed.
+
+    A read does not prove that writes work, because pyetcd answers heartbeats while its disk hangs.
+    """
     newest = max((status.raft_index for _, status in observed.responding), default=0)
     current = [seen for seen, status in observed.responding if seen.serves and status.raft_index == newest]
     seconds = max((seen.metrics.whole("pyetcd_commit_stall_seconds") for seen in current), default=0)
     if seconds >= PROMPT_SECONDS:
         evidence = (f"a log entry has waited for at least {period(seconds)}",)
         cure = ("# Look for hanging disks. A majority of the voters must be able to sync the log.",)
-        yield Finding("commits", "critical", "The cluster commits no writes.", evidence, cure)
+        yield Finding(
+            "commits", "critical", summary="The cluster commits no writes.", evidence=evidence, cure=cure
+        )
 
 
 def refusals(observed: Observed) -> Iterator[Finding]:
+    """Report the writes that the autopilot or a prefix quota refuses, by reason and prefix."""
     found: dict[tuple[str, str], list[tuple[float, Seen]]] = {}
     for seen, _ in observed.responding:
-        for_root = seen.metrics.series("pyetcd_prefix_refused_since_timestamp_seconds")
-        for labels, since in for_root or seen.metrics.series("pyetcd_writes_refused_since_timestamp_seconds"):
-            found.setdefault((labels.get("reason", ""), labels.get("prefix", "")), []).append((since, seen))
-    for (reason, prefix), where in sorted(found.items()):
+        series = seen.metrics.series("pyetcd_prefix_refused_since_timestamp_seconds")
+        if not series:  # only root sees the prefixes
+            series = seen.metrics.series("pyetcd_writes_refused_since_timestamp_seconds")
+        for labels, since in series:
+            key = (labels.get("reason", ""), labels.get("prefix", ""))
+            found.setdefault(key, []).append((since, seen))
+    for (reason, prefix), refusing in sorted(found.items()):
         cause, flag = _REFUSALS.get(reason, (reason, "limit"))
-        which, since = f"Writes under {prefix}" if prefix else "Some writes", min(at for at, _ in where)
-        summary = f"{which} have been refused since {moment(since)}, because {cause}."
-        evidence = tuple(f"{seen.name} has refused them since {moment(at)}" for at, seen in where)
+        writes = f"Writes under {prefix}" if prefix else "Some writes"
+        earliest = min(since for since, _ in refusing)
+        summary = f"{writes} have been refused since {moment(earliest)}, because {cause}."
+        evidence = tuple(f"{seen.name} has refused them since {moment(since)}" for since, seen in refusing)
         cure = (f"# Delete keys, or restart the members with a larger {flag}.", "etcdctl space --depth 2")
         yield Finding("refusals", "warning", summary, evidence, cure)

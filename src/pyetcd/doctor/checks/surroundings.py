@@ -21,8 +21,11 @@ OUTLIERS_MIN = 5
 
 
 class Latency(NamedTuple):
-    """Half of at least `count_min` observations must stay within `usual_seconds`, and 99 % within
-    `rare_seconds`. Both are bounds of the histogram's buckets."""
+    """The limits for a histogram of latencies.
+
+    Half of at least `count_min` observations must stay within `usual_seconds`, and 99 % within
+    `rare_seconds`. Both are bounds of the histogram's buckets.
+    """
 
     histogram: str
     noun: str
@@ -31,9 +34,21 @@ class Latency(NamedTuple):
     rare_seconds: float
 
 
-SYNCS = Latency("etcd_disk_wal_fsync_duration_seconds", "syncs", 5, 0.064, 0.512)
+SYNCS = Latency(
+    histogram="etcd_disk_wal_fsync_duration_seconds",
+    noun="syncs",
+    count_min=5,
+    usual_seconds=0.064,
+    rare_seconds=0.512,
+)
 # A member records its moving average twice every 30 seconds, so one slow probe shows several times.
-ROUND_TRIPS = Latency("etcd_network_peer_round_trip_time_seconds", "round trips", 10, 0.1024, 0.2048)
+ROUND_TRIPS = Latency(
+    histogram="etcd_network_peer_round_trip_time_seconds",
+    noun="round trips",
+    count_min=10,
+    usual_seconds=0.1024,
+    rare_seconds=0.2048,
+)
 
 
 def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
@@ -43,7 +58,8 @@ def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
         (limit.usual_seconds, max(limit.count_min, count / 2)),
         (limit.rare_seconds, max(OUTLIERS_MIN, limit.count_min, count / 100)),
     ):
-        if (slow := metrics.slower_than(limit.histogram, seconds, **labels)) >= least:
+        slow = metrics.slower_than(limit.histogram, seconds, **labels)
+        if slow >= least:
             mean = (metrics.value(f"{limit.histogram}_sum", **labels) or 0) / count
             took = f"took more than {seconds * 1000:.0f} ms, and the mean is {mean * 1000:.0f} ms"
             return f"{slow:,} of {count:,} {limit.noun} {took}"
@@ -51,7 +67,12 @@ def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
 
 
 def disk(observed: Observed) -> Iterator[Finding]:
-    slow = {seen.member.id: text for seen, _ in observed.responding if (text := _slow_syncs(seen))}
+    """Report each member whose log syncs are slow."""
+    slow = {}
+    for seen, _ in observed.responding:
+        description = _slow_syncs(seen)
+        if description:
+            slow[seen.member.id] = description
     sound = [seen for seen in observed.voters if seen.serves and seen.member.id not in slow]
     for seen, status in observed.responding:
         if seen.member.id not in slow:
@@ -60,31 +81,41 @@ def disk(observed: Observed) -> Iterator[Finding]:
         cure = ["# Stop other writers on its disk, or give its --wal-dir a faster one."]
         if leads and sound:
             cure.append(f"etcdctl move-leader {sound[0].hex_id}")
-        summary = f"The disk of {'the leader ' if leads else ''}{seen.name} is slow."
-        yield Finding("disk", "warning", summary, (slow[seen.member.id],), tuple(cure))
+        owner = f"the leader {seen.name}" if leads else seen.name
+        summary = f"The disk of {owner} is slow."
+        yield Finding("disk", "warning", summary=summary, evidence=(slow[seen.member.id],), cure=tuple(cure))
 
 
 def _slow_syncs(seen: Seen) -> str:
-    """A long past would hide a disk that has just become slow, so the examination's own syncs come first."""
-    if seen.first.metrics.families and (
-        now := _excess(seen.metrics.since(seen.first.metrics, SYNCS.histogram), SYNCS)
-    ):
-        return f"during the examination, {now}"
-    ever = _excess(seen.metrics, SYNCS)
-    return ever and f"since its start, {ever}"
+    """Describe a member's slow syncs, or return an empty string.
+
+    A long past would hide a disk that has just become slow, so the examination's own syncs come first.
+    """
+    if seen.first.metrics.families:
+        recent = _excess(seen.metrics.since(seen.first.metrics, SYNCS.histogram), SYNCS)
+        if recent:
+            return f"during the examination, {recent}"
+    overall = _excess(seen.metrics, SYNCS)
+    if overall:
+        return f"since its start, {overall}"
+    return ""
 
 
 def network(observed: Observed) -> Iterator[Finding]:
+    """Report slow links between members, and name the member that they have in common."""
     peers = [seen for seen in observed.members if not seen.is_shadow and observed.is_running(seen)]
-    slow = [
-        (seen, other, text)
-        for seen in peers
-        for other in peers
-        if (text := _excess(seen.metrics, ROUND_TRIPS, To=other.hex_id))
-    ]
+    slow = []
+    for seen in peers:
+        for other in peers:
+            text = _excess(seen.metrics, ROUND_TRIPS, To=other.hex_id)
+            if text:
+                slow.append((seen, other, text))
     if slow:
-        common = [seen for seen in peers if all(seen in link[:2] for link in slow)]
-        summary = f"The network {f'to {names(common)}' if len(common) == 1 else 'between members'} is slow."
+        common = [peer for peer in peers if all(peer in (seen, other) for seen, other, _ in slow)]
+        if len(common) == 1:
+            summary = f"The network to {names(common)} is slow."
+        else:
+            summary = "The network between members is slow."
         evidence = tuple(f"from {seen.name} to {other.name}, {text}" for seen, other, text in slow)
         cure = (
             "# Look for a congested link or a starved CPU. If the members are far apart, restart each with:",
@@ -103,15 +134,16 @@ def expiry_severity(left_seconds: float, lifetime_seconds: float) -> Severity | 
 
 
 def certificates(observed: Observed) -> Iterator[Finding]:
+    """Report the certificates that have expired, or will soon."""
     places: dict[tuple[float, str, float], list[str]] = defaultdict(list)
     for each in observed.certificates:
         places[each.expires, each.subject, each.lifetime_seconds].append(each.place)
-    met = {each.expires for each in observed.certificates}
+    known_expiries = {each.expires for each in observed.certificates}
     for seen, _ in observed.responding:  # a handshake shows neither authorities nor what a member dials with
-        for of, expires in seen.metrics.certificate_ends().items():
-            if of.endswith("-file") and expires not in met:
-                lifetime = seen.metrics.certificate_lifetime(of)
-                places[expires, f"in --{of}", lifetime].append(f"loaded by {seen.name}")
+        for flag, expires in seen.metrics.certificate_ends().items():
+            if flag.endswith("-file") and expires not in known_expiries:
+                lifetime = seen.metrics.certificate_lifetime(flag)
+                places[expires, f"in --{flag}", lifetime].append(f"loaded by {seen.name}")
     for (expires, subject, lifetime), where in sorted(places.items()):
         left = expires - observed.now
         severity = expiry_severity(left, lifetime)

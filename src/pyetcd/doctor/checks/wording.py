@@ -8,16 +8,21 @@ from datetime import UTC, datetime
 
 from pyetcd.explore.facts import Observed, Seen
 
-MINUTE, HOUR, DAY = 60, 3600, 86400
+MINUTE = 60
+HOUR = 3600
+DAY = 86400
 UNSEEN = "no member in reach serves /metrics, which would list its connected peers"
 
 
 def counted(count: int, noun: str, plural: str = "") -> str:
-    return f"1 {noun}" if count == 1 else f"{count:,} {plural or noun + 's'}"
+    """Format a count with its noun, such as `1 key` or `2,000 keys`."""
+    if count == 1:
+        return f"1 {noun}"
+    return f"{count:,} {plural or noun + 's'}"
 
 
 def period(seconds: float) -> str:
-    """Round down to the largest unit of which there are at least two."""
+    """Format a duration, rounded down to the largest unit of which there are at least two."""
     for unit, noun in ((DAY, "day"), (HOUR, "hour"), (MINUTE, "minute")):
         if seconds >= 2 * unit:
             return counted(int(seconds // unit), noun)
@@ -29,7 +34,9 @@ def moment(unix_seconds: float) -> str:
 
 
 def expiring(left_seconds: float) -> str:
-    return f"expires in {period(left_seconds)}" if left_seconds > 0 else "has expired"
+    if left_seconds > 0:
+        return f"expires in {period(left_seconds)}"
+    return "has expired"
 
 
 def names(members: Iterable[Seen]) -> str:
@@ -54,23 +61,32 @@ def etcdctl(*words: str) -> str:
 
 
 def repeatable(command: str, done: str) -> str:
-    """Drop the error that only says that a command has run before. All other output stays."""
+    """Make a command hide the error `done`, which only says that it has run before. Other output stays."""
     return f"{command} 2>&1 | sed '/{done}/d'"
 
 
 def replacement(seen: Seen) -> str:
+    """Return the command that replaces a member."""
     return etcdctl("member", "replace", seen.name, "--old-id", seen.hex_id)
 
 
 def removal(seen: Seen) -> str:
+    """Return the command that removes a member."""
     return repeatable(etcdctl("member", "remove", seen.hex_id), "member not found")
 
 
 def replacing(observed: Observed, members: Sequence[Seen]) -> Iterator[str]:
-    """A new member begins as a learner, and by default there is room for only one."""
+    """Yield the steps that replace `members`, beginning with the learners that are in the way.
+
+    A new member begins as a learner, and by default there is room for only one.
+    """
     for other in observed.members:
         if members and other.member.is_learner and other not in members:
             yield f"# The learner {other.name} must be promoted or removed first, unless two are allowed."
             if observed.presence(other) == "down":
                 yield removal(other)
-    yield from (replacement(seen) if seen.member.name else removal(seen) for seen in members)
+    for seen in members:
+        if seen.member.name:
+            yield replacement(seen)
+        else:
+            yield removal(seen)
