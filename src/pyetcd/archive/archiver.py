@@ -10,7 +10,7 @@ Safety does not depend on who leads, or on clocks:
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
 * A batch is stored with no better times than this member can prove (see `backlog`).
-* A member begins no timeline in a place whose other timelines have another key.
+* A member begins no timeline in an archive whose other timelines have another key.
 * The writer keeps reading the newest base and the segments after it. If they do not lead to the tip, its next
   segment names no base. That makes every member report it, and calls for a new base.
 
@@ -61,7 +61,10 @@ _log = logs.get("archive")
 
 
 def _has_no_gap(earlier: SegmentHeader, later: SegmentHeader) -> bool:
-    """A new run may also begin because a clock was set back."""
+    """Return whether no entry is missing between two segments of a timeline.
+
+    Different runs do not prove a gap, because a run also begins when a clock was set back.
+    """
     is_adjacent = later.start.entry <= earlier.end.entry
     return earlier.origin == later.origin and (earlier.run == later.run or is_adjacent)
 
@@ -83,13 +86,20 @@ class Archiver:
         self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time
         self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
-        self._status = ArchiveStatus(member, self._backlog, registry, self._clock, unix)
+        self._status = ArchiveStatus(
+            member=member, backlog=self._backlog, registry=registry, clock=self._clock, unix=unix
+        )
         self._tip: Tip | None = None
         self._gapless_from = 0  # no entry is missing between the segment with this number and the tip
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
         self._recorder = ProvingRecorder(
-            self._backlog, opened.node, member.state, member.reads, unix, self._wake.set
+            backlog=self._backlog,
+            node=opened.node,
+            state=member.state,
+            reads=member.reads,
+            unix=unix,
+            wake=self._wake.set,
         )
         self.begin_turn = self._recorder.begin_turn
         self.applied = self._recorder.applied
@@ -97,15 +107,15 @@ class Archiver:
         self._is_stopping = False
         self._is_copying = False
         self._is_expiring = False
-        self._uploaded: Base | None = None  # it waits for the log to reach it
-        self._completed: Base | None = None  # the next segment tells the other members of it
+        self._uploaded_base: Base | None = None  # it waits for the log to reach it
+        self._completed_base: Base | None = None  # the next segment tells the other members of it
         self._base_retry_at = 0.0
         self._base_retry_seconds = self._config.interval_seconds
-        self._requests = 0  # for a base
-        self._requests_served = 0
+        self._base_requests = 0
+        self._base_requests_served = 0
         self._inspection: Inspection | None = None
         self._inspect_at = 0.0
-        self._is_broken = False  # the chain that `_inspection` concerns
+        self._is_chain_broken = False  # the chain that `_inspection` concerns
         self._repair_seconds = 0.0  # a store that spoils everything gets new bases ever more rarely
         self._hash: Sequence[int] = ()  # for the next segment
         self._hashed_revision = 0
@@ -115,27 +125,34 @@ class Archiver:
         self._wake.set()
 
     def needs_log(self, index: int) -> bool:
+        """Return whether the raft log must keep the entry at `index` for the archive."""
         return self._backlog.needs_log(index)
 
     def report(self) -> dict[str, object]:
-        is_pending = self._requests > self._requests_served or self._has_base_under_way
+        """Return the archive's part of `/health?verbose`."""
+        is_pending = self._base_requests > self._base_requests_served or self._has_base_under_way
         return {**self._status.report(), "base_pending": is_pending}
 
     def request_base(self) -> None:
         """Make a base on this member, which takes over the writing for that."""
-        self._requests += 1
+        self._base_requests += 1
         self._base_retry_at = 0.0
         self._wake.set()
 
     async def run(self) -> None:
-        interval, recorder = self._config.interval_seconds, self._recorder
+        """Run a round in every interval, and sooner when woken, until cancelled."""
+        interval = self._config.interval_seconds
+        recorder = self._recorder
         early_bytes = min(SEGMENT_BYTES, self._config.max_pending_bytes // 4)
         self._member.background.spawn(self._keep_confirming())
-        self._member.background.spawn(self._keep_looking_for_twins())
+        self._member.background.spawn(self._watch_for_second_timeline())
         while True:
             due = self._clock() + interval
             self._wake.clear()
-            recorder.wake_at_bytes = self._backlog.size_bytes + early_bytes if self._backlog.newest else 0
+            if self._backlog.newest:
+                recorder.wake_at_bytes = self._backlog.size_bytes + early_bytes
+            else:
+                recorder.wake_at_bytes = 0
             if not await self._try_round():
                 await asyncio.sleep(min(interval, 1.0))
                 self._quiet_since = self._clock()
@@ -154,6 +171,7 @@ class Archiver:
             _log.warn("stopping before the archive has the last entries; the store is too slow")
 
     async def _try_round(self) -> bool:
+        """Run a round, again if another writer takes its segment's number. Return False if it fails."""
         while True:
             try:
                 await self._round()
@@ -167,19 +185,17 @@ class Archiver:
                 return True
 
     async def _round(self) -> None:
-        unused, known = None, self._tip
-        if known and self._can_compare(known) and (followed := await aside(follow, known)) is not None:
-            tips = [followed]
-        else:
-            tips, unused = await aside(find_tips, self._objects, self._member.cluster_id)
+        """Find the timeline's tip, write segments if it is this member's turn, and start what else is due."""
+        tips, unused = await self._read_tips()
         current_ms = await self._catch_up()
         if not current_ms and any(tip.segment.end.entry > self._backlog.recorded for tip in tips):
             self._quiet_since = self._clock()
             return  # this member may simply be behind
-        tip = self._own_among(tips)
-        self._move_to(tip)
+        tip = self._choose_tip(tips)
+        self._set_tip(tip)
         if tip is None:
-            if unused is not None and current_ms and self._may_begin(not all(map(self._can_compare, tips))):
+            in_doubt = not all(map(self._can_compare, tips))
+            if unused is not None and current_ms and self._may_begin(in_doubt):
                 await self._begin(unused, None, current_ms)
         elif not self._backlog.reaches(tip.segment.end.entry):
             if current_ms and self._may_begin(in_doubt=True):
@@ -193,9 +209,21 @@ class Archiver:
                 await self._start_base(self._tip)
                 self._start_hash()
 
+    async def _read_tips(self) -> tuple[list[Tip], Timeline | None]:
+        """Return the tips that may be this cluster's, and the timeline to start if none of them is.
+
+        Following the known tip saves a listing of the store, but names no timeline to start.
+        """
+        if self._tip is not None and self._can_compare(self._tip):
+            followed = await aside(follow, self._tip)
+            if followed is not None:
+                return [followed], None
+        return await aside(find_tips, self._objects, self._member.cluster_id)
+
     async def _catch_up(self) -> int:
         """Return a time before which all acknowledged writes are applied here, or 0 without a quorum."""
-        now, is_current = self._unix(), False
+        now = self._unix()
+        is_current = False
         if not self._is_stopping:
             with suppress(EtcdError, TimeoutError):
                 async with asyncio.timeout(QUORUM_SECONDS):
@@ -209,7 +237,10 @@ class Archiver:
         return int(now * 1000)
 
     async def _keep_confirming(self) -> None:
-        """Only a round trip shows that this member is not behind, and it must precede the entries."""
+        """Keep making linearizable reads, which bound the times of the entries after them.
+
+        Only a round trip shows that this member is not behind, and it must precede the entries.
+        """
         while True:
             if self._member.leader:
                 await self._catch_up()
@@ -222,19 +253,27 @@ class Archiver:
         return self._member.incarnation_guard.incarnation
 
     def _can_compare(self, tip: Tip) -> bool:
+        """Return whether the backlog reaches back to a tip's last entry."""
         return self._backlog.reaches(tip.segment.end.entry - 1)
 
-    def _own_among(self, tips: Sequence[Tip]) -> Tip | None:
-        """Prefer a timeline that the log proves to be ours, then the present one, then the newest."""
+    def _choose_tip(self, tips: Sequence[Tip]) -> Tip | None:
+        """Return the tip of this cluster's timeline, if there is one.
+
+        A timeline that the log proves to be ours comes first, then the present one, then the newest.
+        """
         for tip in tips:
             if self._backlog.fingerprint(tip.segment.end.entry) == tip.segment.fingerprint:
                 return tip
         older = [tip for tip in tips if not self._can_compare(tip) and self._may_be_ours(tip.segment)]
-        present = [tip for tip in older if self._tip and self._tip.segment.origin == tip.segment.origin]
-        return next(iter(present or older), None)
+        for tip in older:
+            if self._tip is not None and self._tip.segment.origin == tip.segment.origin:
+                return tip
+        return next(iter(older), None)
 
     def _may_be_ours(self, last: SegmentHeader) -> bool:
-        ours, theirs = self._incarnation, Origin.parse(last.origin).incarnation
+        """Return whether a timeline that ends before the backlog may belong to this cluster."""
+        ours = self._incarnation
+        theirs = Origin.parse(last.origin).incarnation
         if ours.conflicts_with(theirs) or last.end.revision > self._member.store.revision:
             return False
         if self._tip and self._tip.segment.origin == last.origin:
@@ -244,35 +283,48 @@ class Archiver:
         cluster = self._member.cluster  # it was begun by Go etcd or an earlier release
         return last.member in {f"{id:x}" for id in (*cluster.members, *cluster.removed)}
 
-    def _move_to(self, tip: Tip | None) -> None:
-        if (tip and tip.segment) != (self._tip and self._tip.segment):
+    def _set_tip(self, tip: Tip | None) -> None:
+        """Adopt a tip, and release the entries before it from the backlog."""
+        old = self._tip.segment if self._tip else None
+        new = tip.segment if tip else None
+        if new != old:
             self._quiet_since = self._clock()
             self._status.moved(tip)
-        if tip is not None and not (self._tip and _has_no_gap(self._tip.segment, tip.segment)):
-            self._gapless_from = tip.segment.run
         self._tip = tip
-        if tip is not None:
-            self._backlog.release(tip.segment.end.entry)
+        if new is None:
+            return
+        if old is None or not _has_no_gap(old, new):
+            self._gapless_from = new.run
+        self._backlog.release(new.end.entry)
 
     @property
     def _preferred_term(self) -> int:
         """The raft term if this member has the role that `--archive-from` names, otherwise 0."""
         has_role = self._node.is_leader == (self._config.source == "leader")
-        return self._node.term if has_role and not self._is_stopping else 0
+        if has_role and not self._is_stopping:
+            return self._node.term
+        return 0
 
     def _has_waited(self, intervals: int) -> bool:
+        """Return whether the tip has stood still for so many intervals, or no other member could move it."""
         is_alone = len(self._member.cluster.members) == 1
         return is_alone or self._clock() - self._quiet_since >= intervals * self._config.interval_seconds
 
     def _may_begin(self, in_doubt: bool) -> bool:
-        """`in_doubt` says that another member might be able to continue without a gap."""
-        return (bool(self._preferred_term) and not in_doubt) or self._has_waited(GAP_INTERVALS)
+        """Return whether this member may start a timeline, or resume one after a gap.
+
+        `in_doubt` says that another member might be able to continue without a gap.
+        """
+        if self._preferred_term and not in_doubt:
+            return True
+        return self._has_waited(GAP_INTERVALS)
 
     def _may_continue(self, last: SegmentHeader) -> bool:
+        """Return whether it is this member's turn to write the segment after `last`."""
         if self._is_stopping or self._backlog.size_bytes > self._config.max_pending_bytes // 2:
             return True
-        is_asked = self._requests > self._requests_served and self._may_copy
-        if is_asked or self._completed or self._base_ms(last) != last.base_ms:
+        is_asked = self._base_requests > self._base_requests_served and self._may_copy
+        if is_asked or self._completed_base or self._base_ms(last) != last.base_ms:
             return True  # only a writer makes a base, or tells the others about one
         has_restarted = not self._has_written and last.end.unix_ms < self._started_ms
         if has_restarted and self._member.store.revision > last.end.revision:
@@ -295,11 +347,32 @@ class Archiver:
             return
         if newest.unix_ms <= self._unix() * 1000:  # or else the clock was set back
             now_ms = max(now_ms, newest.unix_ms)  # it may have been requested during the read
-        moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
-        number = before.free if before else 1
-        new = Origin(fingerprint, now_ms, self._restored_from, moment.revision, self._incarnation)
-        origin = before.segment.origin if before else str(new)
-        await self._write(timeline, SegmentHeader(number, origin, number, moment, moment, fingerprint, 0), ())
+        moment = newest._replace(unix_ms=now_ms)
+        fingerprint = self._fingerprint(newest)
+        if before is None:
+            number = 1
+            origin = str(
+                Origin(
+                    fingerprint=fingerprint,
+                    unix_ms=now_ms,
+                    restored_from=self._restored_from,
+                    revision=moment.revision,
+                    incarnation=self._incarnation,
+                )
+            )
+        else:
+            number = before.free
+            origin = before.segment.origin
+        segment = SegmentHeader(
+            number=number,
+            origin=origin,
+            run=number,
+            start=moment,
+            end=moment,
+            fingerprint=fingerprint,
+            base_ms=0,
+        )
+        await self._write(timeline, segment, batches=())
         fields = {"timeline": timeline.name, "revision": moment.revision}
         if before is None:
             _log.info("started a new timeline in the archive", fields)
@@ -319,23 +392,47 @@ class Archiver:
             batches = self._backlog.next_segment(last.end)
             if not batches and not current_ms:
                 return
-            start, run = last.end, last.run
-            first_ms = batches[0].end.unix_ms if batches else current_ms
-            if first_ms < start.unix_ms - SKEW_MS:
-                _log.warn(
-                    "this member's clock is behind the archive's newest time; check the clocks",
-                    {"milliseconds": start.unix_ms - first_ms},
-                )
-                start, run = start._replace(unix_ms=first_ms), tip.free
-            end = batches[-1].end if batches else start
-            if end.entry >= goal:
-                end = end._replace(unix_ms=max(end.unix_ms, current_ms))
-            fingerprint = self._fingerprint(end) if batches else last.fingerprint
-            segment = SegmentHeader(tip.free, last.origin, run, start, end, fingerprint, self._base_ms(last))
+            segment = self._next_header(tip, batches, goal=goal, current_ms=current_ms)
             tip = await self._write(tip.timeline, segment, batches)
-            self._completed = None
-            if end.entry >= goal:
+            self._completed_base = None
+            if segment.end.entry >= goal:
                 return
+
+    def _next_header(
+        self, tip: Tip, batches: Sequence[AppliedEntries], *, goal: int, current_ms: int
+    ) -> SegmentHeader:
+        """Describe the segment that holds `batches` and follows `tip`.
+
+        If it reaches the entry `goal`, it also claims that nothing else happened until `current_ms`.
+        """
+        last = tip.segment
+        start = last.end
+        run = last.run
+        first_ms = batches[0].end.unix_ms if batches else current_ms
+        if first_ms < start.unix_ms - SKEW_MS:
+            _log.warn(
+                "this member's clock is behind the archive's newest time; check the clocks",
+                {"milliseconds": start.unix_ms - first_ms},
+            )
+            start = start._replace(unix_ms=first_ms)
+            run = tip.free
+        if batches:
+            end = batches[-1].end
+            fingerprint = self._fingerprint(end)
+        else:
+            end = start
+            fingerprint = last.fingerprint
+        if end.entry >= goal:
+            end = end._replace(unix_ms=max(end.unix_ms, current_ms))
+        return SegmentHeader(
+            number=tip.free,
+            origin=last.origin,
+            run=run,
+            start=start,
+            end=end,
+            fingerprint=fingerprint,
+            base_ms=self._base_ms(last),
+        )
 
     def _fingerprint(self, moment: Moment) -> str:
         fingerprint = self._backlog.fingerprint(moment.entry)
@@ -345,35 +442,41 @@ class Archiver:
     async def _write(
         self, timeline: Timeline, segment: SegmentHeader, batches: Sequence[AppliedEntries]
     ) -> Tip:
+        """Store a segment in this member's name, and return it as the new tip. Raises Taken."""
         segment = segment._replace(member=self._id, term=self._preferred_term, hash=self._hash)
         await aside(timeline.write_segment, segment, batches)
         self._has_written = True
-        if self._hash is segment.hash:
+        if self._hash is segment.hash:  # a newer one may have been computed during the write
             self._hash = ()
         tip = Tip(timeline, segment, segment.number + 1)
-        self._move_to(tip)
+        self._set_tip(tip)
         return tip
 
     # Bases
 
     def _base_ms(self, last: SegmentHeader) -> int:
-        base = self._completed
+        """Return the time of the base that the segment after `last` should name, or 0 for none."""
+        base = self._completed_base
         if base is not None and base.origin == last.origin and base.segment >= self._gapless_from:
             return base.moment.unix_ms
-        return 0 if self._is_broken and self._inspection and self._inspection.concerns(last) else last.base_ms
+        if self._is_chain_broken and self._inspection and self._inspection.concerns(last):
+            return 0
+        return last.base_ms
 
     @property
     def _has_base_under_way(self) -> bool:
-        return self._is_copying or self._uploaded is not None or self._completed is not None
+        return self._is_copying or self._uploaded_base is not None or self._completed_base is not None
 
     @property
     def _may_copy(self) -> bool:
         return not self._has_base_under_way and self._clock() >= self._base_retry_at
 
     async def _start_base(self, tip: Tip) -> None:
-        base_ms, requests = tip.segment.base_ms, self._requests
+        """Start copying the database in the background, if a base is due or was requested."""
+        base_ms = tip.segment.base_ms
+        requests = self._base_requests
         is_due = not base_ms or abs(self._unix() - base_ms / 1000) >= self._config.base_interval_seconds
-        if not self._may_copy or not (is_due or requests > self._requests_served):
+        if not self._may_copy or not (is_due or requests > self._base_requests_served):
             return
         await self._member.backend.commit()
         self._backlog.record()
@@ -387,15 +490,16 @@ class Archiver:
         self._member.background.spawn(self._upload(copy, moment, requests))
 
     async def _upload(self, copy: BaseCopy, moment: Moment, requests: int) -> None:
+        """Upload a base's parts, which serves the first `requests` requests. Back off after a failure."""
         try:
-            self._uploaded = await copy.upload(moment)
+            self._uploaded_base = await copy.upload(moment)
         except Exception as error:
             self._status.failed("base", error)
             self._base_retry_at = self._clock() + self._base_retry_seconds
             self._base_retry_seconds = min(2 * self._base_retry_seconds, BASE_RETRY_SECONDS_MAX)
             await copy.discard()
         else:
-            self._requests_served = requests
+            self._base_requests_served = requests
             self._base_retry_seconds = self._config.interval_seconds
             self._wake.set()
         finally:
@@ -403,14 +507,19 @@ class Archiver:
             self._is_copying = False
 
     async def _complete_base(self) -> None:
-        base, tip = self._uploaded, self._tip
+        """Write an uploaded base's description once the archived log has reached it, and start an expiry."""
+        base = self._uploaded_base
+        tip = self._tip
         if base is None or tip is None or base.origin != tip.segment.origin:
-            self._uploaded = None
+            self._uploaded_base = None
         elif base.moment.entry <= tip.segment.end.entry:
             with suppress(Taken):  # by an earlier attempt whose answer was lost
                 await aside(tip.timeline.write_base, base)
-            self._uploaded, self._completed = None, base
-            self._hashed_at, self._hashed_revision = -math.inf, 0  # every base gets a hash after it
+            self._uploaded_base = None
+            self._completed_base = base
+            # Every base gets a hash after it.
+            self._hashed_at = -math.inf
+            self._hashed_revision = 0
             self._wake.set()
             _log.info("archived a base", {"name": base.name, "revision": base.moment.revision})
             if self._config.retention_seconds and not self._is_expiring and not self._is_stopping:
@@ -418,6 +527,7 @@ class Archiver:
                 self._member.background.spawn(self._expire(tip.timeline))
 
     async def _expire(self, own: Timeline) -> None:
+        """Remove the objects that the retention no longer needs."""
         try:
             await aside(expire_cluster, self._objects, own.cluster_id, self._config, self._unix(), own.name)
         except Exception as error:
@@ -429,7 +539,8 @@ class Archiver:
 
     # Reading back
 
-    async def _keep_looking_for_twins(self) -> None:
+    async def _watch_for_second_timeline(self) -> None:
+        """Check in every interval that this cluster has only one timeline."""
         twins = Twins(self._objects)
         while True:
             await asyncio.sleep(self._config.interval_seconds)
@@ -442,22 +553,25 @@ class Archiver:
                 self._status.succeeded("timelines")
 
     def _start_inspection(self, tip: Tip) -> None:
+        """Start reading back the next objects in the background, if that is due."""
         if not tip.segment.base_ms or self._is_stopping or self._clock() < self._inspect_at:
             return
         if self._inspection is None or not self._inspection.concerns(tip.segment):
-            self._inspection, self._is_broken = Inspection(tip), False
-        if not self._is_broken:
+            self._inspection = Inspection(tip)
+            self._is_chain_broken = False
+        if not self._is_chain_broken:
             self._inspect_at = math.inf
             self._member.background.spawn(self._inspect(self._inspection, tip))
 
     async def _inspect(self, inspection: Inspection, tip: Tip) -> None:
+        """Run one step of an inspection, and record its outcome."""
         due = self._clock() + self._config.interval_seconds / 2  # once a round, unless rounds come early
         try:
             await aside(inspection.step, tip)
         except Damaged as error:
             # After a newer base, the objects may simply have expired.
-            if self._tip and inspection.concerns(self._tip.segment) and not self._completed:
-                self._repair(error)
+            if self._tip and inspection.concerns(self._tip.segment) and not self._completed_base:
+                self._schedule_repair(error)
         except Exception as error:
             self._status.failed("inspection", error)
         else:
@@ -467,8 +581,9 @@ class Archiver:
         finally:
             self._inspect_at = due
 
-    def _repair(self, damage: Damaged) -> None:
-        self._is_broken = True
+    def _schedule_repair(self, damage: Damaged) -> None:
+        """Mark the chain as broken, so that the next segment calls for a new base."""
+        self._is_chain_broken = True
         self._status.failed("base", ArchiveError(f"the archive needs a new base, because {damage}"))
         self._base_retry_at = self._clock() + self._repair_seconds
         self._repair_seconds = min(
@@ -479,11 +594,13 @@ class Archiver:
     # Hashes, for `etcdutl archive verify --restore`
 
     def _start_hash(self) -> None:
+        """Start hashing the database in the background, if it has changed and a hash is due."""
         member = self._member
         pause_seconds = member.backend.size_in_use_bytes / HASH_BYTES_PER_SECOND
         is_due = self._clock() >= self._hashed_at + pause_seconds
         if is_due and member.store.revision != self._hashed_revision:
-            self._hashed_at, self._hashed_revision = self._clock(), member.store.revision
+            self._hashed_at = self._clock()
+            self._hashed_revision = member.store.revision
             member.background.spawn(self._take_hash())
 
     async def _take_hash(self) -> None:

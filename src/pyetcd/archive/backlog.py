@@ -37,22 +37,29 @@ def _size(batch: AppliedEntries) -> int:
     return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
 
 
-def _newest(entries: list[bytes], bytes_max: int) -> list[bytes]:
+def _newest_that_fit(entries: list[bytes], bytes_max: int) -> list[bytes]:
     """Return the last entries that fit, and at least one."""
     sizes = list(accumulate(len(entry) + LENGTH_BYTES for entry in reversed(entries)))
-    return entries[-max(bisect_right(sizes, bytes_max), 1) :]
+    count = max(bisect_right(sizes, bytes_max), 1)
+    return entries[-count:]
 
 
 class Backlog:
-    """Begins with what raft's `log` still holds, which lets a restarted member continue its timeline."""
+    """The applied entries that are not archived yet, in batches.
+
+    It begins with what raft's `log` still holds, which lets a restarted member continue its timeline.
+    """
 
     def __init__(self, log: MemoryStorage, bytes_max: int) -> None:
         self.size_bytes = 0
         self._log = log
         self._bytes_max = bytes_max
         self._batches: deque[AppliedEntries] = deque()
-        self.recorded = self._noted_index = self._archived = self._start = log.first_index() - 1
-        self._noted: list[tuple[int, int, float, list[Entry], float]] = []
+        self._start = log.first_index() - 1
+        self.recorded = self._start
+        self._noted_index = self._start
+        self._archived = self._start
+        self._noted: list[tuple[int, int, float, list[Entry], float]] = []  # from `note`, for `record`
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
     def note(self, index: int, revision: int, unix: float, earliest: float | None = None) -> None:
@@ -62,29 +69,43 @@ class Backlog:
                 entries = self._log.entries(self._noted_index + 1, index + 1)
             except Compacted:
                 entries = []
-            self._noted.append((index, revision, unix, entries, unix if earliest is None else earliest))
+            if earliest is None:
+                earliest = unix
+            self._noted.append((index, revision, unix, entries, earliest))
             self._noted_index = index
 
     def record(self) -> None:
         """Turn the noted entries into batches. This is cheaper for many at once, while the code is cached."""
-        noted, self._noted = self._noted, []
+        noted = self._noted
+        self._noted = []
         for index, revision, unix, entries, earliest in noted:
             requests = [b"" if each.type else each.data for each in entries]
-            self._add(index, revision, int(unix * 1000), requests, int(earliest * 1000))
+            self._add(
+                index, revision, unix_ms=int(unix * 1000), entries=requests, earliest_ms=int(earliest * 1000)
+            )
             self.recorded = index
 
     def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes], earliest_ms: int) -> None:
+        """Append the entries up to `index` as one batch, and drop the oldest batches beyond the bound."""
         if not entries:  # a leader's snapshot has replaced them
             self._batches.clear()
-            self._trailing, self.size_bytes = [], 0
+            self._trailing = []
+            self.size_bytes = 0
         if self._trailing:
-            entries, self._trailing = self._trailing + entries, []
+            entries = self._trailing + entries
+            self._trailing = []
         while entries and not entries[-1]:
             self._trailing.append(entries.pop())
         if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
-            entries = _newest(entries, self._bytes_max * 3 // 4)
+            entries = _newest_that_fit(entries, self._bytes_max * 3 // 4)
         if entries:
-            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries, unix_ms - earliest_ms)
+            batch = batch_of(
+                entry=index - len(self._trailing),
+                revision=revision,
+                unix_ms=unix_ms,
+                entries=entries,
+                doubt_ms=unix_ms - earliest_ms,
+            )
             self._batches.append(batch)
             self.size_bytes += _size(batch)
             while self.size_bytes > self._bytes_max and len(self._batches) > 1:
@@ -118,7 +139,9 @@ class Backlog:
 
     def reaches(self, index: int) -> bool:
         """Return whether all entries that were applied after `index` are here."""
-        return (self._batches[0].previous if self._batches else self.recorded - len(self._trailing)) <= index
+        if self._batches:
+            return self._batches[0].previous <= index
+        return self.recorded - len(self._trailing) <= index
 
     def needs_log(self, index: int) -> bool:
         """Return whether a restart would need the entry at `index`, or an earlier one, to avoid a gap."""
@@ -144,7 +167,8 @@ class Backlog:
         for batch in reversed(self._batches):
             if batch.entry <= index:
                 return batch.end
-            if any(batch.entries_after(0)[: max(index - batch.previous, 0)]):
+            applied_count = max(index - batch.previous, 0)
+            if any(batch.entries_after(0)[:applied_count]):
                 return None  # the revision is known only at the end of a batch
         return archived
 
@@ -160,7 +184,8 @@ class Backlog:
         A segment ends where the clock was set back, so only its first batch can be older than `start`.
         """
         taken: list[AppliedEntries] = []
-        size, latest_ms = 0, start.unix_ms
+        size = 0
+        latest_ms = start.unix_ms
         for batch in self._batches:
             if batch.entry <= start.entry:
                 continue
@@ -168,16 +193,28 @@ class Backlog:
                 break
             if not taken:  # another member's segment may end within this batch
                 rest = batch.entries_after(start.entry)
-                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, rest, batch.doubt_ms)
+                batch = batch_of(
+                    entry=batch.entry,
+                    revision=batch.revision,
+                    unix_ms=batch.unix_ms,
+                    entries=rest,
+                    doubt_ms=batch.doubt_ms,
+                )
             if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
                 doubt_ms = latest_ms - batch.earliest_ms
                 batch = AppliedEntries(
-                    batch.entry, batch.revision, latest_ms, batch.lengths, batch.data, doubt_ms
+                    entry=batch.entry,
+                    revision=batch.revision,
+                    unix_ms=latest_ms,
+                    lengths=batch.lengths,
+                    data=batch.data,
+                    doubt_ms=doubt_ms,
                 )
             if taken and batch.unix_ms < latest_ms:
                 break
             taken.append(batch)
-            size, latest_ms = size + _size(batch), batch.unix_ms
+            size += _size(batch)
+            latest_ms = batch.unix_ms
         return taken
 
 
@@ -192,12 +229,14 @@ class Recorder:
         self._recorded_at = 0.0
 
     def applied(self, index: int, revision: int) -> None:
+        """Note that the entries up to `index` have been applied, and have led to `revision`."""
         now = self._unix_seconds()
         self._backlog.note(index, revision, now)
-        self._record(now)
+        self._record_if_due(now)
 
-    def _record(self, now: float) -> None:
-        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
+    def _record_if_due(self, now: float) -> None:
+        is_recent = 0 <= now - self._recorded_at < RECORD_SECONDS
+        if not is_recent or not self.wake_at_bytes:
             self._recorded_at = now
             self._backlog.record()
             if self._backlog.size_bytes > self.wake_at_bytes:
@@ -205,7 +244,7 @@ class Recorder:
 
 
 class ProvingRecorder(Recorder):
-    """Also notes the earliest time at which each change may have been acknowledged."""
+    """A recorder that also notes the earliest time at which each change may have been acknowledged."""
 
     def __init__(
         self,
@@ -223,52 +262,76 @@ class ProvingRecorder(Recorder):
         self._applied_index = 0
         self._current_at = 0.0  # the backlog has every write that was acknowledged before this
         self._term = node.term
-        self._unrivalled_at = 0.0  # no later term had a leader before this
+        self._term_confirmed_at = 0.0  # no later term had a leader before this
         self._turns: deque[tuple[int, int, float]] = deque()  # as leader: commit index, last index, time
 
     def begin_turn(self) -> None:
-        node, turns = self._node, self._turns
+        """On a leader, note the time together with the commit index and the log's last index."""
+        node = self._node
+        turns = self._turns
         # Until its first commit, a leader does not know what its predecessors have acknowledged.
         if node.is_leader and self._state.position.term == node.term:
-            self._notice_term()
-            now, committed = self._unix_seconds(), node.committed_index
-            if turns and turns[-1][0] == committed:
-                turns.pop()
+            self._check_term()
+            now = self._unix_seconds()
+            committed = node.committed_index
+            if turns:
+                previously_committed, _, _ = turns[-1]
+                if previously_committed == committed:
+                    turns.pop()
             turns.append((committed, node.last_index, now))
             if self._reads.are_current:
-                self._unrivalled_at = now
+                self._term_confirmed_at = now
 
     def confirm(self, begun: float) -> None:
-        """The backlog has all that a linearizable read, which was `begun` at a time, had to see."""
-        self._notice_term()
+        """Note a linearizable read that began at `begun`. The backlog must have all that it had to see."""
+        self._check_term()
         self._current_at = begun
         if not self._reads.are_current:
-            self._unrivalled_at = begun
+            self._term_confirmed_at = begun
 
     def drop_unproven_times(self) -> None:
-        """Call this before batches are stored."""
-        self._backlog.doubt_since(self._unrivalled_at)
+        """Put in doubt the times that no read has confirmed. Call this before batches are stored."""
+        self._backlog.doubt_since(self._term_confirmed_at)
 
-    def _notice_term(self) -> None:
+    def _check_term(self) -> None:
+        """After a change of term, forget the times that relied on the former leadership."""
         if self._term != self._node.term:
             self._term = self._node.term
             self._turns.clear()
             self.drop_unproven_times()
 
     def applied(self, index: int, revision: int) -> None:
-        self._notice_term()
-        now, turns = self._unix_seconds(), self._turns
-        while len(turns) > 1 and turns[1][0] <= self._applied_index:
-            turns.popleft()
-        earliest, requested = self._current_at, now
-        if turns and turns[0][0] <= self._applied_index:
-            earliest = turns[0][2]
-        for _, last_index, begun in turns:
-            if last_index >= index:
-                requested = begun
-                break
+        """Note the entries up to `index`, with the two times that the module's docstring explains."""
+        self._check_term()
+        now = self._unix_seconds()
+        self._drop_outdated_turns()
+        earliest = self._unacknowledged_at()
+        requested = self._requested_by(index, now)
         if earliest > requested:  # the clock was set back
             earliest = 0.0
         self._backlog.note(index, revision, requested, earliest)
         self._applied_index = index
-        self._record(now)
+        self._record_if_due(now)
+
+    def _drop_outdated_turns(self) -> None:
+        """Of the turns that began before the next entries were committed, keep only the last."""
+        while len(self._turns) > 1:
+            committed, _, _ = self._turns[1]
+            if committed > self._applied_index:
+                return
+            self._turns.popleft()
+
+    def _unacknowledged_at(self) -> float:
+        """Return a time at which the next entries had not been acknowledged yet."""
+        if self._turns:
+            committed, _, begun = self._turns[0]
+            if committed <= self._applied_index:
+                return begun
+        return self._current_at
+
+    def _requested_by(self, index: int, now: float) -> float:
+        """Return the first time at which the entry at `index` is known to have been in the log."""
+        for _, last_index, begun in self._turns:
+            if last_index >= index:
+                return begun
+        return now

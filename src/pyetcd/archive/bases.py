@@ -48,23 +48,24 @@ class BaseCopy:
 
     async def upload(self, moment: Moment) -> Base:
         """Store the parts, and return the description that completes the base."""
-        config, tip = self._member.config, self._tip
+        config = self._member.config
+        tip = self._tip
         base = Base(
-            tip.timeline.base_name(tip.segment.number, self._member.id, moment.unix_ms),
-            tip.segment.origin,
-            tip.segment.number,
-            moment,
-            self._pinned.size,
-            config.heartbeat_interval_ms,
-            config.election_timeout_ms,
-            config.feature("LeaseCheckpointPersist"),
-            config.archive.retention_seconds,
+            name=tip.timeline.base_name(tip.segment.number, self._member.id, moment.unix_ms),
+            origin=tip.segment.origin,
+            segment=tip.segment.number,
+            moment=moment,
+            size=self._pinned.size,
+            heartbeat_ms=config.heartbeat_interval_ms,
+            election_ms=config.election_timeout_ms,
+            persists_checkpoints=config.feature("LeaseCheckpointPersist"),
+            retention_seconds=config.archive.retention_seconds,
         )
         for offset, name in zip(range(0, base.size, PART_BYTES), part_names(base), strict=True):
             data = await in_thread(self._executor, partial(self._pinned.read, offset, PART_BYTES))
             writing = aside(tip.timeline.write_part, name, data)
             is_last = offset + PART_BYTES >= base.size
-            gives_up = not is_last and not await self._has_room_during(writing)
+            gives_up = not is_last and not await self._stays_below_quota(writing)
             if is_last or gives_up:
                 self.close()
             try:
@@ -78,7 +79,8 @@ class BaseCopy:
                 )
         return base
 
-    async def _has_room_during(self, writing: asyncio.Future[None]) -> bool:
+    async def _stays_below_quota(self, writing: asyncio.Future[None]) -> bool:
+        """Watch the database during a write. Return False as soon as the pinned pages endanger its quota."""
         quota = self._member.config.quota_limit_bytes
         while quota is not None and not writing.done():
             await asyncio.wait([writing], timeout=GROWTH_CHECK_SECONDS)

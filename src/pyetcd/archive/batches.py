@@ -47,16 +47,26 @@ class AppliedEntries:
         return self.unix_ms - self.earliest_ms
 
     def entries_after(self, index: int) -> list[bytes]:
+        """Return the data of this batch's entries after `index`."""
         lengths = struct.unpack(f"<{self.entry - self.previous}I", self.lengths)
-        offsets = list(accumulate(lengths, initial=0))[max(index - self.previous, 0) :]
-        return [self.data[start:end] for start, end in pairwise(offsets)]
+        offsets = list(accumulate(lengths, initial=0))
+        skipped = max(index - self.previous, 0)
+        return [self.data[start:end] for start, end in pairwise(offsets[skipped:])]
 
 
 def batch_of(
     entry: int, revision: int, unix_ms: int, entries: list[bytes], doubt_ms: int = 0
 ) -> AppliedEntries:
+    """Pack entries into a batch. `entry` is the index of the last."""
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
-    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries), doubt_ms)
+    return AppliedEntries(
+        entry=entry,
+        revision=revision,
+        unix_ms=unix_ms,
+        lengths=lengths,
+        data=b"".join(entries),
+        doubt_ms=doubt_ms,
+    )
 
 
 def fingerprint_of(entry: bytes) -> str:

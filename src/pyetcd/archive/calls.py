@@ -30,5 +30,8 @@ def start_thread(work: Callable[[], Result]) -> Future[Result]:
 
 
 def aside(work: Callable[..., Result], *arguments: object) -> asyncio.Future[Result]:
-    """Start a blocking call. There is no timeout, because retries against a hung store would pile up."""
+    """Start a blocking call in a thread of its own.
+
+    There is no timeout, because retries against a hung store would pile up.
+    """
     return asyncio.wrap_future(start_thread(lambda: work(*arguments)))

@@ -45,7 +45,11 @@ class Window(NamedTuple):
 
     @property
     def end(self) -> Moment:
-        return max([self.start, *(run.end for run in self.runs)][::-1], key=lambda moment: moment.entry)
+        end = self.start
+        for run in self.runs:
+            if run.end.entry >= end.entry:
+                end = run.end
+        return end
 
 
 class RestorePoint(NamedTuple):
@@ -93,8 +97,12 @@ class Catalog:
         return self.log_sizes[self.timeline.segment_name(number)]
 
     def origin(self) -> Origin:
+        """Return how the timeline began, according to its last sound segment."""
         runs = self.runs()
-        return Origin.parse(self.header(runs[-1].numbers[-1]).origin if runs else "")
+        if not runs:
+            return Origin.parse("")
+        last = self.header(runs[-1].numbers[-1])
+        return Origin.parse(last.origin)
 
     @contextmanager
     def noting_damage(self, what: Base | int) -> Iterator[None]:
@@ -125,18 +133,21 @@ class Catalog:
             yield from self.timeline.database(base)
 
     def is_sound(self, base: Base) -> bool:
+        """Read a base in full, and return whether it is undamaged."""
         try:
             return sum(map(len, self.database(base))) == base.size
         except Damaged:
             return False
 
     def runs(self) -> list[Run]:
+        """Return the runs in log order. The search starts again whenever it meets a damaged segment."""
         while self._known_runs is None:
             with suppress(Damaged):
-                self._known_runs = list(self._runs())
+                self._known_runs = list(self._find_runs())
         return list(self._known_runs)
 
-    def _runs(self) -> Iterator[Run]:
+    def _find_runs(self) -> Iterator[Run]:
+        # Consecutive numbers have the same distance from their positions in the list.
         for _, group in groupby(enumerate(self.numbers), lambda pair: pair[1] - pair[0]):
             numbers = [number for _, number in group]
             while numbers:
@@ -221,27 +232,47 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
     if not windows:
         raise ArchiveError("the archive has no complete base, so nothing can be restored")
     if revision is not None:
-        wanted = f"revision {revision}"
-        holding = [each for each in windows if each.start.revision <= revision <= each.end.revision]
-        targets = [RestorePoint(each, each.end.entry, revision) for each in _last_of_each_timeline(holding)]
-        if not targets:
-            raise _refusal(windows, wanted, lambda moment: moment.revision - revision)
-    elif unix_ms is not None:
-        wanted = shown(unix_ms)
-        _refuse_between_runs(windows, unix_ms)  # even if a clock that was set back has passed it again
-        targets = [target for window in windows for target in _at_time(window, unix_ms)]
-        if not targets:
-            raise _refusal(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
-    else:
-        wanted = "a newest state"
-        targets = [RestorePoint(each, *each.end[:2]) for each in _last_of_each_timeline(windows)]
-        for target in targets:
-            if target.window.catalog.may_go_beyond(target.window):
-                newest = described(target.window.end)
-                raise ArchiveError(f"the archive's end cannot be restored; the nearest moment is {newest}")
-        _refuse_later_changes(catalogs, windows)
+        return _find_revision(windows, revision)
+    if unix_ms is not None:
+        return _find_time(windows, unix_ms)
+    return _find_newest(catalogs, windows)
+
+
+def _find_revision(windows: Sequence[Window], revision: int) -> RestorePoint:
+    wanted = f"revision {revision}"
+    holding = [each for each in windows if each.start.revision <= revision <= each.end.revision]
+    targets = [RestorePoint(each, each.end.entry, revision) for each in _last_of_each_timeline(holding)]
+    if not targets:
+        raise _out_of_range_error(windows, wanted, lambda moment: moment.revision - revision)
+    return _only_target(targets, wanted)
+
+
+def _find_time(windows: Sequence[Window], unix_ms: int) -> RestorePoint:
+    wanted = shown(unix_ms)
+    _refuse_between_runs(windows, unix_ms)  # even if a clock that was set back has passed it again
+    targets = [target for window in windows for target in _at_time(window, unix_ms)]
+    if not targets:
+        raise _out_of_range_error(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
+    target = _only_target(targets, wanted)
+    _refuse_doubt(target, unix_ms)
+    return target
+
+
+def _find_newest(catalogs: Sequence[Catalog], windows: Sequence[Window]) -> RestorePoint:
+    targets = []
+    for window in _last_of_each_timeline(windows):
+        if window.catalog.may_go_beyond(window):
+            newest = described(window.end)
+            raise ArchiveError(f"the archive's end cannot be restored; the nearest moment is {newest}")
+        targets.append(RestorePoint(window, window.end.entry, window.end.revision))
+    _refuse_later_changes(catalogs, windows)
+    return _only_target(targets, "a newest state")
+
+
+def _only_target(targets: Sequence[RestorePoint], wanted: str) -> RestorePoint:
+    """Return the one target. If there are several, raise an ArchiveError that says how to choose."""
     if len({target.window.catalog for target in targets}) > 1:
-        listed = _listed([target.window for target in targets])
+        listed = _format_windows([target.window for target in targets])
         raise ArchiveError(f"several timelines have {wanted}; choose one with --timeline:{listed}")
     if len(targets) > 1:
         revisions = " and ".join(str(target.revision) for target in targets)
@@ -249,19 +280,20 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
             f"a clock was set back, so {wanted} occurred more than once, at revisions {revisions}; "
             "choose one with --to-revision"
         )
-    if revision is None and unix_ms is not None:
-        _refuse_doubt(targets[0], unix_ms)
     return targets[0]
 
 
 def _refuse_later_changes(catalogs: Sequence[Catalog], windows: Sequence[Window]) -> None:
-    """A timeline that has lost its bases must not make an older one's end pass for the newest state."""
+    """Raise ArchiveError if the newest changes are in a timeline that has lost its bases.
+
+    Otherwise the end of an older timeline would pass for the newest state.
+    """
     end_ms = max(window.end.unix_ms for window in windows)
     for catalog in set(catalogs).difference(window.catalog for window in windows):
         if any(run.end.unix_ms > end_ms and run.end.revision > run.start.revision for run in catalog.runs()):
             raise ArchiveError(
                 f"timeline {catalog.timeline.name} has the newest changes, but no complete base; "
-                f"choose an older one with --timeline:{_listed(windows)}"
+                f"choose an older one with --timeline:{_format_windows(windows)}"
             )
 
 
@@ -272,29 +304,49 @@ def _last_of_each_timeline(windows: Sequence[Window]) -> list[Window]:
 def _at_time(window: Window, unix_ms: int) -> list[RestorePoint]:
     """Return the states that were current at a time. There are several if a clock passed it repeatedly."""
     catalog = window.catalog
-    moments = [window.start] if unix_ms == window.start.unix_ms else []
-    previous, last_number = window.start, window.bases[0].segment
+    moments = []
+    if unix_ms == window.start.unix_ms:
+        moments.append(window.start)
+    previous = window.start
+    last_number = window.bases[0].segment
     for run in window.runs:
         if previous.unix_ms < unix_ms < run.start.unix_ms:
             if catalog.header(run.numbers[0]).run <= last_number:  # the lost segments in between were empty
                 moments.append(previous)
         elif run.start.unix_ms <= unix_ms <= run.end.unix_ms:
-            count = bisect_left(run.numbers, unix_ms + 1, key=lambda at: catalog.header(at).start.unix_ms)
-            segment, batches = catalog.segment(run.numbers[count - 1])
-            passed = [batch.end for batch in batches if batch.end.unix_ms <= unix_ms]
+            moment = _last_moment_until(catalog, run, unix_ms)
             if run is not window.runs[0]:
-                moments.append(max([segment.start, *passed]))
+                moments.append(moment)
             elif unix_ms >= window.start.unix_ms:
-                moments = [max([window.start, segment.start, *passed])]
-        previous, last_number = run.end, run.numbers[-1]
-    states = sorted({moment[:2] for moment in moments if moment.entry >= window.start.entry})
-    return [RestorePoint(window, *state) for state in states]
+                moments = [max(window.start, moment)]
+        previous = run.end
+        last_number = run.numbers[-1]
+    states = {(moment.entry, moment.revision) for moment in moments if moment.entry >= window.start.entry}
+    return [RestorePoint(window, entry, revision) for entry, revision in sorted(states)]
 
 
-def _refuse_doubt(target: RestorePoint, unix_ms: int) -> None:
-    """Refuse a time before which a write after the target may have been acknowledged."""
+def _last_moment_until(catalog: Catalog, run: Run, unix_ms: int) -> Moment:
+    """Return a run's last moment at or before a time, which must lie within the run."""
+    count = bisect_left(run.numbers, unix_ms + 1, key=lambda number: catalog.header(number).start.unix_ms)
+    segment, batches = catalog.segment(run.numbers[count - 1])
+    passed = [batch.end for batch in batches if batch.end.unix_ms <= unix_ms]
+    return max([segment.start, *passed])
+
+
+class _Doubt(NamedTuple):
+    """What the archive knows about the writes around a time."""
+
+    before: Moment  # the last moment without a write that was requested after the time
+    after: Moment | None  # the end of the later writes that may have been acknowledged before it
+    is_open: bool  # the segments end before anything rules out more such writes
+
+
+def _doubt_around(target: RestorePoint, unix_ms: int) -> _Doubt:
+    """Read on from a time until the segments prove that no further write was acknowledged before it."""
     window = target.window
-    before, after, is_open = window.start, None, False
+    before = window.start
+    after = None
+    is_open = False
     for segment, batches in _segments_from(window, unix_ms):
         if segment.start.entry <= target.entry and segment.start.unix_ms <= unix_ms:
             before = max(before, segment.start)
@@ -307,10 +359,17 @@ def _refuse_doubt(target: RestorePoint, unix_ms: int) -> None:
             elif has_writes(batch):
                 after = batch.end
         # Only a linearizable read moves a segment's end beyond its last batch.
-        is_confirmed = segment.end.unix_ms > (batches[-1] if batches else segment.start).unix_ms
+        last_ms = batches[-1].unix_ms if batches else segment.start.unix_ms
+        is_confirmed = segment.end.unix_ms > last_ms
         if is_confirmed or any(batch.earliest_ms >= unix_ms for batch in batches):
-            is_open = False
-            break
+            return _Doubt(before, after, is_open=False)
+    return _Doubt(before, after, is_open)
+
+
+def _refuse_doubt(target: RestorePoint, unix_ms: int) -> None:
+    """Raise ArchiveError if a write after the target may have been acknowledged before a time."""
+    window = target.window
+    before, after, is_open = _doubt_around(target, unix_ms)
     if is_open:
         later = (each.start for each in window.catalog.windows() if each.start.entry > window.end.entry)
         after = next(later, window.end)
@@ -342,7 +401,10 @@ def _segments_from(window: Window, unix_ms: int) -> Iterator[tuple[SegmentHeader
 
 
 def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
-    """Earlier releases began a run where they had lost the times of entries."""
+    """Raise ArchiveError if a time lies between two runs of a window.
+
+    Earlier releases began a run where they had lost the times of entries.
+    """
     for window in windows:
         timed = [run for run in window.runs[:-1] if run.start.unix_ms <= run.end.unix_ms]
         for before, after in pairwise(timed + window.runs[-1:]):
@@ -359,16 +421,19 @@ def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
                 )
 
 
-def _refusal(windows: Sequence[Window], wanted: str, distance: Callable[[Moment], int]) -> ArchiveError:
+def _out_of_range_error(
+    windows: Sequence[Window], wanted: str, distance: Callable[[Moment], int]
+) -> ArchiveError:
+    """Build the error for a moment that no window has. `distance` is negative for moments before it."""
     before = [window.end for window in windows if distance(window.end) < 0]
     after = [window.start for window in windows if distance(window.start) > 0]
     if before and after:
         nearest = f"{described(max(before, key=distance))} and {described(min(after, key=distance))}"
         return ArchiveError(f"{wanted} lies in a gap of the archive; the nearest moments are {nearest}")
-    return ArchiveError(f"{wanted} is outside the archive's window:{_listed(windows)}")
+    return ArchiveError(f"{wanted} is outside the archive's window:{_format_windows(windows)}")
 
 
-def _listed(windows: Sequence[Window]) -> str:
+def _format_windows(windows: Sequence[Window]) -> str:
     return "".join(
         f"\n  {each.catalog.timeline.name}: from {described(each.start)} to {described(each.end)}"
         for each in windows

@@ -28,7 +28,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 Segment: TypeAlias = tuple[SegmentHeader, list[AppliedEntries]]
 Advance: TypeAlias = Callable[[int, int], None]
-"""Is told how many of how many stored bytes have been read or skipped."""
+"""A progress callback. It gets the stored bytes that have been read or skipped, and their total."""
 
 
 def read_ahead(
@@ -73,18 +73,24 @@ class Fetch:
         self._total_bytes = part_bytes + sum(self._unread.values())
 
     def database(self) -> Iterator[bytes]:
-        catalog, sizes = self._catalog, self._catalog.base_sizes
+        """Yield the base's database file in pieces."""
+        catalog = self._catalog
+        sizes = self._catalog.base_sizes
         for name, read in read_ahead(catalog.timeline.part, part_names(self._base), sizes.__getitem__):
             with catalog.noting_damage(self._base):
                 part = read.result()
             yield zlib.decompress(part)
-            self._passed(sizes[name])
+            self._report_progress(sizes[name])
 
     def segments(self) -> Iterator[Segment]:
+        """Yield the segments after the base, in log order."""
         for numbers in self._runs:
-            yield from self._read(numbers if self._with_empty else self._without_empty(numbers))
+            if self._with_empty:
+                yield from self._read(numbers)
+            else:
+                yield from self._read(self._without_empty(numbers))
 
-    def _passed(self, size: int) -> None:
+    def _report_progress(self, size: int) -> None:
         if size:
             self._done_bytes += size
             self._advance(self._done_bytes, self._total_bytes)
@@ -98,10 +104,12 @@ class Fetch:
         for number, read in read_ahead(segment, numbers, catalog.segment_bytes):
             with catalog.noting_damage(number):
                 found = read.result()
-            self._passed(self._unread.pop(number, 0))
+            self._report_progress(self._unread.pop(number, 0))
             yield found
 
     def _up_to(self, target: RestorePoint, numbers: range) -> range:
+        """Return the segment numbers up to the first segment that reaches the target."""
+
         def reaches_target(number: int) -> bool:
             end = self._catalog.header(number).end
             return end.entry >= target.entry or end.revision > target.revision
@@ -109,27 +117,34 @@ class Fetch:
         return numbers[: bisect_left(numbers, True, key=reaches_target) + 1]
 
     def _without_empty(self, numbers: range) -> list[int]:
-        """Large segments have entries. Halve each row of small ones until no entry can lie within it."""
-        found: list[int] = []
-        rows: list[Sequence[int]] = []
+        """Return the numbers of the segments that have entries. Large ones do, and need not be read."""
+        large: list[int] = []
+        small_spans: list[Sequence[int]] = []
         for is_small, group in groupby(numbers, lambda at: self._catalog.segment_bytes(at) <= HEAD_BYTES):
             if is_small:
-                rows.append(list(group))
+                small_spans.append(list(group))
             else:
-                found += group
+                large += group
+        return sorted(large + self._bisect_for_entries(small_spans))
+
+    def _bisect_for_entries(self, spans: list[Sequence[int]]) -> list[int]:
+        """Find the segments with entries, by halving each span until no entry can lie between its ends."""
+        found: list[int] = []
         headers: dict[int, SegmentHeader] = {}
-        while rows:
-            ends = {number for row in rows for number in (row[0], row[-1]) if number not in headers}
+        while spans:
+            ends = {number for span in spans for number in (span[0], span[-1]) if number not in headers}
             for header, batches in self._read(sorted(ends)):
                 headers[header.number] = header
                 if batches:
                     found.append(header.number)
                     self._probed[header.number] = header, batches
             halves: list[Sequence[int]] = []
-            for row in rows:
-                if len(row) > 2 and headers[row[0]].end.entry != headers[row[-1]].start.entry:
-                    halves += row[: len(row) // 2 + 1], row[len(row) // 2 :]
+            for span in spans:
+                if len(span) > 2 and headers[span[0]].end.entry != headers[span[-1]].start.entry:
+                    middle = len(span) // 2
+                    halves.append(span[: middle + 1])
+                    halves.append(span[middle:])
                 else:
-                    self._passed(sum(self._unread.pop(number, 0) for number in row))
-            rows = halves
-        return sorted(found)
+                    self._report_progress(sum(self._unread.pop(number, 0) for number in span))
+            spans = halves
+        return found

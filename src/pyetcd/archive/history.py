@@ -6,7 +6,7 @@ keys with it. So the archive is replayed, and the changes are read from the rebu
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import groupby
 from typing import NamedTuple
@@ -46,9 +46,10 @@ class History:
         self._prefix = prefix
         self._since_ms = since_ms
         self._show = show
-        self._passed: Moment | None = None  # nothing up to this moment is shown again
+        self._shown_until: Moment | None = None  # nothing up to this moment is shown again
 
     def run(self) -> None:
+        """Replay the timeline into a temporary database, and show its changes. Raises ArchiveError."""
         with scratch_database() as path:
             while True:
                 try:
@@ -61,38 +62,51 @@ class History:
         if not windows:
             raise ArchiveError("the archive has no complete base, so its changes cannot be listed")
         for window in windows:
-            if self._passed is None or window.end.entry > self._passed.entry:
-                self._follow(window, path)
+            if self._shown_until is None or window.end.entry > self._shown_until.entry:
+                self._replay_window(window, path)
         if self._catalog.may_go_beyond(windows[-1]):
             self._show(Gap(windows[-1].end, None))
 
-    def _follow(self, window: Window, path: str) -> None:
-        passed = self._passed
+    def _replay_window(self, window: Window, path: str) -> None:
+        """Show the gap before a window, and replay it from the last base that skips no wanted change."""
+        passed = self._shown_until
         if passed and passed.revision < window.start.revision and window.start.unix_ms >= self._since_ms:
             self._show(Gap(passed, window.start))
-            self._passed = window.start
+            self._shown_until = window.start
         if window.end.unix_ms >= self._since_ms:
             base = window.bases[0]
             for later in window.bases:
                 if later.moment.unix_ms < self._since_ms or (passed and later.moment.entry <= passed.entry):
                     base = later
             target = RestorePoint(window, window.end.entry, window.end.revision)
-            replay_from(base, target, path, partial(self._applied, base.moment))
-        self._passed = window.end
+            replay_from(base, target, path, partial(self._show_batch, base.moment))
+        self._shown_until = window.end
 
-    def _applied(self, base: Moment, backend: Backend, moment: Moment) -> None:
-        passed = max(base, self._passed or base)
+    def _show_batch(self, base: Moment, backend: Backend, moment: Moment) -> None:
+        """Show the revisions up to `moment` that are wanted and have not been shown."""
+        passed = max(base, self._shown_until or base)
         if moment.revision > passed.revision and moment.unix_ms >= self._since_ms:
             rows = backend.scan(schema.KEY, schema.revision_key(passed.revision + 1))
-            for revision, group in groupby(rows, lambda row: schema.parse_revision_key(row[0])[0]):
-                changes = Changes(revision, moment.unix_ms, [], [])
-                for position, record in group:
-                    key, (_, _, is_deleted) = (
-                        KeyValue.FromString(record).key,
-                        schema.parse_revision_key(position),
-                    )
-                    if key.startswith(self._prefix):
-                        (changes.deleted if is_deleted else changes.put).append(key)
-                if changes.put or changes.deleted:
-                    self._show(changes)
-        self._passed = max(passed, moment)
+            for revision, group in groupby(rows, _revision_of):
+                self._show_revision(revision, moment.unix_ms, group)
+        self._shown_until = max(passed, moment)
+
+    def _show_revision(self, revision: int, unix_ms: int, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        changes = Changes(revision, unix_ms, put=[], deleted=[])
+        for revision_key, record in rows:
+            key = KeyValue.FromString(record).key
+            _, _, is_tombstone = schema.parse_revision_key(revision_key)
+            if not key.startswith(self._prefix):
+                continue
+            if is_tombstone:
+                changes.deleted.append(key)
+            else:
+                changes.put.append(key)
+        if changes.put or changes.deleted:
+            self._show(changes)
+
+
+def _revision_of(row: tuple[bytes, bytes]) -> int:
+    revision_key, _ = row
+    revision, _, _ = schema.parse_revision_key(revision_key)
+    return revision

@@ -30,15 +30,17 @@ class Inspection:
         self._reads: Iterator[int] | None = None
 
     def concerns(self, segment: SegmentHeader) -> bool:
+        """Return whether a segment names the base whose chain is inspected here."""
         return (segment.origin, segment.base_ms) == (self._origin, self._base_ms)
 
     def step(self, tip: Tip) -> None:
         """Read the next objects. Raise Damaged if the chain is broken, or ArchiveError if the store fails."""
         if self._reads is None:
-            self._reads = self._pass(tip)
+            self._reads = self._read_chain(tip)
         else:  # a long pass must not delay the news that the base was deleted
             self._timeline.base(self._base_name)
-        reads, self._reads = self._reads, None  # an error ends the pass
+        reads = self._reads
+        self._reads = None  # an error ends the pass
         read_bytes = 0
         for count, size in enumerate(reads, 1):
             read_bytes += size
@@ -47,12 +49,14 @@ class Inspection:
                 return
         self.passes += 1
 
-    def _pass(self, tip: Tip) -> Iterator[int]:
-        """Yield the size of each object that was read."""
-        timeline, base = self._timeline, self._base()
+    def _read_chain(self, tip: Tip) -> Iterator[int]:
+        """Read the base and the segments up to `tip`, and yield the size of each object."""
+        timeline = self._timeline
+        base = self._read_base()
         for name in part_names(base):
             yield len(timeline.part(name))
-        reached, damage = base.moment.entry, None
+        reached = base.moment.entry
+        damage = None
         for number in range(base.segment + 1, tip.segment.number + 1):
             try:
                 segment, batches = timeline.segment(number)
@@ -63,12 +67,13 @@ class Inspection:
             if segment.origin != base.origin or segment.start.entry > reached:
                 name = timeline.segment_name(number)
                 raise damage or Damaged(f"{name} does not continue the segment before it")
-            reached, damage = max(reached, segment.end.entry), None
+            reached = max(reached, segment.end.entry)
+            damage = None
             yield sum(len(batch.data) for batch in batches)
         if damage and reached < tip.segment.end.entry:
             raise damage
 
-    def _base(self) -> Base:
+    def _read_base(self) -> Base:
         sizes = self._timeline.base_sizes()
         names = [name for name in sizes if name.endswith(f"-{self._base_ms}.base")]
         if not names:

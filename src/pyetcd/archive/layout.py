@@ -51,10 +51,18 @@ class Origin(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Origin:
-        if (match := _ORIGIN.fullmatch(text)) is None:
+        """Read the text that `str` gives. Any other text counts as a bare fingerprint."""
+        match = _ORIGIN.fullmatch(text)
+        if match is None:
             return cls(text, 0)
-        incarnation = Incarnation(int(match[3] or "0", 16), int(match[4] or "0", 16))
-        return cls(match[1], int(match[5]), match[6] or "", int(match[2] or 0), incarnation)
+        fingerprint, revision, origin, birth, unix_ms, restored_from = match.groups()
+        return cls(
+            fingerprint=fingerprint,
+            unix_ms=int(unix_ms),
+            restored_from=restored_from or "",
+            revision=int(revision or 0),
+            incarnation=Incarnation(int(origin or "0", 16), int(birth or "0", 16)),
+        )
 
 
 class SegmentHeader(NamedTuple):
@@ -103,11 +111,15 @@ class Timeline:
         return int(self.name.partition("-")[2])
 
     def _sizes(self, folder: str) -> dict[str, int]:
-        """Leave out foreign files, so that they are neither read nor removed."""
+        """Return the sizes of a folder's objects, by name.
+
+        Foreign files are left out, so that they are neither read nor removed.
+        """
         sizes = self.store.sizes(f"{self.name}/{folder}")
         return {name: size for name, size in sizes.items() if _OBJECT_NAME.search(name)}
 
     def log_sizes(self) -> dict[str, int]:
+        """Return the sizes of the log's objects, by name."""
         sizes = self._sizes("log")
         numbers = segment_numbers(sizes)
         if not numbers or numbers[-1] - numbers[0] < len(numbers):
@@ -125,6 +137,7 @@ class Timeline:
         return f"{self.name}/bases/{segment:012d}-{member_id:x}-{unix_ms}"
 
     def write_segment(self, segment: SegmentHeader, batches: Iterable[AppliedEntries]) -> None:
+        """Store a segment without its logins. Raise Taken if its number is in use."""
         parts: list[bytes] = []
         for each in map(without_logins, batches):
             if each.doubt_ms:
@@ -136,23 +149,14 @@ class Timeline:
 
     def header(self, number: int) -> SegmentHeader:
         name = self.segment_name(number)
-        return _segment(name, self._objects.read(name, with_body=False)[0])
+        header, _ = self._objects.read(name, with_body=False)
+        return _parse_segment_header(name, header)
 
     def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
         name = self.segment_name(number)
         header, body = self._objects.read(name)
-        batches, at = [], 0
-        earliest_ms: int | None = None
-        while at < len(body):
-            entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
-            middle = at + _BATCH.size + lengths_bytes
-            at = middle + data_bytes
-            lengths = body[middle - lengths_bytes : middle]
-            if entry:
-                doubt_ms = 0 if earliest_ms is None else unix_ms - earliest_ms
-                batches.append(AppliedEntries(entry, revision, unix_ms, lengths, body[middle:at], doubt_ms))
-            earliest_ms = None if entry else unix_ms
-        return _segment(name, header), batches
+        batches = _parse_batches(body)
+        return _parse_segment_header(name, header), batches
 
     def write_part(self, name: str, data: bytes) -> None:
         self._objects.create(name, b"", zlib.compress(data, 1))
@@ -161,7 +165,8 @@ class Timeline:
         self._objects.create(f"{base.name}.base", json.dumps(base._asdict()).encode())
 
     def base(self, name: str) -> Base:
-        base = Base(**_fields(name, self._objects.read(name)[0], Base))
+        header, _ = self._objects.read(name)
+        base = Base(**_fields(name, header, Base))
         return base._replace(moment=Moment(*base.moment[:3]))
 
     def complete_base(self, name: str, stored: Container[str]) -> Base:
@@ -174,7 +179,8 @@ class Timeline:
 
     def part(self, name: str) -> bytes:
         """Return a part of a base, still compressed."""
-        return self._objects.read(name)[1]
+        _, body = self._objects.read(name)
+        return body
 
     def database(self, base: Base) -> Iterator[bytes]:
         """Yield a base's database file in pieces."""
@@ -204,12 +210,33 @@ def part_names(base: Base) -> list[str]:
     return [f"{base.name}.{at // PART_BYTES:06d}.part" for at in range(0, base.size, PART_BYTES)]
 
 
-def _segment(name: str, header: bytes) -> SegmentHeader:
+def _parse_batches(body: bytes) -> list[AppliedEntries]:
+    batches = []
+    offset = 0
+    earliest_ms: int | None = None
+    while offset < len(body):
+        entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, offset)
+        lengths_start = offset + _BATCH.size
+        data_start = lengths_start + lengths_bytes
+        offset = data_start + data_bytes
+        if entry == 0:  # it only carries a time for the next batch
+            earliest_ms = unix_ms
+            continue
+        lengths = body[lengths_start:data_start]
+        data = body[data_start:offset]
+        doubt_ms = 0 if earliest_ms is None else unix_ms - earliest_ms
+        batches.append(AppliedEntries(entry, revision, unix_ms, lengths, data, doubt_ms))
+        earliest_ms = None
+    return batches
+
+
+def _parse_segment_header(name: str, header: bytes) -> SegmentHeader:
     read = SegmentHeader(**_fields(name, header, SegmentHeader))
     return read._replace(start=Moment(*read.start[:3]), end=Moment(*read.end[:3]), hash=tuple(read.hash[:3]))
 
 
 def _fields(name: str, header: bytes, kind: type[SegmentHeader | Base]) -> dict[str, Any]:
+    """Return the fields of `kind` from a JSON header. Raise Unreadable if one without a default is absent."""
     try:
         found = {**kind._field_defaults, **json.loads(header)}
         return {field: found[field] for field in kind._fields}

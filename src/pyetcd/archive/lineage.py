@@ -1,4 +1,4 @@
-"""Works out which of the timelines in a place belong to one cluster.
+"""Works out which of the timelines in an archive belong to one cluster.
 
 A timeline *retires* an older one that it continues, provided that this had ended when it began. It continues
 the timelines with its cluster ID, and the one that its cluster was restored from. Timelines that were written
@@ -22,18 +22,19 @@ def retired_by(
     heir: Catalog, timelines: Sequence[Timeline], catalog_of: Callable[[Timeline], Catalog] = Catalog
 ) -> list[Catalog]:
     """Return the timelines that `heir` has retired, also through others. Unrelated ones are not read."""
-    line, read = [heir], cache(catalog_of)
+    ancestry = [heir]
+    read = cache(catalog_of)
     others = [each for each in timelines if each.name != heir.timeline.name]
-    for later in line:
+    for later in ancestry:  # the list grows as predecessors are found
         origin = later.origin()
         earlier = [read(each) for each in others if _continues(later.timeline, origin, each)]
         ended = [each for each in earlier if _ended_before(each, later)]
         for each in ended:
-            if each in line:
+            if each in ancestry:
                 continue
             if each.timeline.name == origin.restored_from or not any(_overlap(each, one) for one in ended):
-                line.append(each)
-    return line[1:]
+                ancestry.append(each)
+    return ancestry[1:]
 
 
 def _continues(later: Timeline, origin: Origin, earlier: Timeline) -> bool:
@@ -54,9 +55,9 @@ def _overlap(one: Catalog, other: Catalog) -> bool:
 def clusters(catalogs: Sequence[Catalog]) -> dict[Catalog, list[Catalog]]:
     """Return each timeline that is not retired, with those that it has retired."""
     by_timeline = {catalog.timeline: catalog for catalog in catalogs}
-    lines = {each: retired_by(each, list(by_timeline), by_timeline.__getitem__) for each in catalogs}
-    retired = {catalog for line in lines.values() for catalog in line}
-    return {catalog: line for catalog, line in lines.items() if catalog not in retired}
+    ancestries = {each: retired_by(each, list(by_timeline), by_timeline.__getitem__) for each in catalogs}
+    retired = {catalog for ancestry in ancestries.values() for catalog in ancestry}
+    return {catalog: ancestry for catalog, ancestry in ancestries.items() if catalog not in retired}
 
 
 def holder_of(revision: int, own: Catalog, newest_revision: int, timelines: Sequence[Timeline]) -> Catalog:
@@ -67,35 +68,44 @@ def holder_of(revision: int, own: Catalog, newest_revision: int, timelines: Sequ
     """
     if _first_revision(own) <= revision <= newest_revision:
         return own
-    holders = [
-        each
-        for each in retired_by(own, timelines)
-        if (runs := each.runs()) and _first_revision(each) <= revision <= runs[-1].end.revision
-    ]
-    return holders[0] if len(holders) == 1 else own
+    holders = []
+    for catalog in retired_by(own, timelines):
+        runs = catalog.runs()
+        if runs and _first_revision(catalog) <= revision <= runs[-1].end.revision:
+            holders.append(catalog)
+    if len(holders) == 1:
+        return holders[0]
+    return own
 
 
 def _first_revision(catalog: Catalog) -> int:
     """Return the revision at which a timeline began, or 0. Earlier releases recorded it only in segment 1."""
     runs = catalog.runs()
-    return runs[0].start.revision if runs and runs[0].numbers[0] == 1 else catalog.origin().revision
+    if runs and runs[0].numbers[0] == 1:
+        return runs[0].start.revision
+    return catalog.origin().revision
 
 
 def left_out(own: Catalog, timelines: Sequence[Timeline], since_ms: int) -> list[Catalog]:
     """Return the other timelines that may have changes of the same cluster since a time."""
-    ours, parent = own.timeline, own.origin().restored_from
+    ours = own.timeline
+    parent = own.origin().restored_from
     related = [each for each in timelines if each.cluster_id == ours.cluster_id or each.name == parent]
     catalogs = [Catalog(each) for each in related if each.name != ours.name]
     return [each for each in catalogs if any(run.end.unix_ms >= since_ms for run in each.runs())]
 
 
 def require_one_cluster(catalogs: Sequence[Catalog]) -> None:
+    """Raise ArchiveError if more than one of the timelines is not retired."""
     if len(clusters(catalogs)) > 1:
         raise _several_clusters(catalogs)
 
 
 def require_one_at_a_time(catalogs: Sequence[Catalog]) -> None:
-    """This suffices for a restore. A restored cluster may have a new ID and no record of its origin."""
+    """Raise ArchiveError if two of the timelines were written at the same time.
+
+    This suffices for a restore. A restored cluster may have a new ID and no record of its origin.
+    """
     if any(_overlap(*pair) for pair in combinations(catalogs, 2)):
         raise _several_clusters(catalogs)
 

@@ -15,25 +15,36 @@ from pyetcd.proto.splice import Malformed, fields
 
 _TAG: Final = InternalRaftRequest(authenticate=InternalAuthenticateRequest()).SerializeToString()[:-1]
 _LOGIN: Final = InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER
-_OF_A_START: Final = {
+_STARTUP_KINDS: Final = {
     InternalRaftRequest.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER,
     InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER,
 }
 
 
 def without_logins(batch: AppliedEntries) -> AppliedEntries:
+    """Return the batch with an empty entry in place of each login."""
     if _TAG not in batch.data:
         return batch
-    entries = [b"" if _TAG in each and _kinds(each) == {_LOGIN} else each for each in batch.entries_after(0)]
-    return batch_of(batch.entry, batch.revision, batch.unix_ms, entries, batch.doubt_ms)
+    entries = batch.entries_after(0)
+    for position, entry in enumerate(entries):
+        if _TAG in entry and _kinds(entry) == {_LOGIN}:
+            entries[position] = b""
+    return batch_of(
+        entry=batch.entry,
+        revision=batch.revision,
+        unix_ms=batch.unix_ms,
+        entries=entries,
+        doubt_ms=batch.doubt_ms,
+    )
 
 
 def has_writes(batch: AppliedEntries) -> bool:
-    """Return False for a batch of nothing but logins, and the entries with which members start."""
-    return any(_kinds(each) - _OF_A_START - {_LOGIN} for each in batch.entries_after(0))
+    """Return whether a batch has more than logins and the entries with which members start."""
+    return any(_kinds(each) - _STARTUP_KINDS - {_LOGIN} for each in batch.entries_after(0))
 
 
 def _kinds(entry: bytes) -> set[int]:
+    """Return the field numbers of the requests in an entry, or {0} if it is malformed."""
     with suppress(Malformed):
         return {number for number, *_ in fields(entry)} - {InternalRaftRequest.HEADER_FIELD_NUMBER}
     return {0}

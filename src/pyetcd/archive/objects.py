@@ -47,18 +47,25 @@ def read_key(path: str) -> bytes:
         raise ArchiveError(f"cannot read the archive's key file {path}: {error.strerror}") from None
     if len(data) == KEY_BYTES:
         return data
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    encoding = "utf-16" if is_utf16 else "utf-8-sig"
     with suppress(ValueError):
-        text = "".join(data.decode("utf-16" if is_wide else "utf-8-sig").split())
-        key = bytes.fromhex(text) if len(text) == 2 * KEY_BYTES else base64.b64decode(text, validate=True)
+        text = "".join(data.decode(encoding).split())
+        if len(text) == 2 * KEY_BYTES:
+            key = bytes.fromhex(text)
+        else:
+            key = base64.b64decode(text, validate=True)
         if len(key) == KEY_BYTES:
             return key
     raise ArchiveError(f"{path} does not hold a 256-bit key; `openssl rand -hex 32` makes one")
 
 
 def open_objects(place: str, key_file: str = "", *, may_create: bool = False) -> Objects:
-    """Check the place's form and read the key. This does not access the store."""
-    return Objects(open_store(place, may_create=may_create), read_key(key_file) if key_file else b"")
+    """Return the objects at a location. This checks its form and reads the key, but accesses no store."""
+    store = open_store(place, may_create=may_create)
+    if key_file:
+        return Objects(store, read_key(key_file))
+    return Objects(store)
 
 
 def _checksum(*pieces: bytes) -> bytes:
@@ -69,7 +76,10 @@ def _checksum(*pieces: bytes) -> bytes:
 
 
 class Objects:
-    """Reads raise Damaged for damage, and Unreadable for a wrong key or an unknown version."""
+    """Writes and verifies the objects of a store.
+
+    Reads raise Damaged for damage, and Unreadable for a wrong key or an unknown version.
+    """
 
     def __init__(self, store: ObjectStore, key: bytes = b"") -> None:
         self.store = store
@@ -77,10 +87,15 @@ class Objects:
         self._key_id = hmac.digest(key, b"id", "sha256")[:8] if key else _NO_KEY
 
     def create(self, name: str, header: bytes, *body: bytes) -> None:
-        """`body` comes in pieces, because joining them would cost as much CPU as writing them."""
-        salt, added = os.urandom(16), _TAG_BYTES if self._key else _CRC_BYTES
-        lengths = len(header) + added, sum(map(len, body)) + added
-        preamble = _PREAMBLE.pack(MAGIC, VERSION, self._key_id, salt, *lengths)
+        """Store a new object. Raise Taken if its name exists.
+
+        `body` comes in pieces, because joining them would cost as much CPU as writing them.
+        """
+        salt = os.urandom(16)
+        trailer_bytes = _TAG_BYTES if self._key else _CRC_BYTES
+        header_bytes = len(header) + trailer_bytes
+        body_bytes = sum(map(len, body)) + trailer_bytes
+        preamble = _PREAMBLE.pack(MAGIC, VERSION, self._key_id, salt, header_bytes, body_bytes)
         context = preamble + name.encode()
         parts = [preamble, _checksum(preamble)]
         for nonce, pieces in ((_HEADER_NONCE, (header,)), (_BODY_NONCE, body)):
@@ -95,7 +110,8 @@ class Objects:
     def read(self, name: str, *, with_body: bool = True) -> tuple[bytes, bytes]:
         """Return the header and the body. Without `with_body`, only the body's length is checked."""
         data, size = self.store.read(name, None if with_body else HEAD_BYTES)
-        preamble, start = data[: _PREAMBLE.size], _PREAMBLE.size + _CRC_BYTES
+        preamble = data[: _PREAMBLE.size]
+        start = _PREAMBLE.size + _CRC_BYTES
         if len(data) < start:
             raise Damaged(f"{name} is incomplete: it has only {size} bytes")
         magic, version, key_id, salt, header_bytes, body_bytes = _PREAMBLE.unpack(preamble)
@@ -107,21 +123,28 @@ class Objects:
                 "so use the release that wrote it, or a later one"
             )
         self._check_key(name, key_id)
-        middle, end = start + header_bytes, start + header_bytes + body_bytes
-        if size != end:
-            raise Damaged(f"{name} is {'incomplete' if size < end else 'damaged'}: {size} bytes, not {end}")
+        body_start = start + header_bytes
+        end = body_start + body_bytes
+        if size < end:
+            raise Damaged(f"{name} is incomplete: {size} bytes, not {end}")
+        if size > end:
+            raise Damaged(f"{name} is damaged: {size} bytes, not {end}")
         context = preamble + name.encode()
 
-        def opened(nonce: bytes, block: bytes) -> bytes:
+        def unseal(nonce: bytes, block: bytes) -> bytes:
             if self._key:
                 with suppress(InvalidTag):
                     return AESGCM(self._key_for(salt)).decrypt(nonce, block, context)
-            elif block[-_CRC_BYTES:] == _checksum(context, plain := block[:-_CRC_BYTES]):
-                return plain
+            else:
+                plain = block[:-_CRC_BYTES]
+                if block[-_CRC_BYTES:] == _checksum(context, plain):
+                    return plain
             raise Damaged(f"{name} is damaged: its checksum does not match")
 
-        header = opened(_HEADER_NONCE, data[start:middle])
-        return header, opened(_BODY_NONCE, data[middle:]) if with_body else b""
+        header = unseal(_HEADER_NONCE, data[start:body_start])
+        if not with_body:
+            return header, b""
+        return header, unseal(_BODY_NONCE, data[body_start:])
 
     def _key_for(self, salt: bytes) -> bytes:
         return hmac.digest(self._key, salt, "sha256")

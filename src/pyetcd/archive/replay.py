@@ -70,13 +70,15 @@ class _Parts(NamedTuple):
 
 
 def _state(backend: Backend, base: Base, background: Callable[[Job[None]], None]) -> ReplicatedState:
+    """Build a member's state machine on a base's database, with the settings that the base records."""
     config = ServerConfig(
         heartbeat_interval_ms=base.heartbeat_ms,
         election_timeout_ms=base.election_ms,
         features=FeatureGates({"LeaseCheckpointPersist": base.persists_checkpoints}),
         compaction_sleep_interval_seconds=1e-6,
     )
-    chance, cluster = random.Random(0), Membership(backend, 0, 0)
+    chance = random.Random(0)
+    cluster = Membership(backend, 0, 0)
     cluster.load()
     # The archive holds no changes of membership, so the node is never used.
     node = Node(Config(id=1, election_ticks=10, heartbeat_ticks=1, storage=MemoryStorage(), random=chance))
@@ -107,10 +109,14 @@ class ArchiveReplay:
         self._wish = wish
 
     async def run(self, segments: Iterable[Segment] | None = None) -> None:
-        """Reach the target. The store may end one entry later, but that entry is never committed."""
-        base, wish = self._base, self._wish
+        """Apply the segments up to the target.
+
+        The store may end one entry later, but that entry is never committed.
+        """
+        base = self._base
+        wish = self._wish
         if segments is None:
-            segments = Fetch(self.target, base, _unwatched, with_empty=wish.compares_hashes).segments()
+            segments = Fetch(self.target, base, _ignore_progress, with_empty=wish.compares_hashes).segments()
         self.store.resume_compaction()
         self._check_revision(base.moment.revision)
         uncommitted_bytes = 0
@@ -127,24 +133,28 @@ class ArchiveReplay:
                 await self._commit()
                 uncommitted_bytes = 0
             if compares:
-                self._compare(*segment.hash)
+                self._compare_hash(*segment.hash)
         await self._commit()
 
     async def _apply_batch(self, batch: AppliedEntries) -> bool:
-        """Return False if the target lies before the batch's end."""
-        target, first = self.target, self.reached.entry + 1
+        """Apply a batch's new entries. Return False if the target lies before the batch's end."""
+        target = self.target
+        first = self.reached.entry + 1
         may_end = batch.end.revision > target.revision
         for index, data in enumerate(batch.entries_after(first - 1), first):
             if index > target.entry:
                 await self._commit()
                 return False
-            is_there = self.store.revision == target.revision
-            kind = kind_of(data) if is_there and self._wish.undoes_removals else 0
-            if kind in _REMOVALS or (is_there and may_end):
+            is_at_revision = self.store.revision == target.revision
+            kind = 0  # matters only where removals are undone
+            if is_at_revision and self._wish.undoes_removals:
+                kind = kind_of(data)
+            if kind in _REMOVALS or (is_at_revision and may_end):
                 await self._commit()  # only applying shows whether this entry goes too far
-            is_skipped = not data or kind == InternalRaftRequest.COMPACTION_FIELD_NUMBER
-            if not is_skipped and self._apply(index, data) and kind in _REMOVALS:
-                self.undone = _REMOVALS[kind], batch.end.unix_ms
+            if data and kind != InternalRaftRequest.COMPACTION_FIELD_NUMBER:
+                took_effect = self._apply(index, data)
+                if took_effect and kind in _REMOVALS:
+                    self.undone = (_REMOVALS[kind], batch.end.unix_ms)
             if self.undone or self.store.revision > target.revision:
                 self._backend.pause_commits()
                 return False
@@ -157,7 +167,7 @@ class ArchiveReplay:
         return True
 
     def _apply(self, index: int, data: bytes) -> bool:
-        """Return whether the entry took effect."""
+        """Apply one entry, and return whether it took effect."""
         with suppress(DecodeError, EtcdError, NoRequest):  # every member has refused this entry too
             outcome = self._state.apply(Entry(self._state.position.term, index, 0, data), decode(data))
             result = finish(outcome.steps) if isinstance(outcome, Unfinished) else outcome
@@ -167,6 +177,7 @@ class ArchiveReplay:
         return False
 
     async def _commit(self) -> None:
+        """Finish the background jobs and any compaction, then commit."""
         while self._jobs:
             finish(self._jobs.pop(0))
         await self.store.compacted()
@@ -179,7 +190,8 @@ class ArchiveReplay:
                 f"but the member had {expected}"
             )
 
-    def _compare(self, expected: int, compact_revision: int, revision: int) -> None:
+    def _compare_hash(self, expected: int, compact_revision: int, revision: int) -> None:
+        """Raise ArchiveError if a member's hash is comparable with the rebuilt database's, and differs."""
         with suppress(EtcdError):  # the revision was compacted before the segment's end, or lies after it
             found = finish(self.store.hash_kv(revision))
             if found.certain and found.compact_revision == compact_revision:
@@ -191,7 +203,7 @@ class ArchiveReplay:
                 self.compared.append(revision)
 
 
-def _unwatched(done_bytes: int, total_bytes: int) -> None:
+def _ignore_progress(done_bytes: int, total_bytes: int) -> None:
     """The `Advance` of a caller that shows no progress."""
 
 
@@ -200,13 +212,16 @@ def rebuild(
     wish: Wish,
     path: str,
     look: Callable[[ArchiveReplay], Result],
-    advance: Advance = _unwatched,
+    advance: Advance = _ignore_progress,
 ) -> Result:
     """Write the wished database to `path`, and return what `look` finds in it. Raises ArchiveError."""
     while True:
         target = find(catalogs, wish.revision, wish.unix_ms)
-        # A base with the wished revision may already have the removals.
-        base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
+        if wish.undoes_removals:
+            # A base with the wished revision may already have the removals.
+            base = target.base(target.revision - 1)
+        else:
+            base = target.base(target.revision)
         with suppress(Damaged), _database_errors(path):  # the catalog drops a damaged object
             return asyncio.run(_rebuild(base, target, wish, path, look, advance))
 
@@ -216,11 +231,21 @@ def replay_from(
 ) -> None:
     """Call `applied` after each batch between a base and the target. Raises Damaged and ArchiveError."""
     with _database_errors(path):
-        asyncio.run(_rebuild(base, target, Wish(applied=applied), path, lambda replay: None, _unwatched))
+        asyncio.run(
+            _rebuild(
+                base=base,
+                target=target,
+                wish=Wish(applied=applied),
+                path=path,
+                look=lambda replay: None,
+                advance=_ignore_progress,
+            )
+        )
 
 
 @contextmanager
 def _database_errors(path: str) -> Iterator[None]:
+    """Turn the failures of the database at `path` into ArchiveError."""
     try:
         yield
     except BrokenPipeError:  # of the caller's output
@@ -237,7 +262,9 @@ async def _rebuild(
     look: Callable[[ArchiveReplay], Result],
     advance: Advance,
 ) -> Result:
-    fetch, files = Fetch(target, base, advance, with_empty=wish.compares_hashes), OsFiles()
+    """Write a base to `path`, replay up to the target, sync the file, and return the result of `look`."""
+    fetch = Fetch(target, base, advance, with_empty=wish.compares_hashes)
+    files = OsFiles()
     fd = files.open(path, create=True, truncate=True)
     try:
         for data in fetch.database():
@@ -273,7 +300,7 @@ def read_range(
     *,
     key_file: str = "",
     timeline: str = "",
-    advance: Advance = _unwatched,
+    advance: Advance = _ignore_progress,
 ) -> list[bytes]:
     """Return a range's encoded KeyValue records as of `revision`, in key order. Raises ArchiveError."""
 

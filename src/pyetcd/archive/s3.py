@@ -32,7 +32,10 @@ _ENDPOINT: Final = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(
 
 
 def _variable(name: str) -> str:
-    """A value from a file often ends with a line break, on which the library panics."""
+    """Return an environment variable without the white space around it.
+
+    A value from a file often ends with a line break, on which the library panics.
+    """
     value = os.environ.get(name, "").strip()
     if not value.isprintable():
         raise ArchiveError(f"{name} contains a line break or another control character")
@@ -40,43 +43,56 @@ def _variable(name: str) -> str:
 
 
 def _settings(query: str) -> S3Config:
+    """Build the library's settings from an address's query and the environment. Raises ArchiveError."""
     options = dict(parse_qsl(query, keep_blank_values=True))
     # Buckets with Object Lock require a checksum. Not all servers can delete in bulk.
     config: S3Config = {"checksum_algorithm": "SHA256", "disable_bulk_delete": True}
     default_endpoint = _variable("AWS_ENDPOINT_URL_S3") or _variable("AWS_ENDPOINT_URL")
-    if endpoint := options.pop("endpoint", default_endpoint):
+    endpoint = options.pop("endpoint", default_endpoint)
+    if endpoint:
         if not _ENDPOINT.fullmatch(endpoint):
             raise ArchiveError("the S3 endpoint must have the form https://HOST[:PORT] or http://HOST[:PORT]")
         # The library prefers the second setting, and would take it from the environment.
-        config["endpoint"] = config["aws_endpoint_url_s3"] = endpoint
-    if region := options.pop("region", "") or _variable("AWS_REGION") or _variable("AWS_DEFAULT_REGION"):
+        config["endpoint"] = endpoint
+        config["aws_endpoint_url_s3"] = endpoint
+    region = options.pop("region", "") or _variable("AWS_REGION") or _variable("AWS_DEFAULT_REGION")
+    if region:
         if not re.fullmatch(r"[\w.-]+", region, re.ASCII):
             raise ArchiveError("an S3 region is a name such as eu-west-1")
         config["region"] = region
     credentials = options.pop("credentials", "")
     if options or credentials not in ("", "role"):
         raise ArchiveError("the options of an S3 place are endpoint=URL, region=NAME and credentials=role")
-    key, secret = _variable("AWS_ACCESS_KEY_ID"), _variable("AWS_SECRET_ACCESS_KEY")
+    _add_credentials(config, may_use_role=credentials == "role")
+    return config
+
+
+def _add_credentials(config: S3Config, *, may_use_role: bool) -> None:
+    """Add the keys from the environment. Raise ArchiveError if there are none, and no role may be used."""
+    key = _variable("AWS_ACCESS_KEY_ID")
+    secret = _variable("AWS_SECRET_ACCESS_KEY")
     if key and secret:  # the library prefers them to a role
-        config["access_key_id"], config["secret_access_key"] = key, secret
+        config["access_key_id"] = key
+        config["secret_access_key"] = secret
         if "AWS_SESSION_TOKEN" in os.environ:
             config["session_token"] = _variable("AWS_SESSION_TOKEN")
-    elif not credentials:
+    elif not may_use_role:
         raise ArchiveError(
             "an archive in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
             "or the option credentials=role"
         )
-    return config
 
 
 def _without_empty_token(config: S3Config) -> S3CredentialProvider | None:
-    """The library would send an empty token, and no setting hides the variable from it."""
+    """Return a provider of the bare keys if AWS_SESSION_TOKEN is set but empty, and otherwise None.
+
+    The library would send an empty token, and no setting hides the variable from it.
+    """
     if config.get("session_token") != "":
         return None
-    key, secret = config["access_key_id"], config["secret_access_key"]
     keys: S3Credential = {
-        "access_key_id": key,
-        "secret_access_key": secret,
+        "access_key_id": config["access_key_id"],
+        "secret_access_key": config["secret_access_key"],
         "token": None,
         "expires_at": None,
     }
@@ -86,18 +102,24 @@ def _without_empty_token(config: S3Config) -> S3CredentialProvider | None:
 def _client_options(config: S3Config) -> ClientConfig:
     is_plain = config.get("endpoint", "").startswith("http:")
     options: ClientConfig = {"allow_http": is_plain, "timeout": REQUEST_TIMEOUT}
+    bundle_path = os.environ.get("AWS_CA_BUNDLE")
     if is_plain and "access_key_id" in config:
         # No request uses TLS, but otherwise the library insists on the system's root certificates.
         options["allow_invalid_certificates"] = True
-    elif path := os.environ.get("AWS_CA_BUNDLE"):
-        try:
-            with open(path, "rb") as file:
-                options["root_certificate"] = bundle = file.read()
-        except OSError as error:
-            raise ArchiveError(f"cannot read AWS_CA_BUNDLE {path}: {error.strerror}") from None
-        if b"-----BEGIN CERTIFICATE-----" not in bundle:
-            raise ArchiveError(f"AWS_CA_BUNDLE {path} holds no certificate in PEM")
+    elif bundle_path:
+        options["root_certificate"] = _read_ca_bundle(bundle_path)
     return options
+
+
+def _read_ca_bundle(path: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            bundle = file.read()
+    except OSError as error:
+        raise ArchiveError(f"cannot read AWS_CA_BUNDLE {path}: {error.strerror}") from None
+    if b"-----BEGIN CERTIFICATE-----" not in bundle:
+        raise ArchiveError(f"AWS_CA_BUNDLE {path} holds no certificate in PEM")
+    return bundle
 
 
 class S3Bucket:
@@ -107,14 +129,15 @@ class S3Bucket:
         match = _PLACE.fullmatch(place)
         if match is None:
             raise ArchiveError("an S3 place must have the form s3://BUCKET/PREFIX, without credentials")
-        config = _settings(match[3] or "")
-        self._place = place.partition("?")[0].rstrip("/")
+        bucket, prefix, query = match.groups(default="")
+        config = _settings(query)
+        self._location = place.partition("?")[0].rstrip("/")
         self._overwrites: bool | None = None  # unknown before the first write
         self._server = f" at {config['endpoint']}" if "endpoint" in config else ""
         with self._access("open", ""):
             self._store = S3Store(
-                match[1],
-                prefix=(match[2] or "").strip("/") or None,
+                bucket,
+                prefix=prefix.strip("/") or None,
                 config=config,
                 client_options=_client_options(config),
                 credential_provider=_without_empty_token(config),
@@ -123,15 +146,17 @@ class S3Bucket:
 
     @contextmanager
     def _access(self, verb: str, name: str) -> Iterator[None]:
+        """Turn the library's errors into Missing, or into an ArchiveError that names the cause."""
         try:
             yield
         except (BaseError, OSError, ValueError) as error:
             reason = cause_of(error)
             if isinstance(error, FileNotFoundError) and reason != "NoSuchBucket":
                 raise Missing(f"{name} is missing") from None
-            raise ArchiveError(f"cannot {verb} {self._place}/{name}{self._server}: {reason}") from None
+            raise ArchiveError(f"cannot {verb} {self._location}/{name}{self._server}: {reason}") from None
 
     def create(self, name: str, parts: Sequence[bytes]) -> None:
+        """Store a new object. The first one is written twice, to see whether the server refuses that."""
         data = b"".join(parts)
         if not self._overwrites:
             self._put(name, data)
@@ -142,10 +167,13 @@ class S3Bucket:
             except Taken:
                 self._overwrites = False
         if self._overwrites:
-            raise ArchiveError(f"the server of {self._place} lacks conditional writes (If-None-Match)")
+            raise ArchiveError(f"the server of {self._location} lacks conditional writes (If-None-Match)")
 
     def _put(self, name: str, data: bytes) -> None:
-        """The library takes both 412 and 409 for "exists", but 409 means "not stored, try again"."""
+        """Write an object unless it exists, in which case raise Taken.
+
+        The library takes both 412 and 409 for "exists", but 409 means "not stored, try again".
+        """
         with self._access("write", name):
             for pause in (*CONFLICT_PAUSES_SECONDS, None):
                 try:

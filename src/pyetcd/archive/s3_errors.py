@@ -34,8 +34,10 @@ _CAUSES: Final = {
 
 
 def cause_of(error: Exception) -> str:
+    """Return a short cause of the error that is safe to publish."""
     text = str(error)
     for pattern, cause in _CAUSES.items():
-        if match := re.search(pattern, text):
+        match = re.search(pattern, text)
+        if match:
             return match.expand(cause)
     return re.sub(r"\?\S+", "", text.partition("\n")[0])

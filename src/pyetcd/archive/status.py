@@ -24,7 +24,10 @@ _log = logs.get("archive")
 
 
 class ArchiveStatus:
-    """Failures are kept by activity (log, base, expiry and so on), so one's success hides no other's."""
+    """Tracks the archive's progress and failures on one member.
+
+    Failures are kept by activity (log, base, expiry and so on), so one's success hides no other's.
+    """
 
     def __init__(
         self,
@@ -38,7 +41,7 @@ class ArchiveStatus:
         self._member = member
         self._config = member.config.archive
         place = self._config.place
-        self._place = place if "://" in place else os.path.abspath(place)
+        self._location = place if "://" in place else os.path.abspath(place)
         self._backlog = backlog
         self._clock = clock
         self._unix = unix
@@ -68,32 +71,50 @@ class ArchiveStatus:
             "gaps_total": ("Gaps after which this member resumed the archive.", lambda: self.gaps),
         }
         for name, (text, read) in families.items():
-            (registry.counter if name.endswith("_total") else registry.gauge)(f"pyetcd_archive_{name}", text)
-            registry.bind({f"pyetcd_archive_{name}": read})
+            metric = f"pyetcd_archive_{name}"
+            if name.endswith("_total"):
+                registry.counter(metric, text)
+            else:
+                registry.gauge(metric, text)
+            registry.bind({metric: read})
 
     def moved(self, tip: Tip | None) -> None:
+        """Record a new tip, or that the cluster has no timeline."""
         self._moved_at = self._clock()
-        base_ms = tip.segment.base_ms if tip else 0
+        if tip is None:
+            end = _NOTHING
+            base_ms = 0
+        else:
+            end = tip.segment.end
+            base_ms = tip.segment.base_ms
         if base_ms and base_ms != self._base_ms:  # whichever member has made it
             self.succeeded("base")
-        self._tip, self._end, self._base_ms = tip, tip.segment.end if tip else _NOTHING, base_ms
+        self._tip = tip
+        self._end = end
+        self._base_ms = base_ms
         if not self._is_writer():
             self._failing.pop("expiry", None)
             self._failing.pop("inspection", None)
 
     def inspected(self) -> None:
+        """Record that a step of reading back has succeeded."""
         self._was_inspected = True
         self.succeeded("inspection")
 
     def failed(self, activity: str, error: Exception) -> None:
-        is_foreseen = isinstance(error, ArchiveError)
+        """Count a failure, and log it unless the activity's last one was logged within a minute."""
         self._errors += 1
-        self._last_error = str(error) if is_foreseen else repr(error)
+        if isinstance(error, ArchiveError):
+            self._last_error = str(error)
+            unexpected = None
+        else:
+            self._last_error = repr(error)
+            unexpected = error
         self._last_error_ms = int(self._unix() * 1000)
         if activity not in self._failing or self._clock() >= self._failing[activity] + REPEAT_SECONDS:
             self._failing[activity] = self._clock()
             fields = {"activity": activity, "error": self._last_error}
-            _log.warn("failed to archive; will try again", fields, exc=None if is_foreseen else error)
+            _log.warn("failed to archive; will try again", fields, exc=unexpected)
 
     def succeeded(self, activity: str) -> None:
         if self._failing.pop(activity, None) is not None:
@@ -104,7 +125,7 @@ class ArchiveStatus:
             "member": f"{self._member.id:x}",
             "state": self._state(),
             "healthy": self._is_healthy(),
-            "place": self._place,
+            "place": self._location,
             "timeline": self._tip.timeline.name if self._tip else "",
             "writer": self._tip.segment.member if self._tip else "",
             "revision": self._end.revision,
@@ -127,7 +148,9 @@ class ArchiveStatus:
             return "stalled"
         if not self._base_ms or (self._is_writer() and not self._was_inspected):
             return "starting"
-        return "archiving" if self._is_writer() else "standby"
+        if self._is_writer():
+            return "archiving"
+        return "standby"
 
     def _is_healthy(self) -> bool:
         return self._state() in ("archiving", "standby")
@@ -139,7 +162,8 @@ class ArchiveStatus:
         return self._member.store.revision - self._end.revision
 
     def _behind_seconds(self) -> float:
-        return round(max(self._unix() - (self._end.unix_ms / 1000 or self._started), 0.0), 3)
+        archived_until = self._end.unix_ms / 1000 or self._started
+        return round(max(self._unix() - archived_until, 0.0), 3)
 
     def _next_base_ms(self) -> int:
         if not self._base_ms:

@@ -66,6 +66,7 @@ class Directory:
 
     @contextmanager
     def _access(self, verb: str, name: str) -> Iterator[str]:
+        """Check the root directory, yield a name's path, and turn OSError into ArchiveError."""
         path = os.path.join(self._root, name).rstrip("/")
         try:
             if self._may_create and not os.path.exists(self._root):
@@ -83,16 +84,17 @@ class Directory:
     def create(self, name: str, parts: Sequence[bytes]) -> None:
         with self._access("write", name) as path:
             folder = os.path.dirname(path)
-            self._make(folder)
+            self._make_folder(folder)
             try:
                 self._publish(path, parts)
             except FileExistsError:
                 raise Taken(f"{name} exists") from None
             self._files.fsync_dir(folder)
 
-    def _make(self, folder: str) -> None:
+    def _make_folder(self, folder: str) -> None:
+        """Create a folder and its parents below the root, durably."""
         if folder != self._root and not os.path.isdir(folder):
-            self._make(os.path.dirname(folder))
+            self._make_folder(os.path.dirname(folder))
             with suppress(FileExistsError):
                 self._files.mkdir(folder)
             self._files.fsync_dir(os.path.dirname(folder))
@@ -111,6 +113,7 @@ class Directory:
             os.unlink(temporary)
 
     def _write(self, path: str, parts: Sequence[bytes]) -> None:
+        """Create and sync a file. Remove it again if that fails."""
         fd = self._files.open(path, create=True, exclusive=True)
         try:
             self._files.pwritev(fd, parts, 0)

@@ -32,6 +32,7 @@ _OFFSET: Final = re.compile(r"(?:UTC|GMT)?([+-])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]
 
 
 def shown(unix_ms: int) -> str:
+    """Format a time as in RFC 3339, in UTC and with milliseconds."""
     return (_EPOCH + unix_ms * _MILLISECOND).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -52,7 +53,8 @@ def parse_time(text: str, now: float, *, begins_period: bool = False) -> tuple[i
             amounts = re.findall(_AMOUNT, text.lower())
             seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in amounts)
             return _unix_ms(datetime.fromtimestamp(now - seconds, UTC)), ""
-        if match := _ABSOLUTE.fullmatch(_with_numeric_date(text)):
+        match = _ABSOLUTE.fullmatch(_with_numeric_date(text))
+        if match:
             return _absolute(match, now)
         midnight = _at_midnight(text)
         if midnight and begins_period:
@@ -75,8 +77,10 @@ def _at_midnight(text: str) -> re.Match[str] | None:
 
 
 def _with_numeric_date(text: str) -> str:
+    """Rewrite a date with a month's name as YYYY-MM-DD, and drop a leading weekday."""
     for form in _NAMED_MONTHS:
-        if match := re.fullmatch(_WEEKDAY + form, text, re.IGNORECASE):
+        match = re.fullmatch(_WEEKDAY + form, text, re.IGNORECASE)
+        if match:
             day = datetime.strptime(f"{match['day']} {match['month'][:3]} {match['year']}", "%d %b %Y")
             return f"{day.date()} {match['time']}"
     return re.sub(f"^{_WEEKDAY}(?=\\d{{4}})", "", text, flags=re.IGNORECASE)  # systemd
@@ -87,30 +91,47 @@ def _unix_ms(moment: datetime) -> int:
 
 
 def _absolute(match: re.Match[str], now: float) -> tuple[int, str]:
+    """Convert a match of `_ABSOLUTE` to the result of `parse_time`."""
     zone = _zone(match["zone"], now)
     today = datetime.fromtimestamp(now, zone).date()
     word = (match["day"] or "today").lower().replace("/", "-")
-    day = {"today": today, "yesterday": today - timedelta(days=1)}.get(word) or date.fromisoformat(word)
+    if word == "today":
+        day = today
+    elif word == "yesterday":
+        day = today - timedelta(days=1)
+    else:
+        day = date.fromisoformat(word)
     hour = int(match["hour"])
     if match["half"]:
         if not 1 <= hour <= 12:
             raise ValueError("with am or pm, the hour must be in 1..12")
-        hour = hour % 12 + (12 if match["half"].lower() == "pm" else 0)
+        hour %= 12
+        if match["half"].lower() == "pm":
+            hour += 12
     moment = datetime.combine(day, time.fromisoformat(f"{hour:02d}{match['rest']}"), zone)
     if moment.timestamp() != moment.replace(fold=1).timestamp():
         raise ValueError("daylight saving time skips or repeats it, so it needs an offset")
-    return _unix_ms(moment), "" if zone else moment.astimezone().strftime("%Z (%z)")
+    if zone is None:
+        return _unix_ms(moment), moment.astimezone().strftime("%Z (%z)")
+    return _unix_ms(moment), ""
 
 
 def _zone(name: str, now: float) -> tzinfo | None:
-    """Return None for the local zone. Abbreviations are ambiguous, so only the local one is accepted."""
+    """Return the zone with a name or an offset, or None for the empty name. Raises ValueError.
+
+    Abbreviations are ambiguous, so only the local one is accepted.
+    """
     if not name:
         return None
     if name.upper() in ("Z", "UTC", "GMT"):
         return UTC
-    if match := _OFFSET.fullmatch(name.upper()):
-        offset = timedelta(hours=int(match[2]), minutes=int(match[3] or 0))
-        return timezone(offset if match[1] == "+" else -offset)
+    match = _OFFSET.fullmatch(name.upper())
+    if match:
+        sign, hours, minutes = match.groups(default="0")
+        offset = timedelta(hours=int(hours), minutes=int(minutes))
+        if sign == "-":
+            offset = -offset
+        return timezone(offset)
     local = datetime.fromtimestamp(now).astimezone()
     if name.upper() == local.tzname():
         return local.tzinfo

@@ -28,15 +28,19 @@ def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
     tips: list[Tip] = []
     serial = 0
     for timeline in reversed(timelines(objects)):
-        numbers = segment_numbers(timeline.log_sizes()) if timeline.cluster_id == cluster_id else []
+        if timeline.cluster_id != cluster_id:
+            continue
+        numbers = segment_numbers(timeline.log_sizes())
         if numbers:
             serial = max(serial, timeline.serial)
-        if tip := tip_among(timeline, numbers):
+        tip = tip_among(timeline, numbers)
+        if tip:
             tips.append(tip)
     return tips, Timeline(objects, timeline_name(cluster_id, serial + 1))
 
 
 def tip_among(timeline: Timeline, numbers: list[int]) -> Tip | None:
+    """Return the tip at the last sound one of these segments, or None if there is none."""
     for number in reversed(numbers):
         with suppress(Damaged):
             return Tip(timeline, timeline.header(number), numbers[-1] + 1)
@@ -44,7 +48,7 @@ def tip_among(timeline: Timeline, numbers: list[int]) -> Tip | None:
 
 
 def check_key(objects: Objects) -> None:
-    """Raise Unreadable unless every timeline in the place has the key of `objects`, or like them has none."""
+    """Raise Unreadable unless every timeline has the key of `objects`, or like them has none."""
     for timeline in timelines(objects):
         for sizes in (timeline.base_sizes, timeline.log_sizes):  # the first list is much shorter
             if any(_is_sound(objects, name) for name in sizes() if not name.endswith(".tmp")):
