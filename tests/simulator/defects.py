@@ -615,26 +615,34 @@ IMAGINED = (
     ),
     _defect(
         "the autopilot moves data aside before the removal",
-        ("autopilot/rejoining.py", "if not (is_awaited and self._has", "if not (self._has"),
+        (
+            "autopilot/rejoining.py",
+            "if refusal or decisions.successor(claimant, lists, has_data=True) is None:",
+            "if False:",
+        ),
         schedule="healing_waits_for_a_quorum",
     ),
     _defect(
         "the autopilot forgets that its member has begun to join",
-        ("autopilot/rejoining.py", "not is_noted or (", "not is_noted or claimant.lost_id or ("),
+        (
+            "autopilot/rejoining.py",
+            "if may_found and has_claim:",
+            "if may_found and has_claim and not claimant.lost_id:",
+        ),
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
     _defect(
         "the autopilot founds a cluster beside the one that it has seen",
         (
             "autopilot/rejoining.py",
-            "(not running and await pleas.are_empty(self._wire, silent))",
+            "not running and await pleas.are_empty(self._wire, silent)",
             "not running",
         ),
         schedule="a_majority_without_data_founds_nothing_until_its_marks_are_deleted",
     ),
     _defect(
         "the autopilot clears the alarm CORRUPT while members differ",
-        ("autopilot/alarms.py", "if why := await _disagreement(member):", 'if why := "":'),
+        ("autopilot/alarms.py", "why = await _disagreement(member)", 'why = ""'),
         schedule="the_alarm_corrupt_stays_while_no_majority_agrees",
     ),
     _defect(
@@ -698,15 +706,15 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
     ),
     _defect(
         "healing removes a member that cannot write",
-        ("autopilot/rejoining.py", "        datadir.check_reachable(files, place)\n", ""),
-        ("autopilot/rejoining.py", "            await self._commit(self._offer)\n", ""),
+        ("autopilot/rejoining.py", "        datadir.check_reachable(files, data_dir)\n", ""),
+        ("autopilot/rejoining.py", "            await self._commit(self._pending_claim)\n", ""),
         schedule="a_link_to_nowhere_costs_no_member",
     ),
     _defect(
         "healing undoes a restore",
         _ONE_INCARNATION,
         ("member/bootstrap/opening.py", "if identity.incarnation.origin == RESTORED and", "if False and"),
-        ("autopilot/decisions.py", "if theirs == own or not (", "if theirs or not ("),
+        ("autopilot/decisions.py", "if theirs == own or not", "if theirs or not"),
         schedule="a_rolling_restore_lasts",
     ),
     _defect(

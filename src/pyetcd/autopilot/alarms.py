@@ -1,6 +1,6 @@
 """The leader clears the alarms that have lost their reason, and that no other member would clear.
 
-Nothing is remembered between two looks, so the next leader goes on where this one has stopped.
+It keeps no state between two checks, so the next leader continues where this one has stopped.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ REST_FACTOR = 3  # hashing takes at most a quarter of the time
 
 
 async def clear_alarms(member: Member, logbook: Logbook) -> None:
+    """Clear outdated alarms whenever this member leads. Runs until it is cancelled."""
     clock = asyncio.get_running_loop().time
     while True:
         await asyncio.sleep(LOOK_SECONDS)
@@ -34,9 +35,10 @@ async def clear_alarms(member: Member, logbook: Logbook) -> None:
 
 
 async def _clear_no_space(member: Member, logbook: Logbook) -> None:
-    """A member clears its own alarm, unless it is down, removed, or left behind by a restore.
+    """Clear the NOSPACE alarms of disconnected members, if the leader's database is small enough.
 
-    One that comes back without room raises the alarm again.
+    A member normally clears its own alarm. It cannot if it is down, removed, or left behind by a restore. One
+    that comes back with a full database raises the alarm again.
     """
     quota = member.config.quota_limit_bytes
     has_room = quota is None or member.backend.size_bytes <= ROOM_SHARE * quota
@@ -47,12 +49,16 @@ async def _clear_no_space(member: Member, logbook: Logbook) -> None:
 
 
 async def _clear_corrupt(member: Member, logbook: Logbook) -> None:
-    """The alarm may name a sound member, if the leader that raised it was the one that differed."""
+    """Clear all CORRUPT alarms once every member holds the same data.
+
+    The alarm may name a sound member, if the leader that raised it was the one that differed.
+    """
     if not member.alarms.corrupt:
         return
     await member.current()
     alarms = member.alarms.active(CORRUPT)
-    if why := await _disagreement(member):
+    why = await _disagreement(member)
+    if why:
         logbook.note_lasting(Action.WAIT, f"keeping the alarm CORRUPT, because {why}")
         return
     for alarm in alarms:
@@ -63,10 +69,12 @@ async def _disagreement(member: Member) -> str:
     """Return why it is not certain that all members hold the same data, or an empty string if it is."""
     listed = member.cluster.list()
     ids = {each.id for each in listed if not each.is_learner or (each.client_urls and not each.is_shadow)}
-    if away := [id for id in sorted(ids) if not _is_connected(member, id)]:
+    away = [id for id in sorted(ids) if not _is_connected(member, id)]
+    if away:
         return f"member {away[0]:x} is away; start it, or remove it"
     holdings = await member.corruption.holdings_of(ids)
-    if others := [id for id in sorted(ids) if holdings.get(id) != holdings[member.id]]:
+    others = [id for id in sorted(ids) if holdings.get(id) != holdings[member.id]]
+    if others:
         return f"member {others[0]:x} does not report the leader's data"
     if len(set((await member.corruption.compaction_hashes()).values())) > 1:
         return "the members' compacted histories differed"

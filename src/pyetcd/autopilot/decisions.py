@@ -42,8 +42,14 @@ COMPACTING_LEVEL = 0.7  # from here on, old history is dropped
 CROWDED_LEVEL = 0.8  # recent history and half-empty pages too; if that is not enough, a filler may not grow
 THROTTLING_LEVEL = 0.85  # no key may be rewritten in quick succession
 FULL_LEVEL = 0.9  # hardly anything may grow
-NEWER_SHARE, FILLER_SHARE = 0.4, 0.6  # of the newest keys that take 40% of the bytes in use, a filler has 60%
-NEWEST_SHARE, GROWER_SHARE = 0.05, 0.2  # and of those that take 5%, it still has 20%
+
+# A filler is the prefix that fills the database. Of the newest keys that take 40% of the bytes in use, it has
+# 60%. Of the newest that take 5%, it still has 20%.
+NEWER_SHARE = 0.4
+FILLER_SHARE = 0.6
+NEWEST_SHARE = 0.05
+GROWER_SHARE = 0.2
+
 SMALL_BYTES = 1024  # a lock, a leader's record, or what a heartbeat adds to its object
 THROTTLED_BYTES = 64 << 10  # for each key and second
 KUBERNETES_VITALS = (b"/registry/leases/", b"/registry/masterleases/", b"compact_rev_key")
@@ -71,18 +77,23 @@ class Write(NamedTuple):
 
 def filler(samples: Sequence[Sample], used_bytes: int) -> bytes | None:
     """Return the longest prefix that takes a large share of the database, if it has grown lately."""
-    longest = max(_holders(samples, NEWER_SHARE * used_bytes, FILLER_SHARE), key=len, default=None)
-    return longest if longest in _holders(samples, NEWEST_SHARE * used_bytes, GROWER_SHARE) else None
+    longest = max(_dominant_prefixes(samples, NEWER_SHARE * used_bytes, FILLER_SHARE), key=len, default=None)
+    if longest in _dominant_prefixes(samples, NEWEST_SHARE * used_bytes, GROWER_SHARE):
+        return longest
+    return None
 
 
-def _holders(samples: Sequence[Sample], newest_bytes: float, share: float) -> list[bytes]:
+def _dominant_prefixes(samples: Sequence[Sample], newest_bytes: float, share: float) -> list[bytes]:
     """Return the prefixes that have this share of the newest keys, or none if all live keys take less."""
     sizes: Counter[bytes] = Counter()
     total = 0
-    for key, size, _ in sorted(samples, key=lambda sample: -sample.create_revision):
-        for boundary in _BOUNDARY.finditer(key, 1, min(len(key) - 1, _PREFIX_BYTES_MAX)):
-            sizes[key[: boundary.end()]] += size
-        if (total := total + size) >= newest_bytes:
+    for sample in sorted(samples, key=lambda sample: -sample.create_revision):
+        longest = min(len(sample.key) - 1, _PREFIX_BYTES_MAX)
+        for boundary in _BOUNDARY.finditer(sample.key, 1, longest):
+            prefix = sample.key[: boundary.end()]
+            sizes[prefix] += sample.size_bytes
+        total += sample.size_bytes
+        if total >= newest_bytes:
             return [prefix for prefix in sizes if sizes[prefix] >= share * total]
     return []
 
@@ -97,11 +108,13 @@ def refused_prefix(write: Write, level: float, fillers: Collection[bytes]) -> by
         if write.key.startswith(prefix) and prefix.startswith(vital):
             return prefix
     is_spared = vital or (is_small and (write.is_leased or fillers))
-    return None if level < FULL_LEVEL or is_spared else b""
+    if level < FULL_LEVEL or is_spared:
+        return None
+    return b""
 
 
 def is_throttled(level: float, written_bytes: int) -> bool:
-    """Whether a key that has got `written_bytes` in this second must wait for the compaction."""
+    """Return whether a key that has got `written_bytes` in this second must wait for the compaction."""
     return level >= THROTTLING_LEVEL and written_bytes >= THROTTLED_BYTES
 
 
@@ -112,7 +125,10 @@ NOBODY = "no member with data answers; start them, or check --initial-cluster an
 
 
 def own_lists(claimant: Claimant, lists: Sequence[ClusterInfo], founded: int = 0) -> list[ClusterInfo]:
-    """Return the lists of the claimant's cluster that have history. Its flags would found `founded`."""
+    """Return the member lists that belong to the claimant's cluster and have history.
+
+    `founded` is the ID of the cluster that the claimant's flags would found.
+    """
     running = [info for info in lists if info.has_history]
     if claimant.lost_id:
         return [info for info in running if info.id == claimant.cluster_id]
@@ -125,7 +141,10 @@ def doubt(claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
     if not any(info.has_history for info in lists):
         return NOBODY
     if not own_lists(claimant, lists):
-        own = f"its own is {claimant.cluster_id:x}" if claimant.lost_id else "they do not show its token"
+        if claimant.lost_id:
+            own = f"its own is {claimant.cluster_id:x}"
+        else:
+            own = "they do not show its token"
         return f"the peers are in cluster {ids[0]}, but {own}; check --initial-cluster and its token"
     if not claimant.lost_id and len(ids) > 1:
         return f"the peers are in different clusters ({', '.join(ids)}); correct --initial-cluster"
@@ -138,18 +157,29 @@ def conflict(data: Identity, lists: Sequence[ClusterInfo]) -> str:
         return "it was started with --force-new-cluster, but the members that it left behind still run"
     own = data.incarnation
     for info in lists:
-        theirs, listed = info.incarnation, info.member(data.member_id)
+        theirs = info.incarnation
+        listed = info.member(data.member_id)
         is_new_there = theirs.origin and listed is not None and not listed.client_urls
-        if theirs == own or not (own.is_restored or own.conflicts_with(theirs) or is_new_there):
+        may_have_diverged = own.is_restored or own.conflicts_with(theirs) or is_new_there
+        if theirs == own or not may_have_diverged:
             return ""
     return f"its cluster was {own.description}, and the running one was {theirs.description}"
 
 
 def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: Identity | None) -> dict[str, ClusterInfo]:
-    """Keep the lists of this cluster. If two of its incarnations answer, keep only the data's."""
+    """Return the member lists of this cluster, by peer URL.
+
+    If two of its incarnations answer, only the lists of the one that `data` belongs to are kept.
+    """
     same = {url: info for url, info in told.items() if info.id == cluster_id and info.has_history}
-    foreign = {url for url in same if data and same[url].incarnation.origin and conflict(data, [same[url]])}
-    return {url: info for url, info in same.items() if url not in foreign} or same
+    if data is None:
+        return same
+    compatible = {}
+    for url, info in same.items():
+        is_foreign = info.incarnation.origin and conflict(data, [info])
+        if not is_foreign:
+            compatible[url] = info
+    return compatible or same
 
 
 def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
@@ -187,32 +217,41 @@ def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) 
 
 
 class Start(Enum):
-    AS_FLAGGED = auto()
-    JOIN = auto()
-    ASK = auto()
+    """How a member without data starts."""
+
+    AS_FLAGGED = auto()  # as etcd would, by --initial-cluster-state
+    JOIN = auto()  # under the unused ID that the cluster lists for it
+    ASK = auto()  # not before the leader has given it an ID
 
 
 def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: ClusterInfo | None) -> Start:
-    """How a member without data starts. `founding` is the cluster that its flags would found, if any."""
-    running = own_lists(claimant, lists, 0 if founding is None else founding.id)
+    """Decide how a member without data starts. `founding` is the cluster that its flags would found."""
+    founded = 0 if founding is None else founding.id
+    running = own_lists(claimant, lists, founded)
     awaiting = successor(claimant, running, has_data=False)
     if founding is not None:
-        own = None if awaiting is None else claimant.among(awaiting.members)
-        if not running or (own is not None and founding.member(own.id)):
+        if not running:
             return Start.AS_FLAGGED
+        if awaiting is not None:
+            own = claimant.among(awaiting.members)
+            if own is not None and founding.member(own.id):
+                return Start.AS_FLAGGED  # a founder that starts late
     if awaiting is not None and not doubt(claimant, lists):
         return Start.JOIN
     # An operator may have added it, perhaps under another spelling of its URL. etcd's own checks tell.
     is_expected = any(not member.client_urls for info in lists for member in info.members)
-    return Start.AS_FLAGGED if founding is None and is_expected and not claimant.lost_id else Start.ASK
+    if founding is None and is_expected and not claimant.lost_id:
+        return Start.AS_FLAGGED
+    return Start.ASK
 
 
 def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:
     """Return why a leader with this cluster and token does not know the claimant, or an empty string."""
     if claimant.cluster_id != cluster_id:
         return "its plea does not name this cluster; upgrade that member, or run etcdctl member replace"
-    is_proved = claimant.lost_id or claimant.token == token
-    return "" if is_proved else "the leader has another --initial-cluster-token"
+    if claimant.lost_id or claimant.token == token:
+        return ""
+    return "the leader has another --initial-cluster-token"
 
 
 def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:
@@ -234,7 +273,7 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
 
 
 def is_abandoned(member: Member, silent_seconds: float) -> bool:
-    """Whether the autopilot has added this learner in vain."""
+    """Return whether this is a learner that the autopilot has added, and that has not started in time."""
     is_unstarted = member.is_learner and not member.client_urls
     return is_unstarted and is_heir(member.id) and silent_seconds >= ABANDONED_SECONDS
 
@@ -262,9 +301,15 @@ def heir(probes: Sequence[Probe]) -> int | None:
     """Return the voter that has been much quicker than the leader in most probes, and in the last one."""
     if len(probes) < PROBES:
         return None
-    wins = [
-        {id for id, seconds in others.items() if own >= max(SLOW_SECONDS, SLOWER_FACTOR * seconds)}
-        for own, others in probes
-    ]
-    counts = {id: sum(id in each for each in wins) for id in sorted(wins[-1])}
-    return max((id for id in counts if counts[id] >= SLOW_PROBES), key=counts.__getitem__, default=None)
+    winners = [_much_faster_voters(probe) for probe in probes]
+    wins = Counter(id for voters in winners for id in voters)
+    candidates = [id for id in sorted(winners[-1]) if wins[id] >= SLOW_PROBES]
+    return max(candidates, key=lambda id: wins[id], default=None)
+
+
+def _much_faster_voters(probe: Probe) -> set[int]:
+    return {
+        id
+        for id, seconds in probe.others_seconds.items()
+        if probe.own_seconds >= max(SLOW_SECONDS, SLOWER_FACTOR * seconds)
+    }

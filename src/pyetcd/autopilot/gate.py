@@ -43,7 +43,7 @@ Put = PutRequest | PlainPut
 
 
 @dataclass(slots=True)
-class _Bound:
+class _PrefixQuota:
     """A `--prefix-quota`. `admitted_bytes` is the growth that has passed here since the measurement began."""
 
     prefix: bytes
@@ -66,17 +66,22 @@ class Gate:
         self._backend = member.backend
         self._logbook = logbook
         self._clock = clock
-        self._chance = chance
-        self._quota_bytes = (member.config.autopilot and member.config.quota_limit_bytes) or 0
-        self._bounds = [_Bound(*each) for each in prefix_quotas(member.config).items()]
-        self._suspect: bytes | None = None  # by the latest survey
-        self._look = 0  # the number of the present span of LOOK_SECONDS
-        self._recent_bytes = [0, 0]  # admitted in the last span and in this one, and perhaps not committed
+        self._random = chance
+        self._quota_bytes = 0  # then only prefix quotas are checked
+        if member.config.autopilot:
+            self._quota_bytes = member.config.quota_limit_bytes or 0
+        self._prefix_quotas = [_PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
+        self._filling_prefix: bytes | None = None  # by the latest survey
+        # Writes that were admitted in the last two periods of LOOK_SECONDS may not be committed yet.
+        self._period = 0
+        self._period_bytes = 0
+        self._previous_period_bytes = 0
         self._second = 0
         self._written: Counter[bytes] = Counter()  # by key, in that second
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        yield from map(self._measure_for_ever, self._bounds)
+        """Yield the background tasks that measure the prefixes and sample the keys."""
+        yield from map(self._measure_for_ever, self._prefix_quotas)
         if self._quota_bytes:
             yield self._survey_for_ever()
 
@@ -84,43 +89,55 @@ class Gate:
         """Raise NO_SPACE or TOO_MANY_REQUESTS unless the request may be proposed."""
         quota = self._quota_bytes
         is_near = quota > 0 and self._backend.size_bytes > min(quota - ROOMY_BYTES, quota * SURVEYING_LEVEL)
-        if not (is_near or self._bounds) or not (puts := list(_puts(request))):
+        if not is_near and not self._prefix_quotas:
             return
-        growths = [(bound, self._growth_within(bound, puts)) for bound in self._bounds]
+        puts = list(_puts(request))
+        if not puts:
+            return
+        growths = [(bound, self._checked_growth(bound, puts)) for bound in self._prefix_quotas]
         if is_near:
-            self._check_room(puts)
+            self._check_space(puts)
         for bound, growth in growths:
             bound.admitted_bytes += growth
 
-    def _write(self, put: Put) -> Write:
-        store, size = self._store, len(put.key) + len(put.value)
+    def _describe_put(self, put: Put) -> Write:
+        """Work out how much a put would add to the live data."""
+        store = self._store
+        size = len(put.key) + len(put.value)
         if store.waits_for(put):  # the key exists, but its size is on the disk
-            return Write(put.key, 0, False, bool(put.lease))
+            return Write(key=put.key, growth_bytes=0, is_new=False, is_leased=bool(put.lease))
         record = store.record_at(put.key, store.revision)
-        growth = size if record is None else max(size - _size(record), 0)
-        return Write(put.key, growth, record is None, bool(put.lease))
+        if record is None:
+            growth = size
+        else:
+            growth = max(size - _key_and_value_bytes(record), 0)
+        return Write(key=put.key, growth_bytes=growth, is_new=record is None, is_leased=bool(put.lease))
 
-    # Bounds by hand
+    # Prefix quotas
 
-    def _growth_within(self, bound: _Bound, puts: list[Put]) -> int:
-        # Both branches of a transaction may put the same key.
-        writes = sorted(self._write(put) for put in puts if put.key.startswith(bound.prefix))
+    def _checked_growth(self, bound: _PrefixQuota, puts: list[Put]) -> int:
+        """Return the bytes that the puts add under a prefix. Raise NO_SPACE if they exceed its quota."""
+        # Both branches of a transaction may put the same key. Sorting lets the larger growth count.
+        writes = sorted(self._describe_put(put) for put in puts if put.key.startswith(bound.prefix))
         growth = sum({write.key: write.growth_bytes for write in writes}.values())
         if growth and bound.forbids(growth):
-            self._logbook.refusals.note("prefix-quota", _shown(bound.prefix), lambda: bound.forbids(growth))
+            self._logbook.refusals.note("prefix-quota", _quoted(bound.prefix), lambda: bound.forbids(growth))
             self._logbook.note_lasting(
                 Action.REFUSE,
-                f"refusing growth under the prefix {_shown(bound.prefix)}, because it would exceed its "
+                f"refusing growth under the prefix {_quoted(bound.prefix)}, because it would exceed its "
                 f"--prefix-quota of {decimal_size(bound.limit_bytes)}",
             )
             raise errors.NO_SPACE
         return growth
 
-    async def _measure_for_ever(self, bound: _Bound) -> None:
+    async def _measure_for_ever(self, bound: _PrefixQuota) -> None:
+        """Keep the size of a prefix up to date: often while it changes near its quota, otherwise rarely."""
         store = self._store
         while True:
-            began, admitted = self._clock(), bound.admitted_bytes
-            revision, put_bytes = store.revision, store.counts.put_bytes
+            began = self._clock()
+            admitted = bound.admitted_bytes
+            revision = store.revision
+            put_bytes = store.counts.put_bytes
             try:
                 bound.measured_bytes = await self._member.jobs.run(_measure(store, bound.prefix))
                 bound.admitted_bytes -= admitted
@@ -138,65 +155,97 @@ class Gate:
 
     # Near the quota
 
-    def _check_room(self, puts: list[Put]) -> None:
+    def _check_space(self, puts: list[Put]) -> None:
+        """Raise EtcdError if the database is too full for these puts. Otherwise count them as admitted."""
         level = self._level()
         if level >= decisions.CROWDED_LEVEL:
-            # Unless the data itself takes the space, a defragmentation gets until FULL_LEVEL to make room.
-            is_packed = self._backend.packed_bytes >= decisions.CROWDED_LEVEL * self._quota_bytes
-            is_blamed = is_packed or level >= decisions.FULL_LEVEL
-            fillers = [self._suspect] if self._suspect and is_blamed else []
-            for put in puts:
-                prefix = decisions.refused_prefix(self._write(put), level, fillers)
-                if prefix is not None:
-                    self._refuse(prefix, is_packed)
-                if decisions.is_throttled(level, self._written[put.key]):
-                    sentence = "throttling keys that are rewritten faster than their history is compacted"
-                    self._logbook.note_lasting(Action.THROTTLE, sentence)
-                    self._logbook.refusals.note("history", "", self._is_crowded)
-                    raise errors.TOO_MANY_REQUESTS
+            self._check_while_crowded(puts, level)
             for put in puts:
                 self._written[put.key] += put_cost(put)
-        self._recent_bytes[1] += sum(map(put_cost, puts))
+        self._period_bytes += sum(map(put_cost, puts))
+
+    def _check_while_crowded(self, puts: list[Put], level: float) -> None:
+        """Raise NO_SPACE for forbidden growth, and TOO_MANY_REQUESTS for a key that is rewritten too fast."""
+        # Unless the data itself takes the space, a defragmentation gets until FULL_LEVEL to make room.
+        is_packed = self._backend.packed_bytes >= decisions.CROWDED_LEVEL * self._quota_bytes
+        fillers = []
+        if self._filling_prefix and (is_packed or level >= decisions.FULL_LEVEL):
+            fillers.append(self._filling_prefix)
+        for put in puts:
+            prefix = decisions.refused_prefix(self._describe_put(put), level, fillers)
+            if prefix is not None:
+                self._refuse(prefix, is_packed)
+            if decisions.is_throttled(level, self._written[put.key]):
+                sentence = "throttling keys that are rewritten faster than their history is compacted"
+                self._logbook.note_lasting(Action.THROTTLE, sentence)
+                self._logbook.refusals.note("history", "", self._is_crowded)
+                raise errors.TOO_MANY_REQUESTS
 
     def _is_crowded(self) -> bool:
         return self._level() >= decisions.CROWDED_LEVEL
 
     def _level(self) -> float:
-        now, backend = self._clock(), self._backend
-        if (look := int(now / LOOK_SECONDS)) != self._look:
-            self._recent_bytes = [self._recent_bytes[1] if look == self._look + 1 else 0, 0]
-            self._look = look
-        if int(now) != self._second:
-            self._second, self._written = int(now), Counter()
+        """Return the share of the quota that is used, with the writes that may not be committed yet."""
+        self._expire_counts()
+        backend = self._backend
         used = max(backend.size_in_use_bytes, backend.size_bytes - FREE_PAGES_SHARE * self._quota_bytes)
-        return (used + sum(self._recent_bytes)) / self._quota_bytes
+        recent = self._previous_period_bytes + self._period_bytes
+        return (used + recent) / self._quota_bytes
+
+    def _expire_counts(self) -> None:
+        """Reset the counts of admitted bytes whose period or second is over."""
+        now = self._clock()
+        period = int(now / LOOK_SECONDS)
+        if period != self._period:
+            if period == self._period + 1:
+                self._previous_period_bytes = self._period_bytes
+            else:
+                self._previous_period_bytes = 0
+            self._period_bytes = 0
+            self._period = period
+        if int(now) != self._second:
+            self._second = int(now)
+            self._written = Counter()
 
     def _refuse(self, prefix: bytes, is_packed: bool) -> None:
-        why = "nearly all growth, because the database is nearly full"
+        """Record that growth under a prefix is refused, and raise NO_SPACE. The empty one means all keys."""
         if prefix:
-            why = f"growth under the prefix {_shown(prefix)}, because it is filling the database"
-        cure = "delete keys, or raise --quota-backend-bytes" if is_packed else "defragmenting may make room"
+            label = _quoted(prefix)
+            why = f"growth under the prefix {label}, because it is filling the database"
+        else:
+            label = ""
+            why = "nearly all growth, because the database is nearly full"
+        if is_packed:
+            cure = "delete keys, or raise --quota-backend-bytes"
+        else:
+            cure = "defragmenting may make room"
         self._logbook.note_lasting(Action.REFUSE, f"refusing {why}; {cure}")
-        self._logbook.refusals.note("space", _shown(prefix) if prefix else "", self._is_crowded)
+        self._logbook.refusals.note("space", label, self._is_crowded)
         raise errors.NO_SPACE
 
     async def _survey_for_ever(self) -> None:
-        quota, surveyed = self._quota_bytes, 0
+        """Sample the keys whenever a large database has changed in size, to find a prefix that fills it."""
+        quota = self._quota_bytes
+        surveyed = 0
         while True:
             await asyncio.sleep(LOOK_SECONDS)
-            used, began = self._backend.size_in_use_bytes, self._clock()
+            used = self._backend.size_in_use_bytes
+            began = self._clock()
             if used < SURVEYING_LEVEL * quota:
-                self._suspect, surveyed = None, 0
+                self._filling_prefix = None
+                surveyed = 0
             elif abs(used - surveyed) >= SURVEY_STEP * quota:
                 try:
-                    samples = await self._member.jobs.run(_sample(self._store, self._chance))
+                    samples = await self._member.jobs.run(_sample(self._store, self._random))
                 except EtcdError:  # a snapshot has replaced the database
                     continue
-                self._suspect, surveyed = decisions.filler(samples, used), used
+                self._filling_prefix = decisions.filler(samples, used)
+                surveyed = used
                 await asyncio.sleep(min(REST_FACTOR * (self._clock() - began), 1.0))
 
 
 def _puts(request: Request) -> Iterator[Put]:
+    """Yield the puts in a request, from both branches of transactions."""
     if isinstance(request, PlainPut | PutRequest):
         yield request
     elif isinstance(request, PlainUpdate):
@@ -205,26 +254,37 @@ def _puts(request: Request) -> Iterator[Put]:
         yield from request.puts
     elif isinstance(request, TxnRequest):
         for operation in (*request.success, *request.failure):
-            if kind := operation.WhichOneof("request"):
+            kind = operation.WhichOneof("request")
+            if kind:
                 yield from _puts(getattr(operation, kind))
 
 
 def _measure(store: Store, prefix: bytes) -> Job[int]:
     """Add up the live keys and values under a prefix."""
-    total, start = 0, prefix
+    total = 0
+    start = prefix
     while keys := [key for key in store.keys_from(start, STEP_KEYS) if key.startswith(prefix)]:
-        total += sum(map(_size, (yield from store.latest_records(keys))))
+        total += yield from _measure_keys(store, keys)
         start = keys[-1] + b"\0"
         yield
     return total
 
 
+def _measure_keys(store: Store, keys: list[bytes]) -> Job[int]:
+    records = yield from store.latest_records(keys)
+    return sum(map(_key_and_value_bytes, records))
+
+
 def _sample(store: Store, chance: random.Random) -> Job[list[Sample]]:
     """Draw one key from each of at most SAMPLES runs of live keys."""
-    samples, start, run = [], b"", store.key_count // SAMPLES + 1
+    samples = []
+    start = b""
+    run = store.key_count // SAMPLES + 1
     while keys := store.keys_from(start, run):
-        key, start = chance.choice(keys), keys[-1] + b"\0"
-        for record in (yield from store.latest_records([key])):
+        key = chance.choice(keys)
+        start = keys[-1] + b"\0"
+        records = yield from store.latest_records([key])
+        for record in records:
             size = len(keys) * (len(record) + RECORD_OVERHEAD_BYTES)
             samples.append(Sample(key, size, view(record).create_revision))
         if len(samples) % STEP_KEYS == 0:
@@ -232,10 +292,10 @@ def _sample(store: Store, chance: random.Random) -> Job[list[Sample]]:
     return samples
 
 
-def _size(record: bytes) -> int:
+def _key_and_value_bytes(record: bytes) -> int:
     found = view(record)
     return found.key_end - found.key_start + found.value_end - found.value_start
 
 
-def _shown(prefix: bytes) -> str:
+def _quoted(prefix: bytes) -> str:
     return quote(prefix.decode("utf-8", "backslashreplace"))

@@ -22,46 +22,64 @@ REST_SECONDS = 120.0  # after an attempt to move
 
 
 async def leave_slow_disks(member: Member, logbook: Logbook) -> None:
+    """Probe the disks while this member leads, and hand over to a voter that is much faster."""
     node = member.consensus.node
     probes: deque[Probe] = deque(maxlen=PROBES)
-    term = last = 0
+    term = 0
+    last_index = 0
     while True:
         await asyncio.sleep(PAUSE_SECONDS)
         if not node.is_leader or node.term != term:
             probes.clear()
-        has_written, term, last = node.last_index != last, node.term, node.last_index
-        if not has_written or len(member.cluster.members) < 2 or (probe := await _probe(member)) is None:
+        has_written = node.last_index != last_index
+        term = node.term
+        last_index = node.last_index
+        if not has_written or len(member.cluster.members) < 2:
+            continue
+        probe = await _probe(member)
+        if probe is None:
             continue
         probes.append(probe)
-        if (id := heir(probes)) is None:
+        transferee = heir(probes)
+        if transferee is None:
             continue
-        why = f"its own syncs took {1000 * median(each.own_seconds for each in probes):.0f} ms, far longer"
-        try:
-            await member.transfer.move(id)
-        except EtcdError as error:
-            logbook.note(
-                Action.WAIT, f"could not hand the leadership to {id:x} ({error.message}), though {why}"
-            )
-        else:
-            logbook.note(Action.MOVE_LEADER, f"handed the leadership to {id:x}, because {why}")
+        sync_seconds = median(each.own_seconds for each in probes)
+        await _transfer_leadership(member, logbook, transferee, sync_seconds)
         probes.clear()
         await asyncio.sleep(REST_SECONDS)
 
 
+async def _transfer_leadership(member: Member, logbook: Logbook, id: int, sync_seconds: float) -> None:
+    """Try to make the voter `id` the leader, and record the outcome."""
+    why = f"its own syncs took {1000 * sync_seconds:.0f} ms, far longer"
+    try:
+        await member.transfer.move(id)
+    except EtcdError as error:
+        logbook.note(Action.WAIT, f"could not hand the leadership to {id:x} ({error.message}), though {why}")
+    else:
+        logbook.note(Action.MOVE_LEADER, f"handed the leadership to {id:x}, because {why}")
+
+
 async def _probe(member: Member) -> Probe | None:
     """Time the next entry. Return None if none comes, or if this member does not lead."""
-    node, clock = member.consensus.node, asyncio.get_running_loop().time
-    last, before = node.last_index, clock()
+    node = member.consensus.node
+    clock = asyncio.get_running_loop().time
+    last = node.last_index
+    before = clock()
     end = before + IDLE_SECONDS
     while node.last_index == last:
         before = clock()
         if before > end or not node.is_leader:
             return None
         await asyncio.sleep(LOOK_SECONDS)
-    # The leader's time is rounded down and the others' up, so that a late look blames no disk.
-    seen, own_seconds = clock(), 0.0
+    # The leader's time is rounded down and the others' up, so that a late poll blames no disk.
+    seen = clock()
+    own_seconds = 0.0
     others: dict[int, float] = {}
-    while node.id in (progress := node.progress()):
+    while True:
+        progress = node.progress()
+        if node.id not in progress:
+            return None
         for id, each in progress.items():
             if id != node.id and each.match > last and not each.is_learner:
                 others.setdefault(id, clock() - before)
@@ -69,4 +87,3 @@ async def _probe(member: Member) -> Probe | None:
             return Probe(own_seconds, others)
         own_seconds = clock() - seen
         await asyncio.sleep(LOOK_SECONDS)
-    return None

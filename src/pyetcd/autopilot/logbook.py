@@ -19,7 +19,7 @@ _log = logs.get("autopilot")
 
 
 class Action(Enum):
-    """The value is the metric's label."""
+    """A kind of thing that the autopilot does. The value is the metric's label."""
 
     COMPACT = "compact"
     DEFRAGMENT = "defragment"
@@ -51,9 +51,10 @@ class Logbook:
         self._clock = clock
         self._counts: Counter[Action] = Counter()
         self._rows = {action: deque[tuple[int, dict[str, str]]](maxlen=KEPT_PER_ACTION) for action in Action}
-        self._told: dict[str, float] = {}
+        self._logged_at: dict[str, float] = {}
 
     def note(self, action: Action, sentence: str) -> None:
+        """Log an action, count it, and keep it for the report."""
         if action not in self.noted:
             return
         write = _log.info if action in _ROUTINE else _log.warn
@@ -64,20 +65,23 @@ class Logbook:
         self._rows[action].append((self._counts.total(), row))
 
     def note_lasting(self, action: Action, sentence: str, topic: str = "") -> None:
-        """Like `note`, unless this sentence, or another on `topic`, was said within the last minute."""
-        now, topic = self._clock(), topic or sentence
-        if topic in self._told and now - self._told[topic] < REPEAT_SECONDS:
+        """Call `note`, unless this sentence, or another on `topic`, was logged within the last minute."""
+        now = self._clock()
+        topic = topic or sentence
+        if topic in self._logged_at and now - self._logged_at[topic] < REPEAT_SECONDS:
             return
-        if len(self._told) >= LASTING_MAX:
-            self._told.clear()
-        self._told[topic] = now
+        if len(self._logged_at) >= LASTING_MAX:
+            self._logged_at.clear()
+        self._logged_at[topic] = now
         self.note(action, sentence)
 
     def actions(self) -> list[dict[str, str]]:
         """Return the latest actions of each kind, the oldest first."""
-        return [row for _, row in sorted(numbered for rows in self._rows.values() for numbered in rows)]
+        numbered_rows = [numbered for rows in self._rows.values() for numbered in rows]
+        return [row for _, row in sorted(numbered_rows)]
 
     def export(self, registry: Registry, actions: Collection[Action]) -> None:
+        """Register the counters of `actions`, and the metrics of refusals."""
         family = registry.rows(
             "pyetcd_autopilot_actions_total", "counter", "What the autopilot has done.", ("action",)
         )

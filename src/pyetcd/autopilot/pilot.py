@@ -27,7 +27,7 @@ from pyetcd.storage.files import Files
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
 
-RENEW_SECONDS = 3600.0  # between two looks at the certificates
+RENEW_SECONDS = 3600.0  # between two checks of the certificates
 
 Renew = Callable[[], Awaitable[Sequence[str]]]  # renews the certificates that end soon, and names them
 
@@ -40,34 +40,50 @@ class Autopilot:
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._unix = unix
-        self._chance = chance
+        self._random = chance
         self._gate: Gate | None = None
         self._replacing: Replacing | None = None
-        of_gate = (Action.REFUSE, Action.THROTTLE) if config.prefix_quota else ()
-        self.logbook = Logbook(unix, self._loop.time, tuple(Action) if config.autopilot else of_gate)
-        self.rejoining = Rejoining(config, files, self.logbook, unix, chance) if config.autopilot else None
+        actions: tuple[Action, ...] = ()
+        if config.autopilot:
+            actions = tuple(Action)
+        elif config.prefix_quota:
+            actions = (Action.REFUSE, Action.THROTTLE)
+        self.logbook = Logbook(unix, self._loop.time, actions)
+        self.rejoining: Rejoining | None = None
+        if config.autopilot:
+            self.rejoining = Rejoining(config, files, logbook=self.logbook, unix=unix, chance=chance)
 
     def export(self, registry: Registry) -> None:
-        """Count only the actions that can happen, which tells `etcdctl doctor` whether anything compacts."""
+        """Register the metrics.
+
+        Only the actions that can happen get a counter, which tells `etcdctl doctor` whether anything
+        compacts.
+        """
         if self.logbook.noted:
             self.logbook.export(registry, self.logbook.noted)
 
     def start(self, member: Member, wire: PeerWire, renew: Renew) -> None:
-        """Start the work beside a member. It ends with the member."""
-        logbook, clock = self.logbook, self._loop.time
-        gate = self._gate = Gate(member, logbook, clock, self._chance)
-        self._replacing = Replacing(member, wire, logbook, clock, self._unix)
-        chores = [*gate.chores(), *Space(member, logbook, clock).chores(), *self._replacing.chores()]
+        """Start the background tasks for a member. They end with the member."""
+        logbook = self.logbook
+        clock = self._loop.time
+        self._gate = Gate(member, logbook, clock, self._random)
+        self._replacing = Replacing(
+            member=member, requests=wire, logbook=logbook, clock=clock, unix=self._unix
+        )
+        space = Space(member, logbook, clock)
+        chores = [*self._gate.chores(), *space.chores(), *self._replacing.chores()]
         if self.rejoining is not None:
             chores += self.rejoining.chores(member)
-            chores += clear_alarms(member, logbook), leave_slow_disks(member, logbook)
+            chores.append(clear_alarms(member, logbook))
+            chores.append(leave_slow_disks(member, logbook))
             chores.append(self._renew_for_ever(renew))
         for chore in chores:
             member.background.spawn(chore)
 
     def stop(self) -> None:
         """Let go of the member, so that no plea reaches it during the next start."""
-        self._gate = self._replacing = None
+        self._gate = None
+        self._replacing = None
         self.logbook.refusals.known.clear()
 
     def admit(self, request: Request) -> None:
@@ -82,18 +98,21 @@ class Autopilot:
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
         """Answer a peer's request below `peer.calls.AUTOPILOT`."""
-        if self.rejoining is None or self._replacing is None:
-            return pleas.text(pleas.OFF if self.rejoining is None else 503, "the autopilot does not run")
+        if self.rejoining is None:
+            return pleas.text(pleas.OFF, "the autopilot does not run")
+        if self._replacing is None:
+            return pleas.text(503, "the autopilot does not run")
         if request.target == pleas.CONFIRM:
             return await self.rejoining.confirm(request, meta)
         if self.rejoining.is_troubled:
             return pleas.text(pleas.OFF, "this member needs healing too")
         if request.method == "GET":
             return pleas.text(pleas.OK, "the autopilot runs")
-        plea = Plea.decoded(request.body) if request.target == pleas.PLEA else None
-        if plea is None:
-            return pleas.text(400, "the body is not a valid plea")
-        return await self._replacing.answer(plea)
+        if request.target == pleas.PLEA:
+            plea = Plea.decoded(request.body)
+            if plea is not None:
+                return await self._replacing.answer(plea)
+        return pleas.text(400, "the body is not a valid plea")
 
     async def _renew_for_ever(self, renew: Renew) -> None:
         while True:

@@ -40,6 +40,8 @@ CONFIRMED: Final = (OK, "confirmed")
 
 
 class Plea(NamedTuple):
+    """A request for a new member ID. The leader sends `secret` back to have the request confirmed."""
+
     claimant: Claimant
     secret: str
 
@@ -48,18 +50,25 @@ class Plea(NamedTuple):
 
     @staticmethod
     def decoded(body: bytes) -> Plea | None:
-        """Return None if the body is not a plea."""
+        """Parse a request's body, or return None if it is not a plea."""
         with suppress(ValueError, RecursionError):
-            match fields := json.loads(body):
-                case {"secret": str(secret)} if secret.isascii() and (claimant := claimant_of(fields)):
-                    return Plea(claimant, secret)
+            fields = json.loads(body)
+            match fields:
+                case {"secret": str(secret)} if secret.isascii():
+                    claimant = claimant_of(fields)
+                    if claimant is not None:
+                        return Plea(claimant, secret)
         return None
 
     async def send(self, requests: Requests, urls: Iterable[str]) -> str:
-        """Return the most telling answer. Peers are asked in turn, so that only one takes the lead."""
+        """Send the plea until a peer accepts it, and return the most informative answer.
+
+        The peers are asked one after the other, so that only one of them takes the leadership.
+        """
         answers: dict[int, str] = {}
         for url in urls:
-            status, answers[status] = await ask(requests, url, "POST", PLEA, self.encoded())
+            status, answer = await ask(requests, url, "POST", PLEA, body=self.encoded())
+            answers[status] = answer
             if status == OK:
                 break
         command = shlex.join(("etcdctl", "member", "replace", self.claimant.name))
@@ -68,13 +77,16 @@ class Plea(NamedTuple):
 
 
 async def is_confirmed(requests: Requests, urls: Iterable[str], plea: Plea) -> bool:
+    """Ask the claimant to confirm its plea, and return whether it did so at one of its peer URLs."""
     for url in urls:
-        if await ask(requests, url, "POST", CONFIRM, plea.secret.encode(), CONFIRM_SECONDS) == CONFIRMED:
+        answer = await ask(requests, url, "POST", CONFIRM, body=plea.secret.encode(), seconds=CONFIRM_SECONDS)
+        if answer == CONFIRMED:
             return True
     return False
 
 
 async def are_empty(requests: Requests, urls: Iterable[str]) -> bool:
+    """Return whether all these peers answer that they have no data."""
     answers = await asyncio.gather(*(ask(requests, url, "GET", AUTOPILOT) for url in urls))
     return all(status == EMPTY for status, _ in answers)
 
@@ -82,7 +94,7 @@ async def are_empty(requests: Requests, urls: Iterable[str]) -> bool:
 async def ask(
     requests: Requests, url: str, method: str, path: str, body: bytes = b"", seconds: float = ANSWER_SECONDS
 ) -> tuple[int, str]:
-    """Return the status and the text of the response, or the status 0 if there is none."""
+    """Send a request to a peer. Return the response's status and text, or the status 0 if there is none."""
     try:
         response = await requests.request(parse_url(url), method, path, (), body, timeout_seconds=seconds)
     except (Unreachable, UrlError):
@@ -91,4 +103,5 @@ async def ask(
 
 
 def text(status: int, sentence: str) -> Response:
+    """Build a response in plain text."""
     return status, TEXT, sentence.encode("utf-8", "replace")

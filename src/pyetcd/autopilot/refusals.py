@@ -10,14 +10,18 @@ QUIET_SECONDS = 300.0  # without another refused write, after which a refusal is
 
 
 class Refusals:
+    """The current refusals, by prefix and reason."""
+
     def __init__(self, unix: Callable[[], float]) -> None:
         self._unix = unix
+        # The times of the first and the latest refused write, and the `lasts` of `note`.
         self.known: dict[tuple[str, str], tuple[float, float, Callable[[], bool]]] = {}
 
     def note(self, reason: str, prefix: str, lasts: Callable[[], bool]) -> None:
-        """`lasts` tells whether the cause is still there."""
+        """Record a refused write. `lasts` returns whether the cause is still there."""
         now = self._unix()
-        self.known[prefix, reason] = self.current().get((prefix, reason), now), now, lasts
+        since = self.current().get((prefix, reason), now)
+        self.known[prefix, reason] = (since, now, lasts)
 
     def current(self) -> dict[tuple[str, str], float]:
         """Return the Unix time of each refusal's beginning, by prefix and reason, the oldest first."""
@@ -27,8 +31,15 @@ class Refusals:
         return {key: since for key, (since, _, _) in self.known.items()}
 
     def export(self, registry: Registry) -> None:
-        end, text = "refused_since_timestamp_seconds", "Unix time since which some writes are refused."
-        public = registry.rows(f"pyetcd_writes_{end}", "gauge", text, ("reason",))
-        public.rows = lambda: {(reason,): at for (_, reason), at in reversed(self.current().items())}.items()
-        private = registry.rows(f"pyetcd_prefix_{end}", "gauge", text, ("prefix", "reason"))
-        private.rows, private.is_private = lambda: self.current().items(), True
+        """Register two gauges: a public one by reason, and a private one that names the prefixes too."""
+        text = "Unix time since which some writes are refused."
+        public = registry.rows("pyetcd_writes_refused_since_timestamp_seconds", "gauge", text, ("reason",))
+        public.rows = lambda: self._oldest_by_reason().items()
+        private = registry.rows(
+            "pyetcd_prefix_refused_since_timestamp_seconds", "gauge", text, ("prefix", "reason")
+        )
+        private.rows = lambda: self.current().items()
+        private.is_private = True
+
+    def _oldest_by_reason(self) -> dict[tuple[str], float]:
+        return {(reason,): since for (_, reason), since in reversed(self.current().items())}

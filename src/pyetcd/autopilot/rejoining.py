@@ -65,11 +65,17 @@ _DAMAGE = (WalCorrupt, DatabaseCorrupt, NotADatabase, Incomplete, Forgotten, Fal
 
 
 class _Removed(Exception):
-    """The member's data is sound, so it is healed only if the autopilot itself has replaced it."""
+    """The cluster has removed the member.
+
+    Its data is sound, so it is healed only if the autopilot itself has replaced it.
+    """
 
 
 class Rejoining:
-    """Outlasts the starts of one member. `stop_code` is set when the process has been told to end."""
+    """Heals one member, across its restarts within the process.
+
+    The owner sets `stop_code` when the process has been asked to end.
+    """
 
     def __init__(
         self,
@@ -81,45 +87,56 @@ class Rejoining:
     ) -> None:
         self.stop_code: int | None = None
         self._config = config
-        self._place = DataDir(config.data_dir, config.wal_dir)
+        self._data_dir = DataDir(config.data_dir, config.wal_dir)
         self._files = files
         self._logbook = logbook
         self._unix = unix
         self._secret = chance.randbytes(16).hex()
         urls = tuple(url.text for url in config.initial_advertise_peer_urls)
         self._own = Claimant(config.name, urls, token=config.initial_cluster_token)
-        self._claims = ClaimFile(files, self._place, self._own)
-        self._trouble: BaseException | None = None  # why the data cannot be used
+        self._claims = ClaimFile(files, self._data_dir, self._own)
+        self._data_error: BaseException | None = None  # why the data cannot be used
         self._overview: object = None  # of the directory to which that refers, while the member waits
-        self._offer: Claimant | None = None  # what it records if the leader takes up its plea
+        self._pending_claim: Claimant | None = None  # what it records if the leader takes up its plea
         self._beginning: Beginning | None = None  # for the next start
-        self._goes_on = self._has_run = self._has_had_data = False
-        self._writing = asyncio.Lock()
+        self._should_restart = False
+        self._has_run = False  # since the latest start
+        self._has_had_data = False  # in this process
+        self._claim_lock = asyncio.Lock()
 
     # Between the starts
 
     def starts_again(self) -> bool:
-        """Call it when a start has ended."""
-        goes_on, self._goes_on, self._has_run, self._offer = self._goes_on, False, False, None
-        return goes_on and self.stop_code is None
+        """Return whether the member should be started again. Call it once whenever a start has ended."""
+        should_restart = self._should_restart
+        self._should_restart = False
+        self._has_run = False
+        self._pending_claim = None
+        return should_restart and self.stop_code is None
 
     def takes(self, error: BaseException) -> bool:
-        """Return whether this failure of the member is damage that the next start may heal."""
+        """Return whether the member has failed from damage that may be healed. If so, arrange a restart."""
         damage = error if isinstance(error, _DAMAGE) else error.__cause__
         if not isinstance(damage, _DAMAGE) or not self._knows_peers():
             return False
-        has_vanished = self._has_run and isinstance(damage, Incomplete)  # other files may be there by now
-        self._trouble, self._goes_on = None if has_vanished else damage, True
+        if self._has_run and isinstance(damage, Incomplete):
+            self._data_error = None  # its files have vanished, and others may be there by now
+        else:
+            self._data_error = damage
+        self._should_restart = True
         return True
 
     def _knows_peers(self) -> bool:
+        """Return whether the flags name peers, or a discovery of them, that could heal this member."""
         try:
             initial = from_flags(self._config)
         except BadCluster:
             return False
-        return not self._config.force_new_cluster and (initial is None or bool(self._peers(initial)))
+        if self._config.force_new_cluster:
+            return False
+        return initial is None or bool(self._peer_urls(initial))
 
-    def _peers(self, initial: Initial) -> list[str]:
+    def _peer_urls(self, initial: Initial) -> list[str]:
         return [url.text for name, urls in initial.urls.items() if name != self._own.name for url in urls]
 
     # At a start
@@ -127,221 +144,341 @@ class Rejoining:
     async def find_cluster(
         self, wire: PeerWire, entrances: Sequence[Entrance], executor: Executor, initial: Initial | None
     ) -> Beginning | None:
-        """Like `joining.find_cluster`. If the member has to wait first, raise Interrupted afterwards."""
-        self._wire, self._calls, self._executor, self._overview = wire, Calls(wire), executor, None
+        """Return how the member begins, as `joining.find_cluster` does.
+
+        If the member has to wait for healing first, raise Interrupted afterwards.
+        """
+        self._wire = wire
+        self._calls = Calls(wire)
+        self._executor = executor
+        self._overview = None
         if self._beginning is None and self._knows_peers() and self._lacks_usable_data():
             initial = initial or await find_initial(self._config, executor)
-            if self._peers(initial):
-                await self._wait(entrances, initial)
-        beginning, self._beginning = self._beginning, None
-        return beginning or await find_cluster(self._config, self._files, wire, executor, initial=initial)
+            if self._peer_urls(initial):
+                await self._wait_for_healing(entrances, initial)
+        beginning = self._beginning
+        self._beginning = None
+        if beginning is not None:
+            return beginning
+        return await find_cluster(self._config, self._files, wire, executor, initial=initial)
 
     def _lacks_usable_data(self) -> bool:
-        files, place = self._files, self._place
-        why = side_files.why_barred(files, place)
-        if self._trouble is None and why is not None:
-            self._trouble = Forgotten(why)
-        if self._trouble is None and datadir.find_files(files, place).has_log:
+        """Return whether the member's data is missing or unusable.
+
+        Unusable data that holds only a founding, or that has given way to another copy, is moved aside.
+        """
+        files = self._files
+        data_dir = self._data_dir
+        why = side_files.why_barred(files, data_dir)
+        if self._data_error is None and why is not None:
+            self._data_error = Forgotten(why)
+        if self._data_error is None and datadir.find_files(files, data_dir).has_log:
             return not has_begun(files, self._config)
-        datadir.check_reachable(files, place)
+        datadir.check_reachable(files, data_dir)
         has_given_way = why is not None and side_files.is_giving_way(why)
-        if has_given_way or (self._trouble is not None and has_only_founded(files, place)):
-            # Its ID may have acknowledged entries in the cluster that it is going to join.
-            is_spent = isinstance(self._trouble, Forgotten) and not has_given_way
-            self._claims.write(self._claims.claimant(salvage_identity(files, place) if is_spent else None))
+        if has_given_way or (self._data_error is not None and has_only_founded(files, data_dir)):
+            used_identity = None
+            if isinstance(self._data_error, Forgotten) and not has_given_way:
+                # Its ID may have acknowledged entries in the cluster that it is going to join.
+                used_identity = salvage_identity(files, data_dir)
+            self._claims.write(self._claims.claimant(used_identity))
             self._move_aside()
             self._has_had_data = False
         return True
 
-    async def _wait(self, entrances: Sequence[Entrance], initial: Initial) -> None:
-        """Return if the member can begin at once. Otherwise plead until another start is worth trying."""
-        trouble, clock = self._trouble, asyncio.get_running_loop().time
-        data = None if trouble is None else salvage_identity(self._files, self._place)
-        self._has_had_data |= data is not None
-        self._overview = datadir.overview(self._files, self._place)
-        if data is None and await self._finds_beginning(initial):
+    async def _wait_for_healing(self, entrances: Sequence[Entrance], initial: Initial) -> None:
+        """Return if the member can begin at once. Otherwise plead, and raise Interrupted for a restart."""
+        error = self._data_error
+        data = None
+        if error is not None:
+            data = salvage_identity(self._files, self._data_dir)
+        if data is not None:
+            self._has_had_data = True
+        self._overview = datadir.overview(self._files, self._data_dir)
+        if data is None and await self._try_to_begin(initial):
             return
-        PeerPort(self._wire, None, {pleas.CONFIRM: self.confirm}, {"/": self._tell}).listen(entrances)
-        began = wanted_at = clock()
-        while self.stop_code is None and self._is_unchanged():
+        port = PeerPort(self._wire, None, {pleas.CONFIRM: self.confirm}, {"/": self._answer_while_waiting})
+        port.listen(entrances)
+        await self._plead_until_restart(initial, data, error)
+        self._data_error = None
+        self._should_restart = True
+        raise Interrupted
+
+    async def _plead_until_restart(
+        self, initial: Initial, data: Identity | None, error: BaseException | None
+    ) -> None:
+        """Plead until another start is worth trying, or the process is asked to end.
+
+        Raises Interrupted if a removal is meant to last, and DataDirError if the healing stays refused.
+        """
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        wanted_at = began
+        while self.stop_code is None and self._is_directory_unchanged():
             claimant = self._claims.claimant(data)
-            lists = await self._calls.lists(self._peers(initial), LIST_SECONDS)
-            why = decisions.doubt(claimant, lists)
-            voters = {} if why else await self._voters(decisions.own_lists(claimant, lists), data)
-            if data is not None and voters and await self._makes_way(data, claimant, list(voters.values())):
-                break
-            refusal = self._refusal(data, claimant, list(voters.values()))
-            is_listed = any(info.member(claimant.lost_id) for info in voters.values())  # so it has no heir
-            if isinstance(trouble, _Removed) and (refusal or is_listed or not voters):
+            peer_lists = await self._calls.lists(self._peer_urls(initial), LIST_SECONDS)
+            why = decisions.doubt(claimant, peer_lists)
+            voters: dict[str, ClusterInfo] = {}
+            if not why:
+                voters = await self._lists_of_voters(decisions.own_lists(claimant, peer_lists), data)
+            voter_lists = list(voters.values())
+            if data is not None and voters:
+                has_moved = await self._move_aside_for_successor(data, claimant, voter_lists)
+                if has_moved:
+                    return
+
+            refusal = self._refusal(data, claimant, voter_lists)
+            is_listed = any(info.member(claimant.lost_id) for info in voter_lists)  # so it has no successor
+            if isinstance(error, _Removed) and (refusal or is_listed or not voters):
                 raise Interrupted  # it ends as any removed member does
-            wanted_at = wanted_at if refusal else clock()
+            if not refusal:
+                wanted_at = clock()
             if clock() - wanted_at >= REFUSED_SECONDS:
-                raise DataDirError(f"{trouble}. The autopilot does not heal this member: {refusal}")
-            is_missing = (trouble is None or isinstance(trouble, Incomplete)) and not claimant.given_up
+                raise DataDirError(f"{error}. The autopilot does not heal this member: {refusal}")
+
+            is_missing = (error is None or isinstance(error, Incomplete)) and not claimant.given_up
             if is_missing and voters and clock() < began + MOUNT_SECONDS:
                 why = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
             await self._plead(claimant, voters, refusal or why)
             await asyncio.sleep(ASK_SECONDS)
-            if data is None and self._is_unchanged() and await self._finds_beginning(initial):
-                break
-        self._trouble, self._goes_on = None, True
-        raise Interrupted
+            if data is None and self._is_directory_unchanged() and await self._try_to_begin(initial):
+                return
 
-    def _is_unchanged(self) -> bool:
-        return self._overview is None or self._overview == datadir.overview(self._files, self._place)
+    def _is_directory_unchanged(self) -> bool:
+        return self._overview is None or self._overview == datadir.overview(self._files, self._data_dir)
 
-    async def _finds_beginning(self, initial: Initial) -> bool:
-        """Ask the peers how this member, which has no data, may begin."""
-        config, claimant, is_noted = self._config, self._claims.claimant(None), bool(self._claims.read())
-        lists = await self._calls.lists_by_url(peers := self._peers(initial), LIST_SECONDS)
-        running = decisions.own_lists(claimant, list(lists.values()))
-        silent = [url for url in peers if url not in lists]
-        is_founder = config.is_new_cluster and not self._has_had_data
-        may_found = is_founder and (
-            not is_noted or (not running and await pleas.are_empty(self._wire, silent))
-        )
-        founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token)) if may_found else None
-        start = decisions.empty_start(claimant, list(lists.values()), founding)
+    async def _try_to_begin(self, initial: Initial) -> bool:
+        """Ask the peers how this member, which has no data, may begin. Return whether it can do so now."""
+        config = self._config
+        claimant = self._claims.claimant(None)
+        has_claim = self._claims.read() is not None
+        peers = self._peer_urls(initial)
+        lists_by_url = await self._calls.lists_by_url(peers, LIST_SECONDS)
+        lists = list(lists_by_url.values())
+        running = decisions.own_lists(claimant, lists)
+        silent = [url for url in peers if url not in lists_by_url]
+
+        may_found = config.is_new_cluster and not self._has_had_data
+        if may_found and has_claim:
+            may_found = not running and await pleas.are_empty(self._wire, silent)
+        founding = None
+        if may_found:
+            founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token))
+        start = decisions.empty_start(claimant, lists, founding)
         if may_found and start is not Start.AS_FLAGGED:
             self._claims.write(claimant)
-        means = config, self._files, self._wire, self._executor
+
         try:
-            if start is Start.AS_FLAGGED and may_found == config.is_new_cluster:
-                self._beginning = await find_cluster(*means, initial=initial)
-            elif start is Start.JOIN and (info := decisions.successor(claimant, running, has_data=False)):
-                own = claimant.among(info.members)
-                assert own is not None, "the list awaits it"
-                self._beginning = await join_listed(*means, info, own.id)
-                self._logbook.note(Action.JOIN, f"joining as member {own.hex_id}, which the cluster expects")
+            if start is Start.AS_FLAGGED and (may_found or not config.is_new_cluster):
+                self._beginning = await find_cluster(
+                    config, self._files, self._wire, self._executor, initial=initial
+                )
+            elif start is Start.JOIN:
+                await self._join_as_successor(claimant, running)
         except BadCluster as error:
             if may_found and start is Start.AS_FLAGGED and not isinstance(error, AlreadyFounded):
                 raise
             self._logbook.note_lasting(Action.WAIT, f"waiting to join the cluster: {error}")
         return self._beginning is not None
 
-    async def _voters(self, lists: Sequence[ClusterInfo], data: Identity | None) -> dict[str, ClusterInfo]:
-        """Ask each other voter once. The flags may name fewer of them, or one under several URLs."""
+    async def _join_as_successor(self, claimant: Claimant, lists: Sequence[ClusterInfo]) -> None:
+        """Prepare a start under the unused ID that awaits this member, if any. Raises BadCluster."""
+        info = decisions.successor(claimant, lists, has_data=False)
+        if info is None:
+            return
+        own = claimant.among(info.members)
+        assert own is not None, "the list awaits it"
+        self._beginning = await join_listed(
+            config=self._config,
+            files=self._files,
+            requests=self._wire,
+            executor=self._executor,
+            info=info,
+            id=own.id,
+        )
+        self._logbook.note(Action.JOIN, f"joining as member {own.hex_id}, which the cluster expects")
+
+    async def _lists_of_voters(
+        self, lists: Sequence[ClusterInfo], data: Identity | None
+    ) -> dict[str, ClusterInfo]:
+        """Ask each other voter once for its member list, and return this cluster's lists by peer URL.
+
+        The flags would not do: they may name fewer voters, or one under several URLs.
+        """
         voters = [each for info in lists for each in info.members if not each.is_learner]
         others = [each for each in voters if not self._own.among([each])]
-        return decisions.kin(await self._calls.lists_of(others, LIST_SECONDS), lists[0].id, data)
+        answers = await self._calls.lists_of(others, LIST_SECONDS)
+        return decisions.kin(answers, lists[0].id, data)
 
     def _refusal(self, data: Identity | None, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
+        """Return why this data must not be given up for the cluster of these lists, or an empty string."""
         if data is None or not lists:
             return ""
-        reasons = [decisions.unwanted(claimant, info.members) for info in lists]  # one list may be stale
-        return decisions.conflict(data, lists) or (reasons[0] if all(reasons) else "")
+        conflict = decisions.conflict(data, lists)
+        if conflict:
+            return conflict
+        reasons = [decisions.unwanted(claimant, info.members) for info in lists]
+        if all(reasons):  # one list may be stale
+            return reasons[0]
+        return ""
 
-    async def _makes_way(self, data: Identity, claimant: Claimant, lists: Sequence[ClusterInfo]) -> bool:
-        """Move the data aside if a successor awaits it. An operator's successor does so for unsound data."""
-        is_sound = isinstance(self._trouble, _Removed)
-        refusal = self._refusal(data, claimant, lists) if is_sound else decisions.conflict(data, lists)
-        is_awaited = not refusal and decisions.successor(claimant, lists, has_data=True)
-        if not (is_awaited and self._has_room_aside() and self._is_unchanged()):
+    async def _move_aside_for_successor(
+        self, data: Identity, claimant: Claimant, lists: Sequence[ClusterInfo]
+    ) -> bool:
+        """Move the data aside if an unused ID awaits the member, and return whether it was moved.
+
+        An ID that an operator has added is enough for damaged data, but not for sound data.
+        """
+        if isinstance(self._data_error, _Removed):
+            refusal = self._refusal(data, claimant, lists)
+        else:
+            refusal = decisions.conflict(data, lists)
+        if refusal or decisions.successor(claimant, lists, has_data=True) is None:
             return False
-        self._offer = None
+        if not self._may_move_aside() or not self._is_directory_unchanged():
+            return False
+        self._pending_claim = None
         await self._commit(claimant)
         self._move_aside()
         return True
 
-    def _has_room_aside(self) -> bool:
-        return self._trouble is None or datadir.kept_aside(self._files, self._place) < KEPT_MAX
+    def _may_move_aside(self) -> bool:
+        return self._data_error is None or datadir.kept_aside(self._files, self._data_dir) < KEPT_MAX
 
     def _move_aside(self) -> None:
-        why, self._trouble = self._trouble, None
-        if path := datadir.move_aside(self._files, self._place, int(self._unix())):
+        why = self._data_error
+        self._data_error = None
+        path = datadir.move_aside(self._files, self._data_dir, int(self._unix()))
+        if path:
             self._logbook.note(Action.MOVE_ASIDE, f"moved the data to {path}, because of this: {why}")
 
     async def _plead(self, claimant: Claimant, voters: Mapping[str, ClusterInfo], why: str) -> None:
         """Plead with these voters unless there is a reason `why` not to. Log what the member waits for."""
-        if not self._has_room_aside():
-            why = f"{KEPT_MAX} old directories are in {self._place.path}; check the disk, then delete some"
+        if not self._may_move_aside():
+            why = f"{KEPT_MAX} old directories are in {self._data_dir.path}; check the disk, then delete some"
         topic = ""
         if voters and not why:
             missing = await in_thread(self._executor, partial(self._missing_bytes, list(voters.values())))
             if missing:
-                why, topic = f"a new database and log need {more_space(missing)}", "space for healing"
-        if why or not voters:
-            self._offer, why = None, why or decisions.NOBODY
-            if not voters and self._trouble is None and self._claims.read():
-                why += f"; or delete {self._place.seen_cluster} to found or join another cluster"
-            if not voters and self._trouble is None and self._has_had_data:
-                why += (
-                    ". This process has had data, so it founds no cluster: restore a snapshot, or restart it"
-                )
+                why = f"a new database and log need {more_space(missing)}"
+                topic = "space for healing"
+        if not voters:
+            self._pending_claim = None
+            why = (why or decisions.NOBODY) + self._advice_without_voters()
+        elif why:
+            self._pending_claim = None
         else:
-            claimant = claimant._replace(cluster_id=next(iter(voters.values())).id)
-            listed = (claimant.among(info.members) for info in voters.values())
-            self._offer = claimant.giving_up(next(filter(None, listed), None))
-            why = await Plea(claimant, self._secret).send(self._wire, voters)
-        sentence = f"waiting to heal this member ({self._trouble or 'it has no data'}): {why}"
+            why = await self._send_plea(claimant, voters)
+        sentence = f"waiting to heal this member ({self._data_error or 'it has no data'}): {why}"
         self._logbook.note_lasting(Action.WAIT, sentence, topic)
+
+    def _advice_without_voters(self) -> str:
+        """Return what an operator can do for an empty member that finds no voter, to end a sentence with."""
+        if self._data_error is not None:
+            return ""
+        advice = ""
+        if self._claims.read():
+            advice += f"; or delete {self._data_dir.seen_cluster} to found or join another cluster"
+        if self._has_had_data:
+            advice += (
+                ". This process has had data, so it founds no cluster: restore a snapshot, or restart it"
+            )
+        return advice
+
+    async def _send_plea(self, claimant: Claimant, voters: Mapping[str, ClusterInfo]) -> str:
+        """Prepare the claim that `confirm` records, send the plea, and return the answer."""
+        lists = list(voters.values())
+        claimant = claimant._replace(cluster_id=lists[0].id)
+        listed = claimant.among([member for info in lists for member in info.members])
+        self._pending_claim = claimant.giving_up(listed)
+        return await Plea(claimant, self._secret).send(self._wire, voters)
 
     def _missing_bytes(self, lists: Sequence[ClusterInfo]) -> int:
         """Return how much more free space a healing needs. Any of these voters may send its database."""
-        files, place = self._files, self._place
+        files = self._files
+        data_dir = self._data_dir
         database_bytes = max(info.database_bytes for info in lists)
-        if not database_bytes:  # Go etcd and earlier releases do not tell
+        if not database_bytes:  # Go etcd and earlier releases do not report it
             with suppress(OSError):
-                database_bytes = files.file_size(place.database)
-        return measure(files, place.path, place.wal_dir or place.path).missing_for_healing(database_bytes)
+                database_bytes = files.file_size(data_dir.database)
+        free_space = measure(files, data_dir.path, data_dir.wal_dir or data_dir.path)
+        return free_space.missing_for_healing(database_bytes)
 
-    async def _tell(self, request: HttpRequest, meta: Meta) -> Response:
-        status = pleas.EMPTY if request.target == AUTOPILOT and self._trouble is None else 503
+    async def _answer_while_waiting(self, request: HttpRequest, meta: Meta) -> Response:
+        """Refuse a peer's request. Another autopilot learns from the status that this member is empty."""
+        if request.target == AUTOPILOT and self._data_error is None:
+            status = pleas.EMPTY
+        else:
+            status = 503
         return pleas.text(status, AWAITS_HEALING)
 
     async def confirm(self, request: HttpRequest, meta: Meta) -> Response:
-        """Handle `pleas.CONFIRM`."""
+        """Answer `pleas.CONFIRM`: if the plea is this member's and still stands, record the claim."""
         is_its_own = request.method == "POST" and hmac.compare_digest(request.body, self._secret.encode())
         try:
-            if self._offer is None or not is_its_own or not self._is_unchanged():
+            if self._pending_claim is None or not is_its_own or not self._is_directory_unchanged():
                 return pleas.text(412, "this member has no such plea")
-            await self._commit(self._offer)
+            await self._commit(self._pending_claim)
         except (OSError, DataDirError) as error:
             self._logbook.note_lasting(Action.WAIT, f"cannot heal this member until its disk works: {error}")
             return pleas.text(500, "the disk does not work")
         return pleas.text(*pleas.CONFIRMED)
 
     async def _commit(self, claimant: Claimant) -> None:
-        async with self._writing:
-            await in_thread(self._executor, lambda: self._claims.commit(claimant, str(self._trouble or "")))
+        """Check that the disk works, and write the claim durably."""
+        async with self._claim_lock:
+            await in_thread(
+                self._executor, lambda: self._claims.commit(claimant, str(self._data_error or ""))
+            )
 
     # While the member runs
 
     def chores(self, member: Member) -> Iterator[Coroutine[None, None, None]]:
-        self._has_run, self._has_had_data, self._overview = True, True, None
+        """Record that the member runs, and yield the background tasks that watch it for damage."""
+        self._has_run = True
+        self._has_had_data = True
+        self._overview = None
         if self._knows_peers():
             yield self._plead_while_running(member)
             yield member.corruption.report_difference(lambda: member.alarms.corrupt, self.damaged)
 
     @property
     def is_troubled(self) -> bool:
-        return self._trouble is not None
+        """Whether this member needs healing."""
+        return self._data_error is not None
 
     def damaged(self, error: BaseException | None) -> None:
         """Note damage with which the member can go on."""
-        if self._trouble is None and isinstance(error, _DAMAGE) and self._knows_peers():
-            self._trouble = error
+        if self._data_error is None and isinstance(error, _DAMAGE) and self._knows_peers():
+            self._data_error = error
 
     def removed(self, member: Member) -> None:
         """Let another start follow, which finds out whether the removal was meant to last."""
         if self._knows_peers():
-            self._trouble = self._trouble or _Removed(f"the cluster has removed its ID {member.id:x}")
-            self._goes_on = True
+            self._data_error = self._data_error or _Removed(f"the cluster has removed its ID {member.id:x}")
+            self._should_restart = True
 
     async def _plead_while_running(self, member: Member) -> None:
-        cluster, has_claim = member.cluster, True
-        while not self._goes_on:
+        """Plead while the running member is damaged. Once a sound one has published itself, end its claim."""
+        cluster = member.cluster
+        has_claim = True
+        while not self._should_restart:
             self.damaged(member.damage())  # background work may have met it
-            if self._trouble is not None:
+            if self._data_error is not None:
                 data = member.incarnation_guard.identity
-                voters = await self._voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
+                voters = await self._lists_of_voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
                 claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
-                await self._plead(claimant, voters, self._refusal(data, claimant, list(voters.values())))
+                refusal = self._refusal(data, claimant, list(voters.values()))
+                await self._plead(claimant, voters, refusal)
             elif has_claim and any(each.id == member.id and each.client_urls for each in cluster.list()):
                 with suppress(OSError):  # tried again
-                    claim = await in_thread(self._executor, self._claims.read) or self._own
-                    if claim.was_voter and not is_heir(member.id):  # an earlier version has added it
-                        await member.become_voter()
-                    await in_thread(self._executor, self._claims.delete)
+                    await self._finish_healing(member)
                     has_claim = False
             await asyncio.sleep(ASK_SECONDS)
+
+    async def _finish_healing(self, member: Member) -> None:
+        """Delete the claim. A former voter whose new ID does not mark it as one gets promoted first."""
+        claim = await in_thread(self._executor, self._claims.read)
+        if claim is not None and claim.was_voter and not is_heir(member.id):
+            await member.become_voter()  # an earlier version has added it
+        await in_thread(self._executor, self._claims.delete)

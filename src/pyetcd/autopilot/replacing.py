@@ -42,7 +42,7 @@ WORKING = "the leader is checking the other members"
 
 
 class _Objection(Exception):
-    """The text says what the claimant waits for."""
+    """A replacement cannot go on. The text says what the claimant waits for."""
 
 
 class Replacing:
@@ -64,13 +64,15 @@ class Replacing:
         self._clock = clock
         self._unix = unix
         self._is_busy = False
-        self._resting_until = self._may_lead_at = clock()
-        self._trouble = WORKING  # of the last attempt
-        self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)
-        self._committed = 0  # at the last look for learners
+        self._next_attempt_at = clock()
+        self._may_lead_at = self._next_attempt_at
+        self._last_outcome = WORKING
+        self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)  # time and peer URLs
+        self._committed = 0  # the commit index at the last check for learners
         self._promotes_all = member.config.autopilot_may("auto-promote-learners")
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
+        """Yield the background tasks that promote ready learners and remove abandoned ones."""
         if self._member.config.autopilot or self._promotes_all:
             yield promote_learners(self._ready_learners, self._promote)
         if self._member.config.autopilot:
@@ -83,14 +85,15 @@ class Replacing:
             if not why and await self._lead_if_needed():
                 return pleas.text(pleas.OK, "a member that can heal it is taking the leadership")
             return pleas.text(pleas.NOT_LEADER, why or "no member that runs the autopilot leads")
-        if not why and not self._is_busy and self._clock() >= self._resting_until:
+        if not why and not self._is_busy and self._clock() >= self._next_attempt_at:
             self._is_busy = True
             self._member.background.spawn(self._attempt(plea))
-        return pleas.text(pleas.OK, why or self._trouble)
+        return pleas.text(pleas.OK, why or self._last_outcome)
 
     async def _lead_if_needed(self) -> bool:
         """Return whether the leader cannot heal, as Go's or a damaged one. If so, take the leadership."""
-        member, node = self._member, self._node
+        member = self._member
+        node = self._node
         leader = self._cluster.members.get(node.lead)
         if leader is None or not leader.peer_urls or member.is_learner:
             return False
@@ -107,30 +110,36 @@ class Replacing:
     # Observations
 
     def _connected(self) -> set[int]:
-        """The members that have been connected for a while, and this one."""
-        since, transport = self._clock() - HEALTH_SECONDS, self._member.transport
-        times = {id: transport.active_since(id) for id in self._cluster.members}
-        return {
-            id for id, time in times.items() if id == self._node.id or (time is not None and time < since)
-        }
+        """Return the IDs of this member, and of those that have been connected for a while."""
+        cutoff = self._clock() - HEALTH_SECONDS
+        connected = set()
+        for id in self._cluster.members:
+            since = self._member.transport.active_since(id)
+            if id == self._node.id or (since is not None and since < cutoff):
+                connected.add(id)
+        return connected
 
-    def _having(self, index: int) -> set[int]:
-        """The connected members that have acknowledged this entry. There are none unless this one leads."""
+    def _members_with_entry(self, index: int) -> set[int]:
+        """Return the connected members that have acknowledged an entry. Only a leader knows of any."""
         return {id for id, each in self._node.progress().items() if each.match >= index} & self._connected()
 
-    async def _agreeing(self, without: int) -> set[int]:
-        """The voters that are connected and current, and have this member's hash."""
+    async def _agreeing_voters(self, without: int) -> set[int]:
+        """Return the voters that are connected and up to date, and have this member's hash."""
         await self._member.current()
         index = self._member.applied_index
         voters = {member.id for member in self._cluster.voters()} - {without}
         hashes = await self._member.corruption.hashes_of(voters & self._connected())
-        return {id for id in voters if hashes.get(id) == hashes[self._node.id]} & self._having(index)
+        agreeing = {id for id in voters if hashes.get(id) == hashes[self._node.id]}
+        return agreeing & self._members_with_entry(index)
 
     def _objection(self, claimant: Claimant, healthy: Set[int]) -> str:
+        """Return why the claimant may not be replaced now, or an empty string."""
         since = self._clock() - ADDITIONS_SECONDS
-        if sum(at > since and urls == claimant.peer_urls for at, urls in self._additions) >= ADDITIONS_MAX:
+        recent = [urls for added_at, urls in self._additions if added_at > since]
+        if recent.count(claimant.peer_urls) >= ADDITIONS_MAX:
             return f"it has been healed {ADDITIONS_MAX} times within {ADDITIONS_SECONDS / 60:.0f} minutes"
-        cluster, config = self._cluster, self._member.config
+        cluster = self._cluster
+        config = self._member.config
         return (
             decisions.stranger(claimant, cluster.cluster_id, config.initial_cluster_token)
             or decisions.unwanted(claimant, cluster.list(), cluster.removed)
@@ -140,58 +149,75 @@ class Replacing:
     # Replacing
 
     async def _attempt(self, plea: Plea) -> None:
+        """Try a replacement once, and keep the outcome for the answer to the next plea."""
         began = self._clock()
         try:
             await self._replace(plea)
-            self._trouble = WORKING
-        except (_Objection, EtcdError, *UNREADABLE) as error:
-            self._trouble = error.message if isinstance(error, EtcdError) else str(error)
+            self._last_outcome = WORKING
+        except EtcdError as error:
+            self._last_outcome = error.message
+        except (_Objection, *UNREADABLE) as error:
+            self._last_outcome = str(error)
         finally:
             self._is_busy = False
-            self._resting_until = self._clock() + REST_SECONDS + 3 * min(self._clock() - began, 10.0)
+            self._next_attempt_at = self._clock() + REST_SECONDS + 3 * min(self._clock() - began, 10.0)
 
     async def _replace(self, plea: Plea) -> None:
-        claimant, changes = plea.claimant, self._member.reconfiguration
+        """Take the steps that the module's docstring lists. Raise _Objection if one is not safe."""
+        claimant = plea.claimant
+        changes = self._member.reconfiguration
         await self._member.current()
         old = claimant.among(self._cluster.list())
-        urls = claimant.peer_urls if old is None else old.peer_urls or ()
-        healthy = await self._agreeing(without=0 if old is None else old.id)
-
-        def check(expected: object) -> None:
-            if not self._node.is_leader or claimant.among(self._cluster.list()) != expected:
-                raise _Objection("the cluster has changed meanwhile")
-            if why := self._objection(claimant, healthy & self._connected()):
-                raise _Objection(why)
-
-        check(old)
+        if old is None:
+            urls = claimant.peer_urls
+            old_id = 0
+        else:
+            urls = old.peer_urls or ()
+            old_id = old.id
+        healthy = await self._agreeing_voters(without=old_id)
+        self._check_still_safe(claimant, healthy, listed_as=old)
         if not await pleas.is_confirmed(self._requests, urls, plea):
             raise _Objection(f"the leader does not reach this member at {', '.join(urls)}")
         if old is not None:
-            check(old)
+            self._check_still_safe(claimant, healthy, listed_as=old)
             await changes.remove(old.id)
             sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
             self._logbook.note(Action.REMOVE, sentence)
             claimant = claimant.giving_up(old)
-        check(None)
-        await changes.add_member(new := Listed(self._new_id(claimant), urls, is_learner=True))
+        self._check_still_safe(claimant, healthy, listed_as=None)
+        new = Listed(self._new_id(claimant), urls, is_learner=True)
+        await changes.add_member(new)
         self._additions.append((self._clock(), claimant.peer_urls))
         sentence = f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
         self._logbook.note(Action.ADD, sentence)
 
+    def _check_still_safe(self, claimant: Claimant, healthy: Set[int], listed_as: Listed | None) -> None:
+        """Raise _Objection unless this member leads, lists the claimant as expected, and may replace it."""
+        if not self._node.is_leader or claimant.among(self._cluster.list()) != listed_as:
+            raise _Objection("the cluster has changed meanwhile")
+        why = self._objection(claimant, healthy & self._connected())
+        if why:
+            raise _Objection(why)
+
     def _new_id(self, claimant: Claimant) -> int:
+        """Derive an ID that the cluster has never used from the one that the claimant has given up."""
         former = claimant.given_up or member_id(claimant.peer_urls, "", int(self._unix()))
         while heirs_of(former) & {*self._cluster.removed, *self._cluster.members}:
             former = heir_of(former, False)
         return heir_of(former, claimant.was_voter or self._promotes_all)
 
     async def _remove_abandoned(self) -> None:
+        """Keep removing the learners that the autopilot has added, and that never start."""
         heard: dict[int, float] = {}  # when each learner that is away was last connected
         while True:
             await asyncio.sleep(REST_SECONDS)
-            now, active_since = self._clock(), self._member.transport.active_since
+            now = self._clock()
+            active_since = self._member.transport.active_since
             away = [each for each in self._cluster.learners() if active_since(each.id) is None]
             heard = {each.id: heard.get(each.id, now) for each in away}
-            for each in (each for each in away if decisions.is_abandoned(each, now - heard[each.id])):
+            for each in away:
+                if not decisions.is_abandoned(each, now - heard[each.id]):
+                    continue
                 with suppress(EtcdError):  # tried again
                     if not await self._lead_if_needed() and self._node.is_leader:
                         await self._member.reconfiguration.remove(each.id)
@@ -201,13 +227,18 @@ class Replacing:
     # Promoting
 
     def _ready_learners(self) -> list[int]:
-        """The learners that have all that was committed at the last look."""
-        index, self._committed = self._committed, self._node.committed_index
-        ready = [id for id in self._member.reconfiguration.ready_learners() if id in self._having(index)]
+        """Return the learners to promote. They have all that was committed at the previous call."""
+        index = self._committed
+        self._committed = self._node.committed_index
+        learners = self._member.reconfiguration.ready_learners()
+        ready = [id for id in learners if id in self._members_with_entry(index)]
         return [id for id in ready if self._promotes_all or is_meant_to_vote(id)]
 
     async def _promote(self, id: int) -> None:
-        """A quorum that answers now, and a learner that does, are a quorum afterwards."""
+        """Promote a learner, after checking that both it and a quorum respond.
+
+        A quorum that answers now, and a learner that does, are a quorum afterwards.
+        """
         member = self._member
         await member.current()
         if id not in self._cluster.members:

@@ -37,39 +37,72 @@ class Space:
         self._warned_at = -math.inf
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        member, quota = self._member, self._quota_bytes
-        config, node = member.config, member.consensus.node
-        may_defragment, may_disarm = config.autopilot_may("auto-defrag"), config.autopilot_may("auto-disarm")
+        """Yield the background tasks that the flags ask for."""
+        config = self._member.config
+        may_defragment = config.autopilot_may("auto-defrag")
+        may_disarm = config.autopilot_may("auto-disarm")
         if may_defragment:
-            done = partial(self._shrunk, f"{config.auto_defrag_free_percent}% of it or more were free")
-            yield defragmenting(config, member.state, node, member.upkeep, member.calls, done, self._fits)
+            yield self._defragmentation_task()
+        if not self._quota_bytes:
+            return
         averts_alarm = may_defragment and config.autopilot
-        if quota and (averts_alarm or may_disarm):
-            seconds = LOOK_SECONDS if config.autopilot else DISARM_CHECK_SECONDS
-            disarm = self._disarm if may_disarm else None
-            yield Disarming(
-                member.id,
-                quota,
-                member.alarms,
-                self._backend,
-                defragment=self._defragment,
-                send=disarm,
-                clock=self._clock,
-                fits=self._fits,
-            ).for_ever(seconds, CROWDED_LEVEL * quota if averts_alarm else math.inf)
-        if quota and config.autopilot and not config.chooses_compaction:
-            limit, urgent = int(COMPACTING_LEVEL * quota), int(CROWDED_LEVEL * quota)
-            size = by_size(member.state, self._compact, self._is_responsible, self._used_bytes, limit, urgent)
-            yield size.run(LOOK_SECONDS)
+        if averts_alarm or may_disarm:
+            yield self._alarm_task(averts_alarm=averts_alarm, may_disarm=may_disarm)
+        if config.autopilot and not config.chooses_compaction:
+            yield self._compaction_task()
+
+    def _defragmentation_task(self) -> Coroutine[None, None, None]:
+        """Return the task that defragments a file with many free pages."""
+        member = self._member
+        why = f"{member.config.auto_defrag_free_percent}% of it or more were free"
+        return defragmenting(
+            config=member.config,
+            state=member.state,
+            node=member.consensus.node,
+            upkeep=member.upkeep,
+            calls=member.calls,
+            on_done=partial(self._log_defragmentation, why),
+            fits=self._copy_fits,
+        )
+
+    def _alarm_task(self, *, averts_alarm: bool, may_disarm: bool) -> Coroutine[None, None, None]:
+        """Return the task that averts the alarm NOSPACE by defragmenting, or clears it, or both."""
+        member = self._member
+        disarming = Disarming(
+            member.id,
+            self._quota_bytes,
+            member.alarms,
+            self._backend,
+            defragment=self._defragment,
+            send=self._disarm if may_disarm else None,
+            clock=self._clock,
+            fits=self._copy_fits,
+        )
+        seconds = LOOK_SECONDS if member.config.autopilot else DISARM_CHECK_SECONDS
+        crowded_bytes = CROWDED_LEVEL * self._quota_bytes if averts_alarm else math.inf
+        return disarming.for_ever(seconds, crowded_bytes)
+
+    def _compaction_task(self) -> Coroutine[None, None, None]:
+        """Return the task that compacts the history when the database nears its quota."""
+        compactor = by_size(
+            state=self._member.state,
+            compact=self._compact,
+            is_responsible=self._is_responsible,
+            used_bytes=self._used_bytes,
+            limit_bytes=int(COMPACTING_LEVEL * self._quota_bytes),
+            urgent_bytes=int(CROWDED_LEVEL * self._quota_bytes),
+        )
+        return compactor.run(LOOK_SECONDS)
 
     def _is_responsible(self) -> bool:
-        """Whether to measure the database, which costs a commit."""
+        """Return whether this member may have to compact. This spares a measurement, which commits."""
         member = self._member
         level = COMPACTING_LEVEL if member.consensus.node.is_leader else FOLLOWER_LEVEL
         is_able = member.leader != 0 and not member.is_learner and not member.alarms.corrupt
         return is_able and self._backend.size_in_use_bytes > level * self._quota_bytes
 
     async def _used_bytes(self) -> int:
+        """Return the bytes in use, or 0 to keep the compactor from overriding the leader's retention."""
         member = self._member
         used = await member.upkeep.used_bytes()
         if await may_compact(member.config, member.ask_leader, member.calls):
@@ -83,7 +116,7 @@ class Space:
         why = f"{percent}% of the quota was in use"
         self._logbook.note(Action.COMPACT, f"compacted the history before revision {revision}, because {why}")
 
-    async def _fits(self) -> bool:
+    async def _copy_fits(self) -> bool:
         """Return whether the disk has the space for a defragmentation. If not, say so once a minute."""
         disk = self._member.upkeep.disk
         await disk.measure()
@@ -100,9 +133,9 @@ class Space:
     async def _defragment(self) -> None:
         percent = 100 * self._backend.size_bytes // self._quota_bytes
         await self._member.upkeep.defragment()
-        self._shrunk(f"its file took {percent}% of the quota")
+        self._log_defragmentation(f"its file took {percent}% of the quota")
 
-    def _shrunk(self, why: str) -> None:
+    def _log_defragmentation(self, why: str) -> None:
         size = decimal_size(self._backend.size_bytes)
         self._logbook.note(Action.DEFRAGMENT, f"defragmented the database to {size}, because {why}")
 
