@@ -17,9 +17,9 @@ from pyetcd.autopilot.decisions import (
     Probe,
     Start,
     Write,
+    choose_transferee,
     differs_alone,
     empty_start,
-    heir,
     objection,
     refused_prefix,
     unwanted,
@@ -103,9 +103,9 @@ def test_only_a_quorum_with_one_hash_proves_a_member_wrong() -> None:
 
 
 def test_the_leadership_stays_when_all_disks_are_slow() -> None:
-    assert heir([Probe(0.3, {2: 0.02})] * 10) == 2
-    assert heir([Probe(0.6, {2: 0.3})] * 10) is None
-    assert heir([Probe(0.3, {2: 0.02})] * 9) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 10) == 2
+    assert choose_transferee([Probe(0.6, {2: 0.3})] * 10) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 9) is None
 
 
 def test_heartbeats_and_leader_elections_pass_a_refused_prefix() -> None:

@@ -297,7 +297,7 @@ class Probe(NamedTuple):
     others_seconds: Mapping[int, float]
 
 
-def heir(probes: Sequence[Probe]) -> int | None:
+def choose_transferee(probes: Sequence[Probe]) -> int | None:
     """Return the voter that has been much quicker than the leader in most probes, and in the last one."""
     if len(probes) < PROBES:
         return None

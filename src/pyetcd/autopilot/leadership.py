@@ -1,6 +1,6 @@
 """Moves the leadership away from a slow disk. (`member/replication/slow_disks.py` deals with one that hangs.)
 
-The leader times single entries from their append until its own log and each voter acknowledge them. So Go
+The leader times single entries from tchoose_transferee append until its own log and each voter acknowledge them. So Go
 members are measured too. A voter's time includes the network, which errs on the side of staying.
 """
 
@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from statistics import median
 
-from pyetcd.autopilot.decisions import PROBES, Probe, heir
+from pyetcd.autopilot.decisions import PROBES, Probe, choose_transferee
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import EtcdError
@@ -40,7 +40,7 @@ async def leave_slow_disks(member: Member, logbook: Logbook) -> None:
         if probe is None:
             continue
         probes.append(probe)
-        transferee = heir(probes)
+        transferee = choose_transferee(probes)
         if transferee is None:
             continue
         sync_seconds = median(each.own_seconds for each in probes)
