@@ -1,6 +1,6 @@
 """Moves the leadership away from a slow disk. (`member/replication/slow_disks.py` deals with one that hangs.)
 
-The leader times single entries from tchoose_transferee append until its own log and each voter acknowledge them. So Go
+The leader times single entries from their append until its own log and each voter acknowledge them. So Go
 members are measured too. A voter's time includes the network, which errs on the side of staying.
 """
 
