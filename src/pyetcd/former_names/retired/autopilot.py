@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.autopilot.decisions import Claimant
+from pyetcd.cluster.claim import Claimant
 from pyetcd.peer.calls import ClusterInfo
 
 
