@@ -168,7 +168,7 @@ def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path:
 
 
 @pytest.mark.parametrize(("days", "first"), [(0, 1), (30, 1), (9, 4)])
-def test_expire_keeps_what_the_members_promise(history: History, days: int, first: int) -> None:
+def test_expire_honours_the_retention_of_the_members(history: History, days: int, first: int) -> None:
     catalog, day = history.catalog(), 86400
     for base in catalog.bases:
         assert base.retention_seconds == 7 * day

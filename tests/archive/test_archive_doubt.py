@@ -19,7 +19,7 @@ def revision_at(made: Made, unix_ms: int) -> int:
     return find([Catalog(made.timeline)], unix_ms=unix_ms).revision
 
 
-def test_a_doubt_that_spans_segments_is_refused_from_its_first_to_its_last_millisecond(made: Made) -> None:
+def test_an_uncertain_period_across_segments_is_refused_to_the_millisecond(made: Made) -> None:
     for doubt_ms in (500, 1500, 2500, 100):
         made.segment([put(b"k")], 1, doubt_ms)
     assert [revision_at(made, each) for each in (10_500, 13_000, 13_900)] == [1, 4, 4]

@@ -35,7 +35,7 @@ def state(archive: Objects, wish: Wish, directory: Path) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize("kind", KEY_FILES)
-def test_every_revision_and_time_of_a_kept_archive_is_restored(kind: str, tmp_path: Path) -> None:
+def test_every_revision_and_time_of_a_format_1_archive_is_restored(kind: str, tmp_path: Path) -> None:
     archive = open_objects(str(KEPT / kind), KEY_FILES[kind])
     *earlier, last = [(int(revision), each["hash"], each["time"]) for revision, each in STATES[kind].items()]
     for revision, expected, time in earlier:
@@ -44,7 +44,7 @@ def test_every_revision_and_time_of_a_kept_archive_is_restored(kind: str, tmp_pa
     assert state(archive, Wish(), tmp_path) == last[:2]
 
 
-def test_a_member_starts_from_a_kept_archive_with_its_users_and_leases(tmp_path: Path) -> None:
+def test_a_member_starts_from_a_format_1_archive_with_its_users_and_leases(tmp_path: Path) -> None:
     source = KEPT / "encrypted", "--archive-key-file", KEY_FILES["encrypted"]
     assert "The archive is sound." in tool("etcdutl", "archive", "verify", "--restore", *source)
     tool("etcdutl", "snapshot", "restore", *source, "--to-revision=5", "--data-dir", tmp_path / "data")

@@ -76,7 +76,7 @@ def test_a_timeline_is_retired_through_a_second_restore_but_not_by_a_jumping_clo
     [(1, 2, "", DAY), (2, 1, OLD, DAY), (2, 1, "", 5 * DAY)],
     ids=["copy with the same ID", "restored copy", "stranger"],
 )
-def test_another_cluster_removes_nothing(
+def test_expiry_spares_the_timelines_of_another_cluster(
     place: Objects, cluster_id: int, serial: int, parent: str, begins: int
 ) -> None:
     live(Made(place, retention_seconds=DAY), 3)
@@ -98,7 +98,7 @@ def test_a_restored_cluster_does_not_retire_the_test_copy_of_its_predecessor(
     assert (names(place, copy.name), bool(names(place, OLD))) == (whole, not parent)
 
 
-def test_a_copy_that_has_taken_over_a_timeline_keeps_the_promise_of_its_bases(place: Objects) -> None:
+def test_a_copy_that_has_taken_over_a_timeline_keeps_the_retention_of_its_bases(place: Objects) -> None:
     """The copy of a data directory fits the timeline. If it writes first, the original starts a new one."""
     taken = live(Made(place, retention_seconds=7 * DAY), 3)
     Made(place, serial=2, unix=taken.end.unix_ms / 1000)
@@ -109,7 +109,7 @@ def test_a_copy_that_has_taken_over_a_timeline_keeps_the_promise_of_its_bases(pl
     assert len(read_catalogs(place, OLD)[0].bases) == 8
 
 
-def test_a_restore_that_left_no_record_needs_no_timeline_to_read_but_to_expire(
+def test_after_an_unrecorded_restore_only_expire_needs_the_timeline_flag(
     place: Objects, tmp_path: Path
 ) -> None:
     Made(place).segment([put(b"key")])
@@ -165,7 +165,9 @@ def test_the_tools_make_the_operator_choose_between_clusters(place: Objects, tmp
     assert (names(place, OLD), len(read_catalogs(place, other.name)[0].bases)) == (whole, 1)
 
 
-def test_a_place_has_one_key_and_a_mixed_one_can_still_be_read(place: Objects, tmp_path: Path) -> None:
+def test_an_archive_takes_one_encryption_key_but_is_readable_with_mixed_ones(
+    place: Objects, tmp_path: Path
+) -> None:
     keyed = Objects(place.store, bytes(32))
     Made(keyed)
     check_key(keyed)

@@ -81,7 +81,7 @@ def test_a_server_may_answer_a_range_with_the_whole_object(server: Scripted) -> 
 
 
 @pytest.mark.parametrize("name", ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"])
-def test_the_endpoint_in_the_place_comes_before_the_environment(
+def test_the_endpoint_in_the_url_overrides_the_environment(
     server: Scripted, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     with Scripted() as other:

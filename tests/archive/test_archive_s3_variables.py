@@ -31,7 +31,7 @@ def test_blanks_are_dropped_and_an_empty_token_is_none(
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_line_break_within_is_refused_by_name(
+def test_a_variable_with_an_inner_line_break_is_refused_by_name(
     server: Scripted, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     monkeypatch.setenv(name, "two\nlines")

@@ -104,7 +104,7 @@ def test_a_full_disk_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("key", [b"", KEY], ids=["plain", "encrypted"])
-def test_every_cut_every_changed_byte_and_a_new_name_are_damage(tmp_path: Path, key: bytes) -> None:
+def test_a_truncated_changed_or_renamed_object_is_damaged(tmp_path: Path, key: bytes) -> None:
     archive, path = Objects(Directory(str(tmp_path)), key), tmp_path / "name"
     archive.create("name", b"header", b"body")
     assert archive.read("name") == (b"header", b"body")
@@ -151,7 +151,7 @@ def test_a_key_file_is_read_as_people_save_it(tmp_path: Path) -> None:
             read_key(str(tmp_path / "key"))
 
 
-def test_a_bad_s3_place_is_refused_with_its_cause(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bad_s3_url_is_refused_with_its_cause(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for place, cause in (
         (bucket.replace("backups", "absent"), "NoSuchBucket"),
         (bucket.replace("s3://", "s3://key:secret@"), "without credentials"),

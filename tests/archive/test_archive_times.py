@@ -30,7 +30,7 @@ NOW = 1772460000.0  # 2026-03-02T14:00:00Z
         "yesterday at 2pm -00:05",
     ],
 )
-def test_one_moment_in_many_forms(text: str) -> None:
+def test_every_spelling_of_a_time_gives_the_same_moment(text: str) -> None:
     unix_ms, assumed = parse_time(text, NOW)
     assert (shown(unix_ms), assumed) == ("2026-03-01T14:05:00.000Z", "")
 

@@ -30,7 +30,7 @@ def reports(twins: Twins, place: Objects) -> int:
     return count
 
 
-def test_twins_are_found_once_one_reaches_the_end_of_the_other(tmp_path: Path) -> None:
+def test_a_second_timeline_is_found_once_one_reaches_the_end_of_the_other(tmp_path: Path) -> None:
     place = open_objects(str(tmp_path))
     first, twins = Made(place), Twins(place)
     second_reaches(place, 1, first.end.entry + 2, put(b"shared"))
@@ -49,7 +49,7 @@ def test_a_copy_that_began_at_an_entry_of_its_original_is_no_twin(tmp_path: Path
     assert reports(twins, place) == 0
 
 
-def test_a_login_is_no_difference_between_twins(tmp_path: Path) -> None:
+def test_a_login_does_not_hide_a_second_timeline(tmp_path: Path) -> None:
     place = open_objects(str(tmp_path))
     first, twins = Made(place), Twins(place)
     first.segment([b"", put(b"shared"), put(b"after")])

@@ -14,7 +14,7 @@ from pyetcd.raft import Entry, MemoryStorage
         ([10, 5, 6], [(5, 5), (6, 6)]),  # its own clock was set back, which must show
     ],
 )
-def test_earlier_times_become_periods_of_doubt(applied_at, periods):
+def test_batch_times_before_the_tip_become_uncertain_after_a_takeover(applied_at, periods):
     log = MemoryStorage()
     backlog, archived = Backlog(log, 1 << 20), Moment(1, 1, 20_000)
     for index, unix in enumerate(applied_at, 1):

@@ -44,7 +44,7 @@ def test_a_member_is_replaced_only_beside_a_healthy_quorum_and_no_other_learner(
     assert "no room" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True, "shadow:a")], {1, 2}, 1)
 
 
-def test_a_learner_that_awaits_the_claimant_is_replaced_only_if_it_was_lost_too() -> None:
+def test_a_new_learner_is_replaced_only_if_its_data_was_lost_too() -> None:
     members = [*THREE[:2], Member(4, THIRD.peer_urls, True)]
     assert "yet to join" in objection(THIRD._replace(lost_id=3), members, {1, 2}, 1)
     assert objection(THIRD._replace(lost_id=4), members, {1, 2}, 1) == ""
@@ -57,7 +57,7 @@ def test_a_founder_keeps_its_id_unless_it_has_served() -> None:
     assert empty_start(THIRD, [without_it, ClusterInfo(9, serving)], founding) is Start.ASK
 
 
-def test_a_member_with_data_is_wanted_back_only_if_the_autopilot_has_removed_it() -> None:
+def test_a_member_with_data_may_rejoin_only_if_the_autopilot_has_removed_it() -> None:
     claimant, others = THIRD._replace(lost_id=3, has_data=True), THREE[:2]
     heir = Member(heir_of(heir_of(3, True), False), THIRD.peer_urls, True)
     assert unwanted(claimant, THREE) == unwanted(claimant, [*others, heir]) == ""
@@ -67,7 +67,7 @@ def test_a_member_with_data_is_wanted_back_only_if_the_autopilot_has_removed_it(
     assert "removed" in unwanted(claimant.giving_up(THREE[2]), others, {3, heir_of(3, True)})
 
 
-def test_a_member_without_data_does_not_take_the_place_of_one_with_another_name() -> None:
+def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:
     serving = [member._replace(client_urls=("http://m:2",)) for member in THREE]
     assert unwanted(THIRD, serving) == ""
     assert "belongs to the member m3" in unwanted(THIRD._replace(name="other"), serving)
@@ -84,7 +84,7 @@ def test_a_member_without_data_does_not_take_the_place_of_one_with_another_name(
         {"token": 7},
     ],
 )
-def test_a_malformed_plea_is_none(change: dict[str, object]) -> None:
+def test_a_malformed_replacement_request_is_not_decoded(change: dict[str, object]) -> None:
     plea = Plea(THIRD._replace(lost_id=3, token="ü", was_voter=True), "secret")
     assert Plea.decoded(plea.encoded()) == plea
     assert Plea.decoded(json.dumps(json.loads(plea.encoded()) | change).encode()) is None

@@ -22,7 +22,9 @@ LOOPS = {
 
 
 @pytest.mark.parametrize("flag", LOOPS)
-def test_a_flag_alone_starts_one_loop_and_keeps_no_logbook(tmp_path: Path, flag: str) -> None:
+def test_a_flag_without_the_autopilot_starts_one_task_and_records_no_action(
+    tmp_path: Path, flag: str
+) -> None:
     async def scenario() -> None:
         config, files, registry = configured(tmp_path, **{flag: True}), UnsyncedFiles(), mock.Mock()
         async with serving(config, files) as member:

@@ -127,7 +127,7 @@ def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_three_times(c
     assert all(member.client.status().dbSize <= QUOTA_BYTES for member in cluster.members)
 
 
-def test_a_writer_that_creates_keys_without_end_is_refused_alone(cluster: Cluster) -> None:
+def test_only_the_writer_that_keeps_creating_keys_is_refused(cluster: Cluster) -> None:
     greedy, other = cluster.members[:2]
     keys = (b"/junk/%06d" % number for number in count())
     greedy.client.put(b"/junk/status", b"1")

@@ -65,7 +65,7 @@ def test_a_healthy_cluster_has_no_finding_and_stays_unchanged(start: Start) -> N
     assert added == 0
 
 
-def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> None:
+def test_history_fills_the_database_and_the_cures_free_space(start: Start) -> None:
     cluster = start([GO, OURS, GO], 3, quota_backend_bytes=8_000_000, unsafe_no_fsync=True)
     with pyetcd.connect(cluster.members[0].client_url) as client:
         for _ in range(42):
@@ -243,7 +243,7 @@ def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
     assert cluster.leader() is not leader
 
 
-def test_a_certificate_that_ends_soon_is_found_at_a_go_member(tmp_path: Path) -> None:
+def test_a_certificate_that_expires_soon_is_found_at_a_go_member(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "authority")
     cluster = Secured(tmp_path, [GO, GO, GO], peer_trusted_ca_file=authority.ca, unsafe_no_fsync=True)
     for member, days in zip(cluster.members, (100, 20, 100), strict=True):

@@ -256,7 +256,7 @@ def test_only_an_autopilot_that_compacts_excuses_a_long_history(action: str, che
     assert list(problems(*three(metrics, db_size=1200 * MB, db_size_in_use=1200 * MB))) == checks
 
 
-def test_files_that_only_the_members_report_are_found_and_served_ones_not_twice() -> None:
+def test_certificate_files_in_the_metrics_are_reported_without_duplicates() -> None:
     ends = {"peer-trusted-ca-file": 3, "cert-file": 20, "peer-cert-file": 40, "clients": 1}
     metrics = "\n".join(
         f'pyetcd_certificate_expiry_timestamp_seconds{{of="{of}"}} {NOW + days * DAY}'
@@ -334,7 +334,7 @@ def test_a_member_is_replaced_before_another_cure_waits_for_it() -> None:
     assert list(problems(*members, unreadable=(3,))) == ["damage", "alarms"]
 
 
-def test_one_sample_does_not_show_that_a_member_is_at_rest() -> None:
+def test_one_sample_does_not_show_that_a_member_is_idle() -> None:
     members = (*three()[:2], member(3, revision=49))
     assert not problems(*(replace(seen, first=seen.last) for seen in members))
 
@@ -391,7 +391,7 @@ def test_an_archive_gets_a_minute_to_start(uptime: int, errors: int, checks: lis
 
 
 @pytest.mark.parametrize(("errors", "check"), [(["alarm:NOSPACE"], "alarms"), ([], "size")])
-def test_only_one_finding_has_the_commands_that_make_room(errors: list[str], check: str) -> None:
+def test_only_one_finding_has_the_commands_that_free_space(errors: list[str], check: str) -> None:
     found = problems(*three(errors=errors, **CROWDED))
     assert set(found) == {check, "size", "compaction"}
     assert [name for name, each in found.items() if "etcdctl" in "".join(each.cure)] == [check]
