@@ -19,13 +19,13 @@ def of_process(pid: int) -> list[Path]:
     return [group for group in groups if group.is_dir()]
 
 
-def create(name: str, parent_pid: int) -> list[Path]:
-    """Create cgroups below those of a process.
+def create(name: str) -> list[Path]:
+    """Create cgroups below those of this process.
 
     A cgroup v2 with processes passes no controller on, so there the new cgroup is its sibling.
     """
     groups = []
-    for parent in of_process(parent_pid):
+    for parent in of_process(os.getpid()):
         group = parent.with_name(name) if ONLY_V2 and parent != MOUNT else parent / name
         group.mkdir()
         if group.is_relative_to(MOUNT / "cpuset"):  # which starts without any CPU

@@ -23,24 +23,18 @@ SECONDS = 600
 
 
 class Enclosure:
-    """A machine named after its folder. It can be stopped and started again, and keeps its files.
-
-    One with a `parent` lies within that enclosure, shares its user namespace and inherits its variables.
-    """
+    """A machine named after its folder. It can be stopped and started again, and keeps its files."""
 
     def __init__(
         self,
         folder: Path,
         *,
-        parent: Enclosure | None = None,
         user_namespace: bool = False,
         variables: Mapping[str, str] | None = None,
     ) -> None:
         self.folder = folder
-        inherited = parent.variables if parent else {"PATH": PATH}
-        self.variables: dict[str, str] = {**inherited, "HOME": str(folder), **(variables or {})}
+        self.variables: dict[str, str] = {"PATH": PATH, "HOME": str(folder), **(variables or {})}
         self.pid = 0  # of its process 1, as the host counts
-        self._parent = parent
         self._user_namespace = user_namespace
         self._cgroups: list[Path] = []
         self._process: subprocess.Popen[str] | None = None
@@ -61,8 +55,7 @@ class Enclosure:
             raise
 
     def _start(self) -> None:
-        command = _enter_command(self._parent.pid) if self._parent else []
-        command += ["unshare", "--net", "--mount", "--pid", "--uts", "--ipc", "--mount-proc", "--kill-child"]
+        command = ["unshare", "--net", "--mount", "--pid", "--uts", "--ipc", "--mount-proc", "--kill-child"]
         if self._user_namespace:
             command.append("--user")
         # Process 1 pauses until it has its cgroups and its users.
@@ -73,9 +66,8 @@ class Enclosure:
         )
         assert process.stdout is not None
         assert process.stdout.readline() == "paused\n", "could not create the namespaces"
-        self.pid = _last_descendant(process.pid)
-        parent_pid = self._parent.pid if self._parent else os.getpid()
-        self._cgroups = cgroups.create(f"pyetcd-test-{uuid.uuid4().hex[:8]}", parent_pid)
+        self.pid = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
+        self._cgroups = cgroups.create(f"pyetcd-test-{uuid.uuid4().hex[:8]}")
         for group in self._cgroups:
             (group / "cgroup.procs").write_text(str(self.pid))
         if self._user_namespace:
@@ -90,13 +82,6 @@ class Enclosure:
             self._process.communicate(timeout=SECONDS)
             self._process = None
         cgroups.remove(self._cgroups)
-
-    @property
-    def pid_in_parent(self) -> int:
-        """The number by which the parent knows process 1, as in `ip link set DEVICE netns PID`."""
-        status = Path(f"/proc/{self.pid}/status").read_text()
-        numbers = status.partition("NSpid:")[2].splitlines()[0]
-        return int(numbers.split()[-2])
 
     def command(self, *words: str | Path) -> list[str]:
         """Return the host's command that runs `words` inside, in the project's root."""
@@ -135,9 +120,3 @@ def _enter_command(pid: int) -> list[str]:
     """Name the enclosure's own namespaces. From within a user namespace, `--all` fails on the host's."""
     user = [] if os.path.samefile(f"/proc/{pid}/ns/user", "/proc/self/ns/user") else ["--user"]
     return ["nsenter", f"--target={pid}", *user, "--net", "--mount", "--pid", "--uts", "--ipc", "--cgroup"]
-
-
-def _last_descendant(pid: int) -> int:
-    while child := Path(f"/proc/{pid}/task/{pid}/children").read_text():
-        pid = int(child)
-    return pid
