@@ -157,8 +157,17 @@ def open_member(
     found = prepare(files, place)
     if not (config.force_new_cluster and found.has_log):
         side_files.check_not_barred(files, place)
-    opening = _Opening(config, files, executor, appender, chance, place, cluster, segment_bytes)
-    opened = opening.again(found) if found.has_log else opening.anew()
+    opening = _Opening(
+        config=config,
+        files=files,
+        executor=executor,
+        appender=appender,
+        chance=chance,
+        place=place,
+        cluster=cluster,
+        segment_bytes=segment_bytes,
+    )
+    opened = opening.reopen(found) if found.has_log else opening.create()
     opened.snapshots.tidy()
     return opened
 
@@ -177,7 +186,7 @@ class _Opening:
     segment_bytes: int
     storage: MemoryStorage = field(default_factory=MemoryStorage)
 
-    def anew(self) -> Opened:
+    def create(self) -> Opened:
         """Create a member that has no log yet."""
         beginning = self._beginning()
         side_files.clear_all(self.files, self.place)
@@ -191,11 +200,12 @@ class _Opening:
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
-        return self._begin(beginning, wal, self._defragmented(self._database(self.place.database)))
+        backend = self._defragmented(self._open_database(self.place.database))
+        return self._begin(beginning, wal, backend)
 
-    def again(self, found: Found) -> Opened:
+    def reopen(self, found: Found) -> Opened:
         """Reopen a member from its log."""
-        backend = self._defragmented(self._found_database(found))
+        backend = self._defragmented(self._open_current_database(found))
         try:
             return self._continue(found, backend)
         except _Discarded:
@@ -203,31 +213,34 @@ class _Opening:
         except BaseException:
             backend.discard()
             raise
-        return self.anew()
+        return self.create()
 
-    def _found_database(self, found: Found) -> Backend:
+    def _open_current_database(self, found: Found) -> Backend:
         """Open the database. If the log depends on one received from a leader, install that first."""
         if not found.has_database:  # never create an empty one for a log that needs the lost one
-            received = self._received(found, 0)
-            return self._database(self.place.database) if received is None else self._take_over(received)
-        backend = self._database(self.place.database)
+            received = self._needed_received(found, 0)
+            if received is None:
+                return self._open_database(self.place.database)
+            return self._install_received(received)
+        backend = self._open_database(self.place.database)
         try:
             applied = Position(backend).index
             # Received databases are rare, and without one the log need not be read here.
             is_waiting = any(index > applied for index in received_databases(self.files, self.place))
-            received = self._received(found, applied) if is_waiting else None
+            received = self._needed_received(found, applied) if is_waiting else None
         except BaseException:
             backend.discard()
             raise
         if received is None:
             return backend
         backend.discard()
-        return self._take_over(received)
+        return self._install_received(received)
 
     def _defragmented(self, backend: Backend) -> Backend:
         """Defragment the database if its free space reaches the bootstrap threshold, and return it."""
         threshold = self.config.bootstrap_defrag_threshold_megabytes << 20
-        size, in_use = backend.size_bytes, backend.size_in_use_bytes
+        size = backend.size_bytes
+        in_use = backend.size_in_use_bytes
         if not threshold:
             return backend
         if size - in_use < threshold:
@@ -246,17 +259,27 @@ class _Opening:
             defragment_now(self.files, backend)
         finally:
             backend.discard()
-        return self._database(path)
+        return self._open_database(path)
 
-    def _received(self, found: Found, applied: int) -> str | None:
+    def _needed_received(self, found: Found, applied: int) -> str | None:
+        """Return the path of the received database that the log needs, or None if the current one suffices.
+
+        `applied` is the current database's index. Raises DataDirError if the needed one is missing.
+        """
         marker = read_only(self.files, self.place.wal, entry=Entry).marker
         if marker.index <= applied:
             return None
-        return check_database(self.files, self.place, found, marker.index, applied)
+        return check_database(
+            files=self.files,
+            place=self.place,
+            found=found,
+            marker_index=marker.index,
+            consistent_index=applied,
+        )
 
-    def _take_over(self, received: str) -> Backend:
+    def _install_received(self, received: str) -> Backend:
         """Check that a received database is readable, then install it."""
-        backend = self._database(received)
+        backend = self._open_database(received)
         try:
             Membership(backend, 0, 0).load()
         except BadMembership as error:
@@ -264,9 +287,10 @@ class _Opening:
         finally:
             backend.discard()
         place_received(self.files, self.place, received)
-        return self._database(self.place.database)
+        return self._open_database(self.place.database)
 
-    def _database(self, path: str) -> Backend:
+    def _open_database(self, path: str) -> Backend:
+        """Open or create the database at `path`, with all its buckets. Raises CannotOpen."""
         config = self.config
         backend = Backend.open(
             self.files,
@@ -292,17 +316,19 @@ class _Opening:
         if self.cluster is not None:
             return self.cluster
         config = self.config
-        assert config.is_new_cluster, "who joins a cluster asks for its members first"
+        assert config.is_new_cluster, "a member that joins a cluster gets its beginning from `joining`"
         urls = parse_cluster(config.initial_cluster)
         initial = {name: [url.text for url in found] for name, found in urls.items()}
         new = new_cluster(initial, config.initial_cluster_token)
         return Beginning(new, new.named(config.name).id)
 
     def _begin(self, beginning: Beginning, wal: Wal, backend: Backend) -> Opened:
-        local_id, members = beginning.local_id, beginning.cluster.members
+        """Build a member whose log is empty. A founder gets the entries that add the initial members."""
+        local_id = beginning.local_id
+        members = beginning.cluster.members
         if beginning.is_unanswered:
             note(self.files, self.place, self.place.unanswered, UNANSWERED)
-        node = self._node(local_id, 0)
+        node = self._build_node(local_id, 0)
         if beginning.is_new:
             # All members derive the same first entries from the members' IDs and JSON.
             node.bootstrap([(member.id, to_json(member)) for member in members])
@@ -311,88 +337,148 @@ class _Opening:
         _log.info("starting local member", fields)
         incarnation = Incarnation(FOUNDED) if beginning.is_new else beginning.incarnation
         identity = Identity(local_id, beginning.cluster.id, incarnation)
-        return self._opened(
-            wal, node, backend, cluster, Position(backend), members, beginning.remotes, identity
+        return self._assemble(
+            wal=wal,
+            node=node,
+            backend=backend,
+            cluster=cluster,
+            position=Position(backend),
+            members=members,
+            remotes=beginning.remotes,
+            identity=identity,
         )
 
     def _continue(self, found: Found, backend: Backend) -> Opened:
+        """Open the log, check it against the database, and build the member from both."""
         position = Position(backend)
         _log.info("restore consistentIndex", {"index": position.index})
         cluster = Membership(backend, 0, 0, self.config.max_learners)
-        unborn: list[Beginning] = []
+        is_forced = self.config.force_new_cluster
+        beginning: Beginning | None = None  # set if the first start was interrupted
         is_alone = len(backend.scan(MEMBERS, b"", limit=2)) < 2
 
         def accept(replay: Replay[Entry]) -> None:
-            try:
-                cluster.local_id, cluster.cluster_id = read_metadata(replay.metadata)
-            except ValueError as error:
-                raise CannotOpen(f"{self.place.wal}: {error}") from None
-            missing = check_database(self.files, self.place, found, replay.marker.index, position.index)
-            assert missing is None, "what was received is in its place"
-            try:
-                cluster.load()
-            except BadMembership as error:
-                raise CannotOpen(f"{self.place.database}: {error}") from None
-            history = LogTail(replay.marker, replay.entries, position.index)
-            if not lists_only_former(cluster, history):
-                self._check_owner(cluster, replay, position.index)
-            settle(backend, cluster, self.files, self.place, history)
+            nonlocal beginning
+            self._load_membership(found, backend, cluster, replay, position.index)
             self._check_learners(cluster)
-            if self.config.force_new_cluster:
+            if is_forced:
                 self._check_forcible(cluster, replay, position.index)
             else:
-                self._check_doubt(cluster)
+                self._check_no_suspected_loss(cluster)
             if replay.hard_state is None:
-                if position.index:
-                    why = f"holds no hard state, yet {self.place.database} has applied entry {position.index}"
-                    raise CannotOpen(f"{self.place.wal} {why}")
-                side_files.check_not_barred(self.files, self.place)  # such a log cannot be forced
-                unborn.append(self._begin_again(cluster))
+                self._check_unused(position.index)
+                beginning = self._begin_again(cluster)
 
         wal, replay = Wal.open(
             self.files,
             self.place.wal,
             self.appender,
             entry=Entry,
-            durable=must_reach(
-                backend, position.index, is_alone=is_alone, is_forced=self.config.force_new_cluster
-            ),
+            durable=must_reach(backend, position.index, is_alone=is_alone, is_forced=is_forced),
             accept=accept,
             executor=self.executor,
             segment_bytes=self.segment_bytes,
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
-        side_files.clear_outdated(self.files, self.place, wal, is_forced=self.config.force_new_cluster)
-        if unborn:
-            return self._begin(unborn[0], wal, backend)
+        side_files.clear_outdated(self.files, self.place, wal, is_forced=is_forced)
+        if beginning is not None:
+            return self._begin(beginning, wal, backend)
+        return self._restart(wal, replay, backend, cluster, position)
+
+    def _load_membership(
+        self, found: Found, backend: Backend, cluster: Membership, replay: Replay[Entry], applied: int
+    ) -> None:
+        """Fill `cluster` with the log's IDs and the database's members, and check that the two fit."""
+        try:
+            cluster.local_id, cluster.cluster_id = read_metadata(replay.metadata)
+        except ValueError as error:
+            raise CannotOpen(f"{self.place.wal}: {error}") from None
+        missing = check_database(
+            files=self.files,
+            place=self.place,
+            found=found,
+            marker_index=replay.marker.index,
+            consistent_index=applied,
+        )
+        assert missing is None, "a received database that the log needs has already been installed"
+        try:
+            cluster.load()
+        except BadMembership as error:
+            raise CannotOpen(f"{self.place.database}: {error}") from None
+        history = LogTail(replay.marker, replay.entries, applied)
+        if not lists_only_former(cluster, history):
+            self._check_owner(cluster, replay, applied)
+        settle(backend=backend, cluster=cluster, files=self.files, place=self.place, history=history)
+
+    def _check_unused(self, applied: int) -> None:
+        """Refuse a log without a hard state, unless an interrupted first start explains it."""
+        if applied:
+            reason = f"holds no hard state, yet {self.place.database} has applied entry {applied}"
+            raise CannotOpen(f"{self.place.wal} {reason}")
+        side_files.check_not_barred(self.files, self.place)  # such a log cannot be forced
+
+    def _restart(
+        self, wal: Wal, replay: Replay[Entry], backend: Backend, cluster: Membership, position: Position
+    ) -> Opened:
+        """Build a member from a log that has a hard state, and has passed all checks."""
         if (storage_version(backend) or (0, 0)) < (3, 6):
             snapshot = Snapshots(self.files, self.place.snap).load()
             warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
         if position.index > replay.last_index:
             members = encode_conf_state(conf_state_of(cluster.list()))
-            begin_anew(wal, replay, Snapshots(self.files, self.place.snap), cluster, position, members)
-        hard, is_forced = replay.hard_state, self.config.force_new_cluster
-        assert hard is not None, "a log without one is begun again"
+            begin_anew(
+                wal=wal,
+                replay=replay,
+                snapshots=Snapshots(self.files, self.place.snap),
+                cluster=cluster,
+                position=position,
+                conf_state=members,
+            )
+        hard = replay.hard_state
+        is_forced = self.config.force_new_cluster
+        assert hard is not None, "a log without a hard state goes to `_begin`"
         if is_forced:
-            force(self.files, self.place, wal, replay, cluster, position.index)
+            force(
+                files=self.files,
+                place=self.place,
+                wal=wal,
+                replay=replay,
+                cluster=cluster,
+                applied=position.index,
+            )
         commit = self._fill_storage(replay, cluster, position.index)
-        node = self._node(cluster.local_id, min(max(position.index, replay.marker.index), commit))
+        applied = max(position.index, replay.marker.index)
+        node = self._build_node(cluster.local_id, applied=min(applied, commit))
         if is_forced:
             fields = {"wal-commit-index": hard.commit, "commit-index": commit}
-            _log.info("forcing restart member", {**_ids(cluster), **fields})
+            _log.info("forcing restart member", {**_id_fields(cluster), **fields})
         else:
-            _log.info("restarting local member", {**_ids(cluster), "commit-index": commit})
-        identity, peers = self._identity(cluster, wal, replay.marker), () if is_forced else cluster.list()
-        if identity.incarnation.origin == RESTORED and sum(not each.is_learner for each in peers) > 1:
+            _log.info("restarting local member", {**_id_fields(cluster), "commit-index": commit})
+        identity = self._identity(cluster, wal, replay.marker)
+        peers = () if is_forced else cluster.list()
+        voters = [peer for peer in peers if not peer.is_learner]
+        if identity.incarnation.origin == RESTORED and len(voters) > 1:
             note(self.files, self.place, self.place.unanswered, UNANSWERED)
-        return self._opened(wal, node, backend, cluster, position, peers, (), identity)
+        return self._assemble(
+            wal=wal,
+            node=node,
+            backend=backend,
+            cluster=cluster,
+            position=position,
+            members=peers,
+            remotes=(),
+            identity=identity,
+        )
 
     def _identity(self, cluster: Membership, wal: Wal, marker: Marker) -> Identity:
         """Return the recorded identity if it fits the log, and otherwise the one that the log shows."""
         ids = cluster.local_id, cluster.cluster_id
         recorded = side_files.valid_identity(self.files, self.place, wal)
-        identity = recorded if recorded is not None and recorded[:2] == ids else Identity(*ids)
+        if recorded is not None and (recorded.member_id, recorded.cluster_id) == ids:
+            identity = recorded
+        else:
+            identity = Identity(*ids)
         if self._has_only_begun() and self.storage.last_index():
             # The record may date from before a restore. Otherwise it knows better than such a log.
             own = identity.incarnation
@@ -411,8 +497,9 @@ class _Opening:
         id = cluster.local_id
         if not cluster.members or id in cluster.members or id in cluster.removed:
             return
-        added = [entry.index for entry in replay.entries if entry.type and _adds(entry, id)]
-        if max(added) <= applied if added else _may_count(replay.marker, id):
+        changed_at = [entry.index for entry in replay.entries if entry.type and _changes_member(entry, id)]
+        should_be_listed = max(changed_at) <= applied if changed_at else _may_be_member_at(replay.marker, id)
+        if should_be_listed:
             members = ", ".join(member.hex_id for member in cluster.list())
             raise CannotOpen(
                 f"{self.place.database} does not belong to the log {self.place.wal}: that is the log of "
@@ -422,6 +509,7 @@ class _Opening:
 
     @staticmethod
     def _check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
+        """Raise CannotOpen if this member is removed, or would be by the entries that a forced start keeps."""
         id = cluster.local_id
         if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
             raise CannotOpen(
@@ -429,10 +517,16 @@ class _Opening:
                 "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
             )
 
-    def _check_doubt(self, cluster: Membership) -> None:
-        """The only voter would elect itself, and no other leader would ever settle a doubt about its log."""
+    def _check_no_suspected_loss(self, cluster: Membership) -> None:
+        """Raise CannotOpen if this is the only voter, and its log may have lost entries.
+
+        It would elect itself, so no other leader would ever confirm or dismiss the loss.
+        """
         is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
-        if is_alone and (doubt := side_files.why_doubted(self.files, self.place)):
+        if not is_alone:
+            return
+        doubt = side_files.why_doubted(self.files, self.place)
+        if doubt:
             # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
             raise CannotOpen(
                 f"{self.place.doubted}: {doubt}. It knows no other voter. If its cluster has others, "
@@ -450,10 +544,16 @@ class _Opening:
             ) from None
 
     def _begin_again(self, cluster: Membership) -> Beginning:
+        """Return how a member begins whose first start was interrupted.
+
+        Raises `_Discarded` if the cluster now has another ID for it, and CannotOpen if the flags describe
+        another member.
+        """
         if self.cluster is None and not self.config.is_new_cluster:
             return Beginning(NewCluster(cluster.cluster_id, ()), cluster.local_id, is_new=False)
         beginning = self._beginning()
-        id, cluster_id = beginning.local_id, beginning.cluster.id
+        id = beginning.local_id
+        cluster_id = beginning.cluster.id
         if id != cluster.local_id and cluster_id == cluster.cluster_id and not beginning.is_new:
             fields = {"local-member-id": f"{id:x}", "former-member-id": f"{cluster.local_id:x}"}
             _log.warn("replacing an unused log that was begun under another member ID", fields)
@@ -469,8 +569,9 @@ class _Opening:
 
     def _fill_storage(self, replay: Replay[Entry], cluster: Membership, applied: int) -> int:
         """Load the replayed log into raft's storage, and return the commit index."""
-        marker, hard = replay.marker, replay.hard_state
-        assert hard is not None, "a log without one is begun again"
+        marker = replay.marker
+        hard = replay.hard_state
+        assert hard is not None, "a log without a hard state goes to `_begin`"
         metadata = SnapshotMetadata(marker.index, marker.term, conf_state_of(cluster.list()))
         self.storage.apply_snapshot(Snapshot(metadata))
         # The commit index is not always synced at once, but every applied entry is committed.
@@ -479,7 +580,7 @@ class _Opening:
         self.storage.append(replay.entries)
         return commit
 
-    def _node(self, id: int, applied: int) -> Node:
+    def _build_node(self, id: int, applied: int) -> Node:
         return Node(
             Config(
                 id=id,
@@ -498,7 +599,7 @@ class _Opening:
             )
         )
 
-    def _opened(
+    def _assemble(
         self,
         wal: Wal,
         node: Node,
@@ -509,24 +610,31 @@ class _Opening:
         remotes: Sequence[Member],
         identity: Identity,
     ) -> Opened:
-        local_id, is_restored = cluster.local_id, identity.incarnation.is_restored
+        local_id = cluster.local_id
+        is_restored = identity.incarnation.is_restored
         return Opened(
-            local_id,
-            cluster.cluster_id,
-            backend,
-            wal,
-            node,
-            self.storage,
-            cluster,
-            position,
-            Snapshots(self.files, self.place.snap),
-            self.files,
-            self.place,
-            self.executor,
-            [member for member in members if member.id != local_id],
-            [member for member in remotes if member.id != local_id],
-            Amnesia(self.files, self.place, local_id, self._has_only_begun(), is_restored),
-            identity._replace(log=log_name(wal.secret)),
+            member_id=local_id,
+            cluster_id=cluster.cluster_id,
+            backend=backend,
+            wal=wal,
+            node=node,
+            storage=self.storage,
+            cluster=cluster,
+            position=position,
+            snapshots=Snapshots(self.files, self.place.snap),
+            files=self.files,
+            place=self.place,
+            executor=self.executor,
+            peers=[member for member in members if member.id != local_id],
+            remotes=[member for member in remotes if member.id != local_id],
+            amnesia=Amnesia(
+                files=self.files,
+                place=self.place,
+                local_id=local_id,
+                has_only_begun=self._has_only_begun(),
+                is_restored=is_restored,
+            ),
+            identity=identity._replace(log=log_name(wal.secret)),
         )
 
     def _has_only_begun(self) -> bool:
@@ -534,7 +642,7 @@ class _Opening:
         return self.storage.term(self.storage.last_index()) <= BOOTSTRAP_TERM
 
 
-def _ids(cluster: Membership) -> dict[str, object]:
+def _id_fields(cluster: Membership) -> dict[str, object]:
     return {"cluster-id": f"{cluster.cluster_id:x}", "local-member-id": f"{cluster.local_id:x}"}
 
 
@@ -548,16 +656,19 @@ def check_contents(backend: Backend) -> None:
         raise CannotOpen(f"{backend.path}: {error}") from None
 
 
-def _may_count(marker: Marker, id: int) -> bool:
+def _may_be_member_at(marker: Marker, id: int) -> bool:
     """Whether `id` may have been a member at the marker. Those of etcd 3.4 have no configuration."""
     try:
         state = decode_conf_state(marker.conf_state)
     except InvalidMessage:
         return True
-    return bool(marker.index) and (not state.voters or id in (*state.voters, *state.learners))
+    if not marker.index:
+        return False
+    return not state.voters or id in state.voters or id in state.learners
 
 
-def _adds(entry: Entry, id: int) -> bool:
+def _changes_member(entry: Entry, id: int) -> bool:
+    """Return whether the entry is a configuration change that concerns the member `id`."""
     try:
         change = conf_change_of(entry).as_v2()
     except InvalidMessage:

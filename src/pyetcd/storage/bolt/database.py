@@ -479,10 +479,10 @@ class Pin:
         begin = offset + len(head)
         data = self.pages.map.read(begin, end - begin)
         if self.pages.sums is not None:
-            self._prove(begin, data)
+            self._verify_pages(begin, data)
         return head + data
 
-    def _prove(self, begin: int, data: bytes) -> None:
+    def _verify_pages(self, begin: int, data: bytes) -> None:
         """Verify the checksums of the pages in `data`. Unused pages may hold anything."""
         pages = self.pages
         size = pages.page_size
