@@ -83,7 +83,7 @@ def test_a_read_whose_index_is_being_applied_waits_for_its_end(tmp_path: Path) -
             assert member.applied_index == member.committed_index - 1
             assert seen == []
             gate.is_shut = False
-            await asyncio.wait_for(member.current(), 5)
+            await asyncio.wait_for(member.read_barrier(), 5)
             assert seen == [b"done"]
 
     asyncio.run(scenario())

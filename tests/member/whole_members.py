@@ -141,7 +141,7 @@ async def serving(
 ) -> AsyncIterator[Member]:
     """Start a member without peers, and wait until it has applied all committed entries."""
     async with running(Network(), config, files, executor=executor, **parts) as member:
-        await asyncio.wait_for(member.current(), EVENT_SECONDS)
+        await asyncio.wait_for(member.read_barrier(), EVENT_SECONDS)
         yield member
 
 
@@ -176,7 +176,7 @@ async def leading(
 ) -> AsyncIterator[Member]:
     """Start a sole voter, and wait until it leads and has set the cluster version."""
     async with running(network, config, files, **parts) as member:
-        await asyncio.wait_for(member.current(), EVENT_SECONDS)
+        await asyncio.wait_for(member.read_barrier(), EVENT_SECONDS)
         await until(lambda: member.cluster.version is not None)
         yield member
 

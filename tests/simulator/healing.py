@@ -70,7 +70,7 @@ class Healing:
         """Only a leader that remembers its acknowledgements notices a rollback. Under another one, the member
         fetches what it lacks like any follower, and has all of it once it has published itself."""
         member = machine.member
-        if member is None or not machine.is_ready or member.peers.is_accused:
+        if member is None or not machine.is_ready or member.peers.suspects_log_loss:
             return False
         if self._cluster.journal.is_damaged or member.id != machine.member_id:
             return False

@@ -317,7 +317,9 @@ async def lose_a_write(stage: Stage, victim: Machine, image: dict[str, bytes | N
     stage.cluster.look()
     stage.cluster.roll_back(victim, image)
     stage.start_again(victim)
-    await stage.until(lambda: bool(victim.member and victim.member.peers.is_accused), "it is not accused")
+    await stage.until(
+        lambda: bool(victim.member and victim.member.peers.suspects_log_loss), "it suspects no loss"
+    )
 
 
 async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:

@@ -227,7 +227,7 @@ class Archiver:
         if not self._is_stopping:
             with suppress(EtcdError, TimeoutError):
                 async with asyncio.timeout(QUORUM_SECONDS):
-                    await self._member.current(ROUTINE)
+                    await self._member.read_barrier(ROUTINE)
                 is_current = True
         self._backlog.record()
         is_between_batches = self._backlog.recorded == self._member.applied_index

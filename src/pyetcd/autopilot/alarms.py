@@ -55,7 +55,7 @@ async def _clear_corrupt(member: Member, logbook: Logbook) -> None:
     """
     if not member.alarms.corrupt:
         return
-    await member.current()
+    await member.read_barrier()
     alarms = member.alarms.active(CORRUPT)
     why = await _disagreement(member)
     if why:

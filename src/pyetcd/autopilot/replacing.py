@@ -125,7 +125,7 @@ class Replacing:
 
     async def _agreeing_voters(self, without: int) -> set[int]:
         """Return the voters that are connected and up to date, and have this member's hash."""
-        await self._member.current()
+        await self._member.read_barrier()
         index = self._member.applied_index
         voters = {member.id for member in self._cluster.voters()} - {without}
         hashes = await self._member.corruption.hashes_of(voters & self._connected())
@@ -166,7 +166,7 @@ class Replacing:
         """Take the steps that the module's docstring lists. Raise _Objection if one is not safe."""
         claimant = plea.claimant
         changes = self._member.reconfiguration
-        await self._member.current()
+        await self._member.read_barrier()
         old = claimant.among(self._cluster.list())
         if old is None:
             urls = claimant.peer_urls
@@ -240,7 +240,7 @@ class Replacing:
         A quorum that answers now, and a learner that does, are a quorum afterwards.
         """
         member = self._member
-        await member.current()
+        await member.read_barrier()
         if id not in self._cluster.members:
             raise errors.MEMBER_NOT_FOUND
         try:

@@ -203,7 +203,7 @@ def _log_directory(files: Files, place: DataDir) -> str:
     return place.wal if files.exists(place.wal) else above or "."
 
 
-def check_memory(files: Files, place: DataDir) -> None:
+def check_no_log_loss(files: Files, place: DataDir) -> None:
     """Raise Forgotten if an earlier run recorded that this member lost acknowledged entries."""
     why = why_forgotten(files, place)
     if why is not None:

@@ -115,6 +115,7 @@ NAMES: dict[str, dict[str, str]] = {
         "STREAM_UNREAD_BYTES_MAX": "pyetcd.client.unread:CLIENT_BYTES_MAX",
         "UNREAD_BYTES_MAX": "pyetcd.client.unread:WATCH_BYTES_MAX",
     },
+    "pyetcd.cluster.datadir": {"check_memory": "check_no_log_loss"},
     "pyetcd.cluster.migration": {"Described": "pyetcd.proto.pool:Described", "Target": "MigratedBackend"},
     "pyetcd.config.flag_table": {"Kind": "ValueKind"},
     "pyetcd.config.server_config": {
@@ -179,6 +180,8 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.logs.sinks": {
         "DescriptorSink.attach": "pyetcd.former_names.retired.logs:attach_to",
         "DescriptorSink.flush": "pyetcd.former_names.retired.logs:flush",
+        "Outlet.come_back": "stop_thread",
+        "Outlet.go_aside": "start_thread",
         "PENDING_BYTES_MAX": "pyetcd.logs.thread:WAITING_BYTES_MAX",
         "Writer": "DescriptorSink",
         "WriterLoop": "pyetcd.former_names.retired.logs:WriterLoop",
@@ -186,6 +189,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.admin.compactor": {"Revision": "ByRevision"},
     "pyetcd.member.admin.corruption": {"Answer": "PeerAnswer"},
     "pyetcd.member.admin.reconfigure": {"Connections": "PeerActivity"},
+    "pyetcd.member.admin.transfer": {"Transfer.look": "wake"},
     "pyetcd.member.applying.apply": {
         "Applier.applied_index": "_state.applied_index",
         "NOTHING": "pyetcd.member.applying.state:NOTHING",
@@ -208,8 +212,12 @@ NAMES: dict[str, dict[str, str]] = {
         "TOO_LATE": "pyetcd.proto.retries:TOO_LATE",
     },
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
-    "pyetcd.member.client_requests.requests": {"Command": "LoggedRequest"},
+    "pyetcd.member.client_requests.requests": {
+        "Command": "LoggedRequest",
+        "Waiters.outlast": "keep_after_failure",
+    },
     "pyetcd.member.client_requests.token_waits": {"TokenWaits.hold": "defer"},
+    "pyetcd.member.client_requests.writes": {"Writes.end_late": "expire"},
     "pyetcd.member.jobs": {
         "Handle": "JobHandle",
         "Jobs.is_full_for": "pyetcd.former_names.retired.member:is_full_for",
@@ -227,6 +235,9 @@ NAMES: dict[str, dict[str, str]] = {
         "MAX_PRIORITY_GAP": "pyetcd.member.client_requests.writes:MAX_PRIORITY_GAP",
         "Member.after_compaction": "upkeep.after_compaction",
         "Member.begin_turn": "transport.begin_turn",
+        "Member.cease": "stop_serving",
+        "Member.compare_at_first": "check_initial_corruption",
+        "Member.current": "read_barrier",
         "Member.defragment": "upkeep.defragment",
         "Member.defragmentation": "upkeep.defragmentation",
         "Member.elsewhere": "leader_leases",
@@ -245,8 +256,14 @@ NAMES: dict[str, dict[str, str]] = {
         "Member.snapshot_seconds": "upkeep.snapshot_seconds",
         "PUBLISH_RETRY_SECONDS": "pyetcd.member.client_requests.writes:PUBLISH_RETRY_SECONDS",
     },
+    "pyetcd.member.replication.amnesia": {
+        "Amnesia.accused": "on_commit_beyond_log",
+        "Amnesia.heard": "on_leader_message",
+        "Amnesia.told": "on_peer_answer",
+    },
     "pyetcd.member.replication.consensus": {"Consensus.durable": "flush", "Snapshots": "SnapshotInstaller"},
     "pyetcd.member.replication.fair_queue": {"LIGHT_BYTES": "pyetcd.containers.turns:LIGHT_BYTES"},
+    "pyetcd.member.replication.peers": {"Peers.is_accused": "suspects_log_loss"},
     "pyetcd.member.replication.snapshot_in": {"TOO_LARGE": "pyetcd.former_names.retired.constants:TOO_LARGE"},
     "pyetcd.member.response_budget": {
         "ResponseBudget.is_short_only_of_kept": "pyetcd.former_names.retired.member:is_short_only_of_kept",
@@ -264,6 +281,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.mvcc.past": {"revisions_of": "pyetcd.former_names.retired.mvcc:revisions_of"},
     "pyetcd.mvcc.seams": {"Backend": "StoreBackend"},
     "pyetcd.mvcc.store": {"Store.settled_revision": "pyetcd.former_names.retired.mvcc:settled_revision"},
+    "pyetcd.mvcc.txn": {"Transactions.go_on_from": "inherit_from"},
     "pyetcd.mvcc.watch.group": {
         "Batch": "EventBatch",
         "CATCHING_UP": "pyetcd.mvcc.watch.places:CATCHING_UP",
@@ -274,6 +292,7 @@ NAMES: dict[str, dict[str, str]] = {
         "STALLED": "pyetcd.mvcc.watch.places:STALLED",
     },
     "pyetcd.mvcc.watch.progress": {"Progress": "ProgressNotices"},
+    "pyetcd.mvcc.writer": {"Writer.go_on_from": "inherit_from"},
     "pyetcd.net.dns": {
         "IN": "pyetcd.former_names.retired.constants:IN",
         "NO_SUCH_NAME": "pyetcd.former_names.retired.constants:NO_SUCH_NAME",
@@ -324,6 +343,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.server.data_dir": {"DataDirError": "DataDirLayoutError"},
     "pyetcd.server.descriptors": {"Connections": "ConnectionLimits"},
     "pyetcd.server.host": {"OwnProcess.begins": "pyetcd.former_names.retired.logs:attach_to"},
+    "pyetcd.server.refusals": {"told": "log_fields"},
     "pyetcd.server.run": {"SETUP_FAILED": "pyetcd.former_names.retired.constants:SETUP_FAILED"},
     "pyetcd.storage.backend": {
         "Backend.close_now": "pyetcd.former_names.retired.storage:close_now",
@@ -335,6 +355,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.storage.bolt.page": {"Buffer": "pyetcd.former_names.retired.storage:Buffer"},
     "pyetcd.storage.bolt.rewrite": {"Sink": "PageSink"},
+    "pyetcd.storage.bolt.tree": {"Pages.prove": "verify"},
     "pyetcd.storage.files": {"OsFiles.grow_map": "pyetcd.former_names.retired.storage:grow_map"},
     "pyetcd.storage.inspection": {"FREE": "pyetcd.former_names.retired.constants:FREE"},
     "pyetcd.storage.packing": {"TooDeep": "BucketsTooDeep"},

@@ -139,7 +139,7 @@ class _Output:
         ]
         if self._loops:
             for outlet in self.outlets:
-                outlet.go_aside()
+                outlet.start_thread()
         for outlet in known.values():
             outlet.close(_CLOSE_SECONDS)
 
@@ -151,13 +151,13 @@ class _Output:
     def loop_begins(self) -> None:
         self._loops += 1
         for outlet in self.outlets:
-            outlet.go_aside()
+            outlet.start_thread()
 
     def loop_ends(self) -> None:
         self._loops -= 1
         if not self._loops:
             for outlet in self.outlets:
-                outlet.come_back(_CLOSE_SECONDS)
+                outlet.stop_thread(_CLOSE_SECONDS)
 
     def _sampled(self, level: int, msg: str, second: int) -> bool:
         if second != self._seen_second or len(self._seen) >= _SAMPLE_MESSAGES_MAX:

@@ -2,8 +2,8 @@
 
 Each output has an `Outlet` in front of it. Rules:
 
-* After `go_aside`, a background thread writes. Each output has its own thread, so a hung disk does not keep
-  lines from another output that an operator may be reading.
+* After `start_thread`, a background thread writes. Each output has its own thread, so a hung disk does not
+  keep lines from another output that an operator may be reading.
 * Otherwise the caller writes, and the line is out when the call returns. The caller never waits for a reader,
   though: if a pipe or terminal is full, a thread takes over.
 * A failed descriptor (closed pipe, full disk) loses lines but never ends the process.
@@ -71,17 +71,17 @@ class Outlet:
                 if self.sink.takes(line):
                     self.sink.write(level, line)
                     return
-                self.go_aside()
+                self.start_thread()
             assert self._thread is not None
             self._thread.put(level, line)
 
-    def go_aside(self) -> None:
+    def start_thread(self) -> None:
         """Hand writing over to a background thread."""
         with self._lock:
             if self._thread is None:
                 self._thread = SinkThread(self.sink, self._lost)
 
-    def come_back(self, timeout_seconds: float) -> None:
+    def stop_thread(self, timeout_seconds: float) -> None:
         """Let callers write again, unless the thread is still busy after the timeout."""
         with self._lock:
             if self._thread is not None and self._thread.end(timeout_seconds):
@@ -94,7 +94,7 @@ class Outlet:
 
     def close(self, timeout_seconds: float) -> None:
         """Close the sink. A hung sink stays open, because its thread may still use it."""
-        self.come_back(timeout_seconds)
+        self.stop_thread(timeout_seconds)
         if self._thread is None:
             self.sink.close()
 

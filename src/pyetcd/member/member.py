@@ -391,7 +391,7 @@ class Member:
             node=opened.node,
             calls=self.calls,
             request=self.writes.request,
-            current=self.current,
+            current=self.read_barrier,
             entries=self.retention.entries_since,
             timeout_seconds=config.request_timeout_seconds,
             downgrade_check_seconds=config.downgrade_check_time_seconds,
@@ -402,7 +402,7 @@ class Member:
             hash_kv=self.upkeep.hash_kv,
             revision=lambda: self.store.revision,
             hashes=lambda: self.store.hashes,
-            current=self.current,
+            current=self.read_barrier,
             is_leader=lambda: opened.node.is_leader,
             raise_alarm=self.writes.raise_corrupt,
             timeout_seconds=config.request_timeout_seconds,
@@ -556,7 +556,7 @@ class Member:
         long or the client of `call` has gone."""
         self.reads.add(run, fail, call)
 
-    async def current(self, call: int | None = None) -> None:
+    async def read_barrier(self, call: int | None = None) -> None:
         """Wait until every write acknowledged before now is applied here."""
         self.turn.soon()
         await wait_for(lambda run, fail: self.reads.add(run, fail, call))
@@ -574,7 +574,7 @@ class Member:
         """Make the linearizable read of a health check. Raises EtcdError."""
         requested_at = self._loop.time()
         try:
-            await self.current()
+            await self.read_barrier()
         except errors.EtcdError as error:
             self.times.read(_HEALTH, requested_at, 0.0, None, error)
             raise
@@ -612,20 +612,20 @@ class Member:
 
     async def become_voter(self) -> None:
         """Return once this member votes. It promotes itself if no leader does."""
-        await finish_healing(self.cluster, self.current, self.reconfiguration.promote_self)
+        await finish_healing(self.cluster, self.read_barrier, self.reconfiguration.promote_self)
 
     # Events, and the parts that each one concerns
 
     def _tick(self) -> None:
         now = self._loop.time()
         self.pause_guard.ticked()
-        self.writes.end_late()
+        self.writes.expire()
         self.consensus.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
             self.retention.tick()
         self.leases.tick(now)
         self.reads.tick(now)
-        self.transfer.look()
+        self.transfer.wake()
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()
@@ -656,7 +656,7 @@ class Member:
 
     def _leader_found(self) -> None:
         """Keep expired and cancelled writes from going to the leader that has just become known."""
-        self.writes.end_late()
+        self.writes.expire()
         if self.consensus.waiting_bytes:
             self.pause_guard.leader_found()
 
@@ -736,7 +736,7 @@ class Member:
             if self.leader_changes > 1:  # the first leader is not a change
                 self.reads.leader_changed()
         self.ask_leader.changed()
-        self.transfer.look()
+        self.transfer.wake()
         self._immediate_reads.decide()
         if not self.consensus.node.is_leader:
             self.leases.demote()
@@ -754,7 +754,7 @@ class Member:
 
     # Start and stop
 
-    async def compare_at_first(self) -> None:
+    async def check_initial_corruption(self) -> None:
         """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
         config = self.config
         if not config.shadow:  # it starts anyway, to report the difference
@@ -812,7 +812,7 @@ class Member:
         _log.info("published local member to cluster through raft", fields)
         self.background.spawn(self.incarnation_guard.learn())
 
-    def cease(self) -> None:
+    def stop_serving(self) -> None:
         """Stop proposing, applying and reading, and fail all waiting requests."""
         self.consensus.stop()
         self.pause_guard.stop()
@@ -828,8 +828,8 @@ class Member:
         condemn_database(self._opened.files, self._opened.place, self._exit_reason)
 
     async def stop(self) -> None:
-        """Call `cease`, end the background work, commit the database and close the files."""
-        self.cease()
+        """Call `stop_serving`, end the background work, commit the database and close the files."""
+        self.stop_serving()
         self.ticker.stop()
         await self.background.cancel_tasks()
         self.leases.stop()

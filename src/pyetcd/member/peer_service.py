@@ -78,7 +78,8 @@ class PeerService:
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
-        await self._member.current()  # a leader that is cut off lacks its successor's grants and renewals
+        # A leader that is cut off lacks its successor's grants and renewals.
+        await self._member.read_barrier()
         if not lessor.is_primary:
             raise NotPrimary
         lease = lessor.lookup(lease_id)
@@ -102,7 +103,7 @@ class PeerService:
         return PeerHash(member.id, member.store.revision, found.hash, found.compact_revision, found.revision)
 
     async def downgrade_enabled(self) -> bool:
-        await self._member.current()
+        await self._member.read_barrier()
         return self._member.cluster.downgrade.enabled
 
     def defrag_state(self) -> DefragState:

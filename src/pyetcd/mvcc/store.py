@@ -108,8 +108,8 @@ class Store:
         writer, transactions, compactor = self._writer, self._transactions, self._compactor
         self._background(self._index.drop())
         self._begin(restored)
-        self._writer.go_on_from(writer)
-        self._transactions.go_on_from(transactions)
+        self._writer.inherit_from(writer)
+        self._transactions.inherit_from(transactions)
         self._compactor.times, self._compactor.watchers = compactor.times, compactor.watchers
         self._on_replaced()
 

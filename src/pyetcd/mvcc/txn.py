@@ -84,7 +84,7 @@ class Transactions:
         self._header_revision = 0
         self._header_bytes = b""
 
-    def go_on_from(self, before: Transactions) -> None:
+    def inherit_from(self, before: Transactions) -> None:
         """Take over the counters of the previous instance."""
         self.transactions, self.range_operations = before.transactions, before.range_operations
 

@@ -54,7 +54,7 @@ class Writer:
         self._backend: Backend | StoreBackend = backend
         self._leases = leases
 
-    def go_on_from(self, before: Writer) -> None:
+    def inherit_from(self, before: Writer) -> None:
         """Take over the callbacks and counters of the previous writer."""
         self.on_change, self.on_bulk = before.on_change, before.on_bulk
         self.puts, self.deletes, self.put_bytes = before.puts, before.deletes, before.put_bytes

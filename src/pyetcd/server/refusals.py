@@ -59,7 +59,7 @@ def heading(error: Exception) -> str:
     return next(text for kind, text in _HEADINGS.items() if isinstance(error, kind))
 
 
-def told(error: BaseException) -> dict[str, object]:
+def log_fields(error: BaseException) -> dict[str, object]:
     """Return the log fields for an error, with a remedy if data is damaged."""
     fields: dict[str, object] = {"error": str(error)}
     if isinstance(error, PeersInconsistent):

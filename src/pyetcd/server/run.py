@@ -51,7 +51,7 @@ from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
 from pyetcd.server.local_address import local_address
-from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, told
+from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, log_fields
 from pyetcd.server.taking_over import once_free
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
@@ -164,7 +164,7 @@ async def _start_and_serve(
             _log.fatal(error.failed, {"error": str(error)})
             host.failed(error)
         except REFUSALS as error:
-            _log.fatal(heading(error), told(error))
+            _log.fatal(heading(error), log_fields(error))
             host.failed(error)
         except Exception as error:  # probably a bug, so the log line includes the traceback
             _log.fatal(UNFORESEEN, {"error": repr(error)}, exc=error)
@@ -213,7 +213,9 @@ class _Ending:
         self.has_failed = True
         self.has_lost_files = isinstance(error, FilesLost)
         foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | Inconsistent | OSError)
-        _log.fatal("the member is stopping because of an error", told(error), exc=None if foreseen else error)
+        _log.fatal(
+            "the member is stopping because of an error", log_fields(error), exc=None if foreseen else error
+        )
         self.host.failed(error)
         self.end(FAILED)
 
@@ -402,7 +404,7 @@ async def _serve(
     publishing.cancel()
     if not ending.has_failed:
         await asyncio.gather(server.say_goodbye(), member.transfer.before_stop())
-    member.cease()
+    member.stop_serving()
     if outside.pilot is not None:
         outside.pilot.stop()
     await certificates.stop()
@@ -458,7 +460,7 @@ async def _until_decided(member: Member, rejoining: Rejoining | None) -> None:
     """Run the initial check. Repeat it while a majority may yet agree, unless etcd's rule was asked for."""
     while rejoining is None or rejoining.stop_code is None:
         try:
-            return await member.compare_at_first()
+            return await member.check_initial_corruption()
         except Undecided as error:
             if rejoining is None and (member.config.asks_for_initial_check or not error.lacks_voters):
                 raise

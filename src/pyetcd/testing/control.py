@@ -71,7 +71,7 @@ class Control(OwnProcess):
         lessor = self._member.leases.lessor
         if lessor.is_primary:
             try:
-                await self._member.current()
+                await self._member.read_barrier()
             except EtcdError:
                 return False
         return lessor.is_primary

@@ -171,7 +171,8 @@ def test_a_late_comparison_blames_only_whom_a_majority_contradicts(
 def test_a_refused_start_advises_replacing_no_member_of_a_majority(second: int, is_sound: bool) -> None:
     with pytest.raises(Inconsistent, match="1 found data inconsistency with peers") as refused:
         Compared(told(second), told(8)).initially()
-    assert ("Stop the members that differ (3)" in str(refusals.told(refused.value)["remedy"])) == is_sound
+    remedy = str(refusals.log_fields(refused.value)["remedy"])
+    assert ("Stop the members that differ (3)" in remedy) == is_sound
 
 
 def test_where_peers_heal_only_a_member_of_the_majority_starts_and_it_raises_the_alarm() -> None:

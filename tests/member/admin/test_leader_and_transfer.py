@@ -375,7 +375,7 @@ class Moving:
 
     def leads(self, id: int) -> None:
         self.node.lead, self.node.transferee = id, 0
-        self.transfer.look()
+        self.transfer.wake()
 
 
 def test_a_move_ends_when_the_other_one_leads() -> None:
@@ -456,7 +456,7 @@ def test_a_successor_that_goes_too_is_not_waited_for() -> None:
         moving = Moving()
         loop = asyncio.get_running_loop()
         loop.call_later(0.5, moving.active.clear)
-        loop.call_later(0.6, moving.transfer.look)
+        loop.call_later(0.6, moving.transfer.wake)
         await moving.transfer.before_stop()
         assert now() == pytest.approx(0.6)
 

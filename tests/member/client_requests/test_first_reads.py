@@ -17,7 +17,7 @@ def test_a_sole_voter_that_was_killed_serves_no_old_state_when_it_begins_to_lead
         async with voting(tmp_path / "killed", 1, disk_seconds=0.5, is_ready=False) as voters:
             member = voters.members[0]
             await until(lambda: member.consensus.node.is_leader)
-            await member.current()
+            await member.read_barrier()
             assert [kv.value for kv in content(member)] == [b"acknowledged"]
 
     run(main())

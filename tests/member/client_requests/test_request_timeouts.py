@@ -21,7 +21,7 @@ def test_a_request_to_a_follower_without_a_quorum_fails_after_seven_seconds(
             voters.network.is_open = False
             began = loop.time()
             with pytest.raises(errors.TIMEOUT):
-                await (put(follower, b"k", b"v") if kind == "write" else follower.current())
+                await (put(follower, b"k", b"v") if kind == "write" else follower.read_barrier())
             assert loop.time() - began == pytest.approx(7, abs=0.5)
 
     virtual_time.run(scenario())

@@ -171,7 +171,7 @@ def test_a_follower_learns_a_time_to_live_though_the_leadership_ends_meanwhile(t
 
             jobs = SimpleNamespace(run=losing_leadership)
             leader = SimpleNamespace(
-                leases=member.leases, current=member.current, store=member.store, jobs=jobs
+                leases=member.leases, read_barrier=member.read_barrier, store=member.store, jobs=jobs
             )
             life = await PeerService(leader).time_to_live(1, keys=True)
             assert not member.leases.lessor.is_primary

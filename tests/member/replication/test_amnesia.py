@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
+from pyetcd.cluster.datadir import DataDir, Forgotten, check_no_log_loss, make_directory
 from pyetcd.cluster.members import Member
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.amnesia import CERTAIN_SECONDS, Amnesia
@@ -80,7 +80,7 @@ def test_a_commit_index_beyond_the_log_stops_the_member_for_good(scene: Scene) -
     (failure,) = scene.failures
     assert f"etcdctl member remove {LOCAL:x}" in str(failure)
     with pytest.raises(Forgotten, match="has acknowledged entry 51"):
-        check_memory(UnsyncedFiles(), scene.place)
+        check_no_log_loss(UnsyncedFiles(), scene.place)
 
 
 @pytest.mark.parametrize(
@@ -179,7 +179,7 @@ def test_the_only_voter_needs_a_forced_start_after_a_suspected_loss(tmp_path: Pa
         with pytest.raises(CannotOpen, match=r"doubted: because\. .*--force-new-cluster"):
             opened(config, files)
         async with serving(replace(config, force_new_cluster=True), files) as forced:
-            assert not forced.peers.is_accused
+            assert not forced.peers.suspects_log_loss
 
     asyncio.run(scenario())
 
@@ -198,7 +198,7 @@ def test_nothing_fills_a_log_that_may_have_lost_entries(scene: Scene) -> None:
 def test_a_leader_with_a_suspected_loss_still_sends_entries(scene: Scene) -> None:
     scene.node.lead = LOCAL
     scene.beat(OTHER, commit=LAST + 1, term=TERM + 1)
-    assert scene.peers.is_accused
+    assert scene.peers.suspects_log_loss
     scene.peers.send([Message(M.MsgApp, to=THIRD, from_=LOCAL, term=TERM)])
     assert len(scene.transport.sent) == 1
 
@@ -257,7 +257,7 @@ def test_the_answer_that_a_member_is_new_is_durable_before_it_takes_part(tmp_pat
     make_directory(UnsyncedFiles(), place.member)
     Path(place.unanswered).touch()
     amnesia = Amnesia(Watched(), place, LOCAL, has_only_begun=True)
-    assert amnesia.told(False) is None
+    assert amnesia.on_peer_answer(False) is None
     assert synced == [(place.member, False, True)]
     assert not amnesia.is_unknown
 
@@ -309,7 +309,7 @@ def test_a_member_that_has_lost_entries_is_not_told_to_delete_the_rest(scene: Sc
     for noted in (Path(scene.place.forgotten).read_text(), former, ""):
         Path(scene.place.forgotten).write_text(noted)
         with pytest.raises(Forgotten) as refused:
-            check_memory(UnsyncedFiles(), scene.place)
+            check_no_log_loss(UnsyncedFiles(), scene.place)
         messages.append(str(refused.value))
     for message in messages:
         assert "empty" not in message

@@ -211,7 +211,7 @@ async def read_all_along(leader: Member, other: Member, journal: Journal, linear
             due = leader.store.revision if linearizable else newest
             try:
                 if linearizable:
-                    await other.current()
+                    await other.read_barrier()
                 work = other.store.range(EVERYTHING)
                 answer = work if isinstance(work, Answer) else await other.jobs.run(work)
             except (errors.LEADER_CHANGED, errors.TIMEOUT):

@@ -112,7 +112,7 @@ class LocalClient:
         asked, begun = times.clock(), 0.0
         try:
             if not member.reads_are_current:
-                await member.current()
+                await member.read_barrier()
             begun = times.clock()
             self._check_read(request.key, request.range_end)
             work = member.store.range(request)

@@ -85,7 +85,7 @@ class Maintenance:
         )
         if not member.leader:
             response.errors.append(errors.NO_LEADER.message)
-        if member.peers.is_accused:
+        if member.peers.suspects_log_loss:
             response.errors.append(errors.DOES_NOT_VOTE)
         if member.damage():
             response.errors.append(errors.DAMAGED)

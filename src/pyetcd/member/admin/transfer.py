@@ -29,7 +29,7 @@ class Transfer:
         self._timeout_seconds = timeout_seconds
         self._changed = asyncio.Event()
 
-    def look(self) -> None:
+    def wake(self) -> None:
         """Wake a waiting transfer. Call it when the leader changes, and periodically."""
         self._changed.set()
 

@@ -509,7 +509,7 @@ class _Opening:
 
     @staticmethod
     def _check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-        """Raise CannotOpen if this member is removed, or would be by the entries that a forced start keeps."""
+        """Raise CannotOpen if this member is removed, or an entry that a forced start keeps removes it."""
         id = cluster.local_id
         if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
             raise CannotOpen(

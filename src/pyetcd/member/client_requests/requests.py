@@ -9,7 +9,7 @@ Rules that hold here:
 * An ID is never reused. As in etcd's idutil, it has two bytes of member ID, five of start-up time in ms, and
   a one-byte counter that overflows into the time.
 * Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
-  `outlast`, which is called again if this member applies its entry after it has failed.
+  `keep_after_failure`, which is called again if this member applies its entry after it has failed.
 * No waiter outlives its client's deadline.
 """
 
@@ -113,7 +113,7 @@ class Waiters:
         self.header_bytes = len(_HEADER_TAG) + 1 + len(_ID_TAG) + len(ids.next_varint())
         self._timeout_seconds = timeout_seconds
         self._by_header: dict[bytes, Waiter[Any]] = {}
-        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `outlast`
+        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `keep_after_failure`
         self.bytes = 0
         self.failed = 0
         self.on_failed: Callable[[Waiter[Any]], object] = lambda waiter: None
@@ -149,7 +149,7 @@ class Waiters:
         self.bytes += len(data)
         return data
 
-    def outlast(self, data: bytes) -> None:
+    def keep_after_failure(self, data: bytes) -> None:
         """Deliver this entry's answer even after its waiter has failed, for embedding programs."""
         self._by_header[_header_of(data)].lasts = True
 

@@ -262,7 +262,7 @@ class Writes:
         outcome: Outcome[Answer] = Outcome(self._loop)
         data = self.propose(kind, payload, request, partial(_settle, outcome, unheard), None, cost, meta)
         if unheard is not None:
-            self._waiters.outlast(data)
+            self._waiters.keep_after_failure(data)
         self._turn.soon()
         try:
             return await outcome.wait()
@@ -277,7 +277,7 @@ class Writes:
         waited = self._clock() - waiter.since
         self._times.answered(waiter.kind, waited >= self._config.request_timeout_seconds).observe(waited)
 
-    def end_late(self) -> None:
+    def expire(self) -> None:
         """Fail the requests that have timed out, and withdraw those still queued."""
         now = self._clock()
         if now >= self._progress_checked_at + QUEUE_LOOK_SECONDS:

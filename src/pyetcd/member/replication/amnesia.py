@@ -90,7 +90,7 @@ class Amnesia:
         is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._heartbeat_term_min
         return message.to == self._local_id and (is_outdated or message.type in _FILL_THE_LOG)
 
-    def told(self, has_served: bool) -> DataDirError | None:
+    def on_peer_answer(self, has_served: bool) -> DataDirError | None:
         """Handle another member's answer on whether this one has served before."""
         if has_served and self._is_restored:
             reason = (
@@ -112,7 +112,7 @@ class Amnesia:
         reason = f"cluster {cluster_id:x} has data and the same --initial-cluster-token"
         return FalseFounding(reason, self._data_dir)
 
-    def accused(
+    def on_commit_beyond_log(
         self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
     ) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the end of the log."""
@@ -145,7 +145,7 @@ class Amnesia:
             {"error": reason, "path": self._data_dir.doubted},
         )
 
-    def heard(self, message: Message) -> Forgotten | None:
+    def on_leader_message(self, message: Message) -> Forgotten | None:
         """Confirm or dismiss the suspected loss by a message that raft has accepted from its leader."""
         if message.type is not MessageType.MsgHeartbeat or self.is_unknown or not self.is_in_doubt:
             return None

@@ -260,7 +260,7 @@ class IncarnationGuard:
             return self._resolve_conflict(sender, peer, is_listed=bool(ids))
         amnesia = self._opened.amnesia
         if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
-            amnesia.told(has_served=False)  # this member may be unable to dial it and ask
+            amnesia.on_peer_answer(has_served=False)  # this member may be unable to dial it and ask
         return None
 
     def _resolve_conflict(self, sender: int, peer: _PeerState, *, is_listed: bool) -> Response:

@@ -121,7 +121,7 @@ class Peers:
         self._outgoing = outgoing
 
     @property
-    def is_accused(self) -> bool:
+    def suspects_log_loss(self) -> bool:
         """Whether this member does not vote, because a leader has said that its log has lost entries."""
         return self._amnesia.is_in_doubt and not self._amnesia.is_unknown
 
@@ -226,10 +226,11 @@ class Peers:
             if not self._may_lead(message):
                 raise
             has_leader = self._node.lead != NONE
-            self._fail_if(self._amnesia.accused(message, beyond.last_index, self._clock(), has_leader))
+            loss = self._amnesia.on_commit_beyond_log(message, beyond.last_index, self._clock(), has_leader)
+            self._fail_if(loss)
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
-                self._fail_if(self._amnesia.heard(message))
+                self._fail_if(self._amnesia.on_leader_message(message))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
@@ -344,7 +345,7 @@ class Peers:
                     self._on_failure(conflict)
                     return
             if served is not None:
-                self._fail_if(self._amnesia.told(served))
+                self._fail_if(self._amnesia.on_peer_answer(served))
                 return
             if self._clock() - warned_at >= UNANSWERED_SECONDS:
                 warned_at = self._clock()

@@ -227,7 +227,7 @@ class Database:
         _, _, _, overflow = page.header.unpack(self._files.pread(self._fd, page.HEADER_SIZE, page_id * size))
         data = self._files.pread(self._fd, (overflow + 1) * size, page_id * size)
         for at in range(overflow + 1):
-            self.pages.prove(page_id + at, data[at * size : (at + 1) * size])
+            self.pages.verify(page_id + at, data[at * size : (at + 1) * size])
         return data
 
     def make_durable(self, commit: Commit) -> None:

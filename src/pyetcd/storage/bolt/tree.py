@@ -96,7 +96,7 @@ class Pages:
         size = self.page_size
         offset = page_id * size
         data = self.map[offset : offset + size]
-        self.prove(page_id, data)
+        self.verify(page_id, data)
         found, kind, count, overflow = _header(data)
         if found != page_id or kind not in (page.BRANCH, page.LEAF):
             raise self.corrupt(
@@ -113,7 +113,7 @@ class Pages:
                         raise self.corrupt(page_id + at, CHANGED)
         return kind, count, data, overflow
 
-    def prove(self, page_id: int, data: bytes) -> None:
+    def verify(self, page_id: int, data: bytes) -> None:
         """Raise DatabaseCorrupt unless `data` is a whole page that matches its checksum."""
         if len(data) < self.page_size or page_id < 0:
             raise self.corrupt(page_id, "the page lies outside of the file")
