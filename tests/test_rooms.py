@@ -63,7 +63,7 @@ def imported(module: str) -> set[str]:
 
 
 @pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd" and RETIRED not in name])
-def test_a_module_imports_only_the_rooms_it_may_know(module: str) -> None:
+def test_a_module_imports_only_the_packages_that_it_may_depend_on(module: str) -> None:
     room = module.split(".")[1]
     rooms = {name.split(".")[1] for name in imported(module)} - {room}
     allowed = set() if room in LEAVES else MAY_IMPORT[room] | LEAVES

@@ -84,7 +84,7 @@ def test_the_leader_is_asked_at_one_url_after_another() -> None:
     play(scenario)
 
 
-def test_it_is_asked_until_it_answers() -> None:
+def test_the_leader_is_retried_until_it_answers() -> None:
     async def scenario() -> None:
         asking = Asking()
         asyncio.get_running_loop().call_later(3.0, asking.answers.update, {URLS[0]: "yes"})
@@ -94,7 +94,7 @@ def test_it_is_asked_until_it_answers() -> None:
     play(scenario)
 
 
-def test_what_it_says_no_to_is_not_asked_again() -> None:
+def test_a_request_that_the_leader_refuses_is_not_retried() -> None:
     async def scenario() -> None:
         asking = Asking()
         asking.answers[URLS[0]] = errors.LEASE_NOT_FOUND()
@@ -145,7 +145,7 @@ def test_an_answer_of_the_next_leader_will_do() -> None:
     play(scenario)
 
 
-def test_who_has_become_the_leader_itself_is_told_so() -> None:
+def test_forwarding_reports_that_this_member_has_become_the_leader() -> None:
     async def scenario() -> None:
         asking = Asking()
         asyncio.get_running_loop().call_later(2.0, asking.leads, 1)
@@ -192,7 +192,7 @@ def test_a_leader_that_does_not_answer_is_asked_little_at_once_and_all_end_in_ti
     play(scenario)
 
 
-def test_a_leader_that_nobody_can_dial_is_none() -> None:
+def test_a_leader_that_cannot_be_dialled_counts_as_no_leader() -> None:
     async def scenario() -> None:
         asking = Asking()
         for urls in ((), ("nowhere",)):
@@ -232,7 +232,7 @@ class FakeLeases:
         (RuntimeError("nobody foresaw it"), "RuntimeError"),
     ],
 )
-def test_who_asks_elsewhere_is_told_exactly_once(answer: object, told: str) -> None:
+def test_a_forwarded_request_is_answered_exactly_once(answer: object, told: str) -> None:
     async def scenario() -> None:
         asking = Asking()
         heard: list[str] = []
@@ -414,7 +414,7 @@ def test_a_move_to_the_leader_itself_is_done_already() -> None:
     play(scenario)
 
 
-def test_a_move_that_ends_with_somebody_else_or_nobody_takes_too_long() -> None:
+def test_a_transfer_that_ends_with_another_leader_or_none_times_out() -> None:
     async def scenario() -> None:
         for lead in (0, 3):
             moving, began = Moving(), now()
@@ -426,7 +426,7 @@ def test_a_move_that_ends_with_somebody_else_or_nobody_takes_too_long() -> None:
     play(scenario)
 
 
-def test_before_a_stop_who_has_been_connected_the_longest_is_to_lead() -> None:
+def test_a_stopping_leader_transfers_to_the_longest_connected_peer() -> None:
     async def scenario() -> None:
         moving = Moving()
         asyncio.get_running_loop().call_later(0.1, moving.leads, 3)

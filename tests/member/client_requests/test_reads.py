@@ -61,7 +61,7 @@ class Asked:
         self.reads.tick(self.now)
 
 
-def test_all_that_gathered_in_a_turn_share_one_question() -> None:
+def test_reads_of_one_turn_share_one_read_index_request() -> None:
     asked = Asked()
     question = asked.begin("a", "b", "c")
     assert (len(asked.questions), asked.told) == (1, [])
@@ -94,7 +94,7 @@ def test_a_read_that_comes_during_a_round_begins_its_own() -> None:
     assert asked.told == ["early", "late"]
 
 
-def test_a_read_that_comes_while_a_round_waits_for_the_log_has_a_question_of_its_own() -> None:
+def test_a_read_that_comes_while_a_round_awaits_apply_gets_its_own_read_index() -> None:
     asked = Asked()
     asked.answer(asked.begin("early"), 5)
     asked.add("late")
@@ -166,7 +166,7 @@ def test_an_abandoned_read_ends_once_and_is_not_kept() -> None:
     assert (outcomes, asked.told) == ([errors.CANCELED] * 3, ["other"] * 3)
 
 
-def test_an_answer_to_a_question_of_an_earlier_round_is_no_answer() -> None:
+def test_a_read_index_response_of_an_earlier_round_is_ignored() -> None:
     asked = Asked()
     old = asked.begin("lost")
     asked.pass_time(TIMEOUT_SECONDS)
@@ -180,7 +180,7 @@ def test_an_answer_to_a_question_of_an_earlier_round_is_no_answer() -> None:
     assert asked.told[1:] == ["a"]
 
 
-def test_a_lost_question_is_asked_again_and_any_answer_to_the_round_will_do() -> None:
+def test_a_lost_read_index_request_is_retried_and_any_response_of_the_round_counts() -> None:
     asked = Asked()
     first = asked.begin("a")
     asked.pass_time(RETRY_SECONDS - 0.1)
@@ -192,7 +192,7 @@ def test_a_lost_question_is_asked_again_and_any_answer_to_the_round_will_do() ->
     assert asked.told == ["a"]
 
 
-def test_what_has_its_index_is_not_asked_for_again() -> None:
+def test_a_round_that_has_its_read_index_is_not_retried() -> None:
     asked = Asked()
     asked.answer(asked.begin("a"), 5)
     asked.pass_time(RETRY_SECONDS)
@@ -295,7 +295,7 @@ def test_on_a_member_that_is_current_reads_run_at_once_and_free_those_that_wait(
     assert asked.told == ["a", "b", "c", "d"]
 
 
-def test_who_reads_again_when_told_waits_for_a_round_that_begins_later() -> None:
+def test_a_read_issued_from_a_callback_waits_for_a_later_round() -> None:
     asked = Asked()
     asked.reads.add(lambda: asked.add("again"), lambda error: None)
     asked.reads.flush()
