@@ -1,6 +1,6 @@
 package main
 
-// Kubernetes' load at fixed rates. docs/performance.md has its table.
+// The load of Kubernetes 1.38 at fixed rates. docs/performance.md has its table.
 
 import (
 	"context"
@@ -74,16 +74,17 @@ func sleep(ctx context.Context, duration time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// cache is what one API server has for one type of object: a connection, and a watch with prev_kv.
+// cache is what one API server has for one type of object: a connection, and a watch.
 type cache struct {
 	*clientv3.Client
 	prefix   string
 	revision atomic.Int64 // that the watch has reached
+	asked    atomic.Int64 // when its progress was last requested, in Unix milliseconds
 }
 
 func (c *cache) watch() {
 	for { // a watch that falls behind a compaction is cancelled
-		for answer := range c.Watch(c.Ctx(), c.prefix, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify()) {
+		for answer := range c.Watch(c.Ctx(), c.prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 			if answer.Created || answer.IsProgressNotify() {
 				c.revision.Store(answer.Header.Revision)
 			} else if count := len(answer.Events); count > 0 {
@@ -94,10 +95,12 @@ func (c *cache) watch() {
 }
 
 // readConsistently asks for the current revision, and for the watch's progress every 100 ms until it is there.
+// All readers of a cache share the requests for progress.
 func (c *cache) readConsistently(ctx context.Context) error {
 	current, err := c.Get(ctx, c.prefix)
-	for looks := 0; err == nil && c.revision.Load() < current.Header.Revision; looks++ {
-		if looks%10 == 0 {
+	for err == nil && c.revision.Load() < current.Header.Revision {
+		asked, now := c.asked.Load(), time.Now().UnixMilli()
+		if now-asked >= 100 && c.asked.CompareAndSwap(asked, now) {
 			err = c.RequestProgress(ctx)
 		}
 		if !sleep(ctx, 10*time.Millisecond) {
@@ -233,8 +236,7 @@ func kubernetesParts(ctx context.Context, pool []*clientv3.Client) (parts []part
 			return eventStore.write(ctx, n, clientv3.OpPut(fmt.Sprint(events, n), small, clientv3.WithLease(lease)))
 		}},
 		{"get", 200 * *scale, func(ctx context.Context, n int64) error {
-			_, err := podStore.through(n).Get(ctx, key(n*104729))
-			return err
+			return podStore.through(n).readConsistently(ctx)
 		}},
 		{"consistent read", 20 * *scale, func(ctx context.Context, n int64) error {
 			return types[n/apiServers%int64(len(types))].through(n).readConsistently(ctx)
