@@ -16,7 +16,7 @@ from statistics import mean, pstdev
 
 from bench.load import LoadFailed, Sample, run
 from bench.machine import Machine
-from bench.programs import Programs
+from bench.programs import Programs, pyetcd_version
 from bench.rounds import Settings, running
 from bench.servers import PYETCD, Server
 from bench.workloads import SMALL_KEYS
@@ -73,7 +73,7 @@ def _table(seen: dict[str, list[Sample]], machine: Machine) -> str:
     lines = [
         "# Puts with the archive on\n",
         f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s. "
-        f"{machine.cores} cores of {machine.cpu}, {machine.python}.\n",
+        f"{machine.cores} cores of {machine.cpu}, {machine.python}; pyetcd {pyetcd_version()}.\n",
         "| archive | puts per s | server CPU, µs per put | added, with its standard error |",
         "| --- | ---: | ---: | ---: |",
     ]

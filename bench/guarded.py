@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from bench.load import Sample, run
 from bench.machine import describe
-from bench.programs import REPOSITORY, Programs, build
+from bench.programs import REPOSITORY, Programs, build, pyetcd_version
 from bench.rounds import progress
 from bench.servers import GO, PYETCD, Server
 from pyetcd.proto import rpc_pb2
@@ -105,7 +105,7 @@ def table(seen: dict[str, dict[str, list[Sample]]], machine: str) -> str:
     lines = [
         "# Puts with authentication on\n",
         f"{CLIENTS} clients on {CONNECTIONS} connections, each logged in once; medians of rounds that "
-        f"alternate between off and on. {machine}\n",
+        f"alternate between off and on. {machine} Run from pyetcd {pyetcd_version()}.\n",
         "| | authentication | puts, per s | CPU of the server, us a put | on to off |",
         "| --- | --- | ---: | ---: | ---: |",
     ]

@@ -17,7 +17,7 @@ from statistics import median
 
 from bench.load import LoadFailed, run
 from bench.machine import describe
-from bench.programs import BUILT, REPOSITORY, NotBuilt, Programs, build
+from bench.programs import BUILT, REPOSITORY, NotBuilt, Programs, build, pyetcd_version
 from bench.report import figure
 from bench.rounds import progress
 from bench.servers import GO, PYETCD, Server, ServerFailed
@@ -97,6 +97,7 @@ def main() -> None:
             rounds[name].append(one_round(kind, its_programs, options.seconds))
     machine = describe(programs.go_version)
     about = f"{machine.cpu}, {machine.cores} cores. Medians of {options.rounds} alternating rounds."
+    about += f" Run from pyetcd {pyetcd_version()}."
     text = "\n".join(["# The tarball beside Go etcd and the checkout", "", about, "", *table(rounds), ""])
     print(text)
     options.out.write_text(text)
