@@ -144,6 +144,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 
 bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go and h2load)
 	$(PY) -m bench $(ARGS)
+	$(if $(ARGS),,$(PY) -m bench.latency)
 	$(if $(ARGS),,$(PY) -m bench.kubernetes)
 	$(if $(ARGS),,$(PY) -m bench.per_core)
 	$(if $(ARGS),,$(PY) -m bench.large_values)

@@ -34,6 +34,7 @@ class Member(Server):
         self.name = name
         self.port, self.peer_port = ports
         self.initial_cluster = ""
+        self.launcher: list[str] = []  # precedes the command
         self.flags: list[str] = []
         channel = grpc.insecure_channel(
             self.endpoint,
@@ -53,6 +54,7 @@ class Member(Server):
         client = f"http://{self.endpoint}"
         executable = self._programs.etcd if self.kind == GO else self._programs.pyetcd / "etcd"
         return [
+            *self.launcher,
             str(executable),
             f"--name={self.name}",
             f"--data-dir={self._directory / 'data'}",

@@ -39,7 +39,7 @@ var (
 	certs    = flag.String("tls", "", "folder with ca.pem, bench.pem and bench.key; empty: no TLS")
 	peerURL  = flag.String("peer-url", "", "of the learner to add")
 
-	scale          = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes")
+	scale          = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes, or of random-calls")
 	podUpdates     = flag.Float64("pod-updates", 125, "a second, at a scale of 1")
 	compactSeconds = flag.Float64("compact-seconds", 0, "between Kubernetes' compactions; 0: none")
 )
@@ -151,6 +151,8 @@ func main() {
 		result = expire(ctx, pool)
 	case "stream":
 		result = stream(ctx, pool)
+	case "random-calls":
+		result = randomCalls(ctx, pool)
 	case "kubernetes":
 		result = kubernetes(ctx, pool)
 	default:
