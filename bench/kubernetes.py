@@ -96,10 +96,10 @@ def measure(cluster: TlsCluster, case: str, options: argparse.Namespace) -> Outc
     return Outcome(len(cluster.members), case, cluster.kind, ordinary, greedy, elections, peak(), slow)
 
 
-def without_stall(attempt: Callable[[], Outcome]) -> Outcome:
+def without_stall(attempt: Callable[[], Outcome], attempts: int = ATTEMPTS) -> Outcome:
     """Repeat a run in which a log sync was slow. If every attempt has some, keep the one with the fewest."""
     outcomes = [attempt()]
-    while outcomes[-1].slow_syncs and len(outcomes) < ATTEMPTS:
+    while outcomes[-1].slow_syncs and len(outcomes) < attempts:
         outcomes.append(attempt())
     return min(outcomes, key=lambda outcome: outcome.slow_syncs)
 
@@ -136,17 +136,19 @@ def headline(outcomes: Sequence[Outcome]) -> Iterator[list[str]]:
         if {one.kind for one in found} == set(KINDS):
             ours, theirs = (_medians([one for one in found if one.kind == kind]) for kind in (PYETCD, GO))
             pairs = zip(ours, theirs, strict=True)
-            yield [str(members), title, *(f"{our} ({their})" for our, their in pairs)]
+            yield [str(members), title, *(f"{our} ({their})" if our else "" for our, their in pairs)]
 
 
 def _medians(runs: Sequence[Outcome]) -> list[str]:
     loads = [one.ordinary for one in runs if one.ordinary is not None]
     p99_us = median(max(load.parts[name].p99_us for name in (*UPDATES, RENEWAL)) for load in loads)
+    moved = [one.greedy.throughput for one in runs if one.greedy is not None]
     return [
         f"{p99_us / 1000:,.0f}",
         f"{median(load.errors for load in loads):,.0f}",
         f"{median(one.cores for one in runs):.2f}",
         f"{median(one.peak_bytes for one in runs) / MIB:,.0f}",
+        f"{median(moved) / 1e6:,.0f}" if moved else "",
     ]
 
 
@@ -158,6 +160,7 @@ def write(
     every += [f"log syncs above {SLOW_SYNC_MS} ms", "CPU, cores", "peak MiB of a member"]
     every += ["greedy client, MB/s", "its failures"]
     medians = ["p99 of updates and renewals, ms", "failed calls", "CPU, cores", "peak MiB of a member"]
+    medians.append("greedy client, MB/s")
     return write_page(
         options.out,
         programs,
@@ -180,8 +183,9 @@ def main() -> int:
     outcomes: list[Outcome] = []
     failures: list[str] = []
     for _, size, case, kind in product(range(options.runs), options.members, options.cases, options.servers):
+        attempt = partial(_attempt, programs, kind, int(size), case, options)
         try:
-            outcomes.append(without_stall(partial(_attempt, programs, kind, int(size), case, options)))
+            outcomes.append(without_stall(attempt, options.attempts))
         except (ServerFailed, LoadFailed, OSError) as error:  # a member may have been killed
             progress(str(error))
             failures.append(f"The case {case} with {size} of {kind} could not be completed.")
@@ -195,7 +199,8 @@ def _parser() -> argparse.ArgumentParser:
     add_choices(parser, "--cases", CASES, list(TITLES))
     add_choices(parser, "--members", ("3", "1"))
     parser.add_argument("--runs", type=int, default=3, help="of each case (default 3)")
-    parser.add_argument("--seconds", type=float, default=10.0, help="of one case (default 10)")
+    parser.add_argument("--attempts", type=int, default=ATTEMPTS, help="of a run with slow syncs (default 3)")
+    parser.add_argument("--seconds", type=float, default=30.0, help="of one case (default 30)")
     parser.add_argument("--scale", type=float, default=0.5, help="of the rates of 5,000 nodes (default 0.5)")
     parser.add_argument("--pods", type=int, default=10_000, help="in the store (default 10000)")
     parser.add_argument("--pod-bytes", type=int, default=10_000, help="of one pod (default 10000)")

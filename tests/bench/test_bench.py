@@ -1,6 +1,8 @@
 """The benchmark's arithmetic and its texts; what needs servers is the benchmark itself."""
 
 import json
+import socket
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,6 +16,7 @@ from bench.machine import Machine, parse_cpu_model
 from bench.plot import advantage, draw, rows
 from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
 from bench.programs import Programs
+from bench.relays import HOST, RELAY_HOST, Relays
 from bench.report import as_json, as_markdown, figure
 from bench.results import Comparison, Run
 from bench.servers import GO, PYETCD
@@ -192,7 +195,20 @@ def test_the_headline_has_the_median_of_the_runs_that_both_servers_made() -> Non
         outcome("quiet", GO, 90, 0, 8.0, 250),
         outcome("lists", PYETCD, 5, 0, 4.0, 100),
     ]
-    assert list(headline(runs)) == [["3", "nothing", "20 (90)", "1 (0)", "0.40 (0.80)", "120 (250)"]]
+    assert list(headline(runs)) == [["3", "nothing", "20 (90)", "1 (0)", "0.40 (0.80)", "120 (250)", ""]]
+    lists = [replace(run, case="lists", greedy=sample(8_000_000, 2.0, 0.0)) for run in runs]
+    assert [row[-1] for row in headline(lists)] == ["4 (4)"]
+
+
+def test_a_relay_passes_on_all_bytes_and_then_the_end_of_a_connection() -> None:
+    with socket.create_server((HOST, 0)) as listener:
+        port = listener.getsockname()[1]
+        with closing(Relays([port], 0.01)) as relays:
+            with socket.create_connection((RELAY_HOST, relays.ports[port])) as near:
+                near.sendall(b"one, ")
+                near.sendall(b"two")
+            with listener.accept()[0] as far:
+                assert far.recv(100, socket.MSG_WAITALL) == b"one, two"
 
 
 @pytest.mark.parametrize(("stalls", "kept"), [([0], 0), ([17, 0], 0), ([3, 1, 2], 1)])
