@@ -63,7 +63,8 @@ def _adopt(package: ModuleType) -> None:
     """Make `package` a `_Package`, and catch up on the modules that its `__init__.py` has imported."""
     package.__class__ = _Package
     for name, value in list(vars(package).items()):
-        setattr(package, name, value)
+        if isinstance(value, ModuleType):
+            setattr(package, name, value)
 
 
 def _add_former_names(module: ModuleType) -> None:
