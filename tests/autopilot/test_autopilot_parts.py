@@ -18,7 +18,6 @@ from pyetcd.autopilot.decisions import (
     Start,
     Write,
     choose_transferee,
-    differs_alone,
     empty_start,
     objection,
     refused_prefix,
@@ -29,6 +28,7 @@ from pyetcd.cluster.heirs import heir_of
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.admin.corruption import differs_alone
 from pyetcd.peer.calls import ClusterInfo
 from pyetcd.storage.files import OsFiles
 

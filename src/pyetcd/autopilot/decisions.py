@@ -33,7 +33,6 @@ from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
 from pyetcd.cluster.members import Member
-from pyetcd.member.admin.corruption import differs_alone as differs_alone  # it was defined here
 from pyetcd.peer.calls import ClusterInfo
 
 # Space. A level is a share of the quota.

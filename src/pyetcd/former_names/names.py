@@ -47,6 +47,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Secret": "pyetcd.former_names.retired.auth:Secret",
     },
     "pyetcd.autopilot.decisions": {
+        "differs_alone": "pyetcd.member.admin.corruption:differs_alone",
         "heir": "choose_transferee",
         "is_replaced": "pyetcd.former_names.retired.autopilot:is_replaced",
         "serving": "pyetcd.former_names.retired.autopilot:serving",
