@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from jwt.algorithms import get_default_algorithms
 
-from pyetcd import embed, explore, logs
+from pyetcd import embed, explore, logs, testing
 from pyetcd.auth import signing
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.store import AuthStore
@@ -231,7 +231,7 @@ def test_a_record_with_new_fields_unpacks_to_the_released_ones() -> None:
 
 
 def test_the_overview_says_why_the_cluster_does_not_serve(tmp_path: Path) -> None:
-    with embed.Member(tmp_path) as member, member.client() as client:
+    with testing.Server(tmp_path / "data") as member, member.client() as client:
         overview = cluster.latest_overview(Context(client, explore.Monitor(client), False))
     (only,) = overview.members
     up, down = replace(only, role="leader", read_seconds=0.1), replace(only, role="unreachable")
