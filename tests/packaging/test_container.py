@@ -1,83 +1,82 @@
-"""The container image, as far as it can be tried without an engine: what the Dockerfile says is taken from it
-and run here."""
+"""The defaults that the image's entry point chooses. proof_image.py runs the image itself."""
 
 from __future__ import annotations
 
-import json
-import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.packaging.dockerfile_steps import CONTAINER, instructions, of_the_image
-from tests.support.ports import free_port
-
-BIN = Path(sys.executable).parent
-KNOWN = {
-    *("FROM", "COPY", "RUN", "ENV", "USER", "WORKDIR", "VOLUME", "EXPOSE", "STOPSIGNAL", "HEALTHCHECK"),
-    *("ENTRYPOINT", "CMD"),
-}
-DATA, ANYWHERE = "/var/lib/etcd", "http://0.0.0.0:2379"
+TOOLS = Path(__file__).parents[2] / "packaging/container/tools/run"
+ADVERTISE = "--advertise-client-urls"
+CERTIFICATE = "--cert-file c --key-file k"
 
 
-def test_the_file_has_known_instructions_and_suits_kubeadms_manifest() -> None:
-    assert {word for word, _ in instructions()} == KNOWN
-    assert of_the_image("USER") == ["0:0"], "the manifest mounts keys that only root can read"
-    assert "ETCD_" not in " ".join(of_the_image("ENV")), "etcd refuses a flag whose variable is set"
-    assert of_the_image("VOLUME") == [DATA]
-    assert of_the_image("STOPSIGNAL") == ["SIGTERM"]
+def choose(volume: Path, flags: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    variables["PATH"] = str(Path(sys.executable).parent)
+    command = [TOOLS, "defaults", volume, "etcd", *shlex.split(flags)]
+    return subprocess.run(command, cwd=volume, env=variables, capture_output=True, text=True)
 
 
-def test_every_shell_step_is_shell() -> None:
-    for word, rest in instructions():
-        if word == "RUN":
-            assert (
-                subprocess.run(["sh", "-n", "-c", rest], capture_output=True, timeout=60).returncode == 0
-            ), rest
+def defaults(volume: Path, flags: str = "", **variables: str) -> dict[str, str]:
+    done = choose(volume, flags, **variables)
+    assert done.returncode == 0, done.stderr
+    return dict(word.split("=", 1) for word in shlex.split(done.stdout) if word != "export")
 
 
 @pytest.mark.parametrize(
-    ("line", "expected"),
+    ("flags", "expected"),
     [
-        ("$0 etcd", f"{DATA},"),
-        ("$0 etcd --advertise-client-urls http://a:1", f"{DATA},{ANYWHERE}"),
-        ("$0 --advertise-client-urls=http://a:1 -data-dir d", f",{ANYWHERE}"),
-        ("ETCD_DATA_DIR=d $0 ./etcd --advertise-client-urls a --listen-client-urls=b", "d,"),
-        ("mkdir default.etcd; $0 etcd", ","),
+        ("", None),
+        (f"{ADVERTISE} http://a:1 -listen-client-urls=http://127.0.0.1:1", None),
+        (f"{ADVERTISE} http://a:1,http://[fd00::1]:1,http://a:2", "http://0.0.0.0:1,http://0.0.0.0:2"),
+        (f"{ADVERTISE} http://a:1 --client-cert-auth=false --cert-file=", "http://0.0.0.0:1"),
+        (f"{ADVERTISE} http://a:1 {ADVERTISE}=https://a:2 {CERTIFICATE}", "https://0.0.0.0:2"),
+        (f"{ADVERTISE} http://a:1,https://a:2 --auto-tls", "https://0.0.0.0:2"),
+        (f"{ADVERTISE} http://a:1 {CERTIFICATE}", None),
+        (f"{ADVERTISE} http://a:1 --client-cert-auth", None),
+        (f"{ADVERTISE} http://a:1 --peer-auto-tls", None),
+        (f"{ADVERTISE} http://a:1 --tls-min-version TLS1.3", None),
+        (f"{ADVERTISE} http://a:1,https://proxy:443", None),
+        (f"{ADVERTISE} unix://socket:1", None),
+        (f"{ADVERTISE} http://a:1 --listen-client-http-urls http://127.0.0.1:1", None),
     ],
 )
-def test_the_entry_point_fills_in_only_what_is_not_given(tmp_path: Path, line: str, expected: str) -> None:
-    (tmp_path / "etcd").write_text('#!/bin/sh\necho "$ETCD_DATA_DIR,$ETCD_LISTEN_CLIENT_URLS"')
-    (tmp_path / "etcd").chmod(0o755)
-    command = ["sh", "-c", line.replace("$0", '"$0"'), CONTAINER / "with-defaults"]
-    shown = subprocess.check_output(command, cwd=tmp_path, env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
-    assert shown.decode().strip() == expected
+def test_it_opens_only_what_is_advertised(tmp_path: Path, flags: str, expected: str | None) -> None:
+    assert defaults(tmp_path, flags).get("ETCD_LISTEN_CLIENT_URLS") == expected
 
 
-def test_its_command_serves_with_its_variables(tmp_path: Path) -> None:
-    (command,) = (json.loads(each) for each in of_the_image("CMD"))
-    check = json.loads(of_the_image("HEALTHCHECK")[0].partition("CMD ")[2])
-    ports = free_port(), free_port()
-    environment = {"HOME": str(tmp_path), "LANG": os.environ.get("LANG", "C.UTF-8")}
-    environment |= {"ETCD_DATA_DIR": str(tmp_path / "data"), "PATH": f"{BIN}:/usr/bin:/bin"}
-    environment |= {"ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{ports[0]}"}
-    environment |= {"ETCD_LISTEN_PEER_URLS": f"http://127.0.0.1:{ports[1]}"}
-    server = subprocess.Popen(
-        [CONTAINER / "with-defaults", *command], env=environment, stderr=subprocess.PIPE, text=True
-    )
-    try:
-        assert server.stderr is not None
-        assert any("ready to serve client requests" in line for line in server.stderr)
-        environment["ETCDCTL_ENDPOINTS"] = f"http://127.0.0.1:{ports[0]}"
-        done = subprocess.run(
-            [str(BIN / check[0]), *check[1:]], env=environment, capture_output=True, timeout=60
-        )
-        assert done.returncode == 0, done.stderr
-        assert (tmp_path / "data/member/wal").is_dir(), "ETCD_DATA_DIR says where"
-        server.terminate()
-        server.communicate(timeout=60)
-    finally:
-        server.kill()
-        server.communicate()
+def test_variables_count_like_flags(tmp_path: Path) -> None:
+    given = {"ETCD_ADVERTISE_CLIENT_URLS": "http://a:1\r", "ETCD_DATA_DIR": "d"}
+    assert defaults(tmp_path, **given) == {"ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:1"}
+    assert defaults(tmp_path, **given, ETCD_TRUSTED_CA_FILE="ca") == {}
+
+
+def test_a_new_volume_gets_etcds_layout(tmp_path: Path) -> None:
+    assert defaults(tmp_path, ETCD_NAME="it's $a") == {"ETCD_DATA_DIR": f"{tmp_path}/it's $a.etcd"}
+
+
+def test_a_volume_of_0_2_0_keeps_its_layout(tmp_path: Path) -> None:
+    (tmp_path / "member").mkdir()
+    assert defaults(tmp_path, "--name a") == {"ETCD_DATA_DIR": str(tmp_path)}
+
+
+def test_with_both_layouts_only_a_start_that_names_neither_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "member").mkdir()
+    (tmp_path / "default.etcd").mkdir()
+    refused = choose(tmp_path, "")
+    assert refused.returncode == 1
+    assert f"--data-dir={tmp_path} or --data-dir={tmp_path}/default.etcd" in refused.stderr
+    for flags in ("--data-dir d", "--version", "--help", "--misspelt", "grpc-proxy start"):
+        assert defaults(tmp_path, flags) == {}
+
+
+def test_a_configuration_file_gets_no_defaults_and_overlooks_no_data(tmp_path: Path) -> None:
+    (tmp_path / "etcd.yml").write_text("advertise-client-urls: http://a:1")
+    assert defaults(tmp_path, "--config-file etcd.yml") == {}
+    (tmp_path / "member").mkdir()
+    assert f"Add 'data-dir: {tmp_path}'" in choose(tmp_path, "", ETCD_CONFIG_FILE="etcd.yml").stderr
+    (tmp_path / "etcd.yml").write_text(f"data-dir: {tmp_path}")
+    assert defaults(tmp_path, "--config-file etcd.yml") == {}
