@@ -1,4 +1,4 @@
-"""The Debian package on Debian 12 under systemd: installed, upgraded, removed, exchanged with etcd 3.4."""
+"""The Debian package under systemd-nspawn: installed, upgraded, removed, exchanged with etcd 3.4."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from pathlib import Path
 import pytest
 from release import deb, project, tarball
 
-from tests.packaging.chroots import ENVIRONMENT, PACKAGE, SECONDS, TARBALL, Machine, booted, debian
-from tests.support.missing import need_program
+from tests.nodes.debian import debian_root
+from tests.nodes.enclosure import SECONDS, Enclosure
+from tests.nodes.prerequisites import need_nodes
+from tests.packaging.machines import VARIABLES, Machine, booted
 
 OURS = "apt-get install --yes --no-install-recommends /srv/pyetcd.deb 2>&1"
-DEBIANS = "cp /srv/etcd-*.deb /var/cache/apt/archives; apt-get install --yes etcd-server etcd-client"
+DEBIANS = "apt-get install --yes etcd-server etcd-client"
 KEYS = "etcdctl get '' --prefix --keys-only | xargs"
 SETTINGS = 'ETCD_NAME=mine\nETCD_DATA_DIR="/var/lib/etcd/mine"\nDAEMON_ARGS="--snapshot-count 2"'
 WORK = (  # before and after a restart
@@ -26,12 +28,26 @@ WORK = (  # before and after a restart
 )
 
 
+@pytest.fixture(scope="module")
+def server_root(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Debian 12 with systemd. Our package lies in its /srv, not installed."""
+    need_nodes({"systemd-nspawn": "systemd-container", "strace": "strace", "pgrep": "procps"})
+    root = tmp_path_factory.mktemp("server") / "root"
+    install = "apt-get update; apt-get install --yes systemd dbus procps adduser"
+    with Enclosure(root.with_name("host"), variables=VARIABLES) as host:
+        host.run("cp", "-a", debian_root(), root)
+        host.run("chroot", root, "sh", "-ec", install)
+    shutil.copy(deb.PACKAGE, root / "srv/pyetcd.deb")
+    return root
+
+
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
-    root = debian(tmp_path / "root")
-    shutil.copy(PACKAGE, root / "srv/pyetcd.deb")
+def machine(server_root: Path, tmp_path: Path) -> Iterator[Machine]:
+    root = tmp_path / "root"
+    project.run("cp", "-a", server_root, root)
     with booted(root) as running:
         yield running
+    shutil.rmtree(root)
 
 
 def serves_pyetcd(machine: Machine) -> bool:
@@ -104,7 +120,7 @@ def test_an_upgrade_keeps_the_old_files_until_the_new_member_serves(machine: Mac
 
 
 def install_tarball(machine: Machine) -> None:
-    shutil.copy(TARBALL, machine.root / "srv")
+    shutil.copy(tarball.TARBALL, machine.root / "srv")
     machine.sh(
         "cd /srv; tar xf pyetcd-*.tar.gz; cd pyetcd-*/; ./install.sh; useradd --system etcd;"
         "cp etcd.service /etc/systemd/system"
@@ -120,7 +136,6 @@ def test_the_hardened_unit_allows_each_system_call_that_a_member_makes(
     machine: Machine, tmp_path: Path
 ) -> None:
     """A denied call only fails, and the member may go on without a word."""
-    need_program("strace", "strace")
     install_tarball(machine)
     allowed = machine.sh("systemctl show --value -p SystemCallFilter etcd").split()
     trace = tmp_path / "trace"
@@ -130,9 +145,7 @@ def test_the_hardened_unit_allows_each_system_call_that_a_member_makes(
     made: set[str] = set()
     for work in WORK:
         with ThreadPoolExecutor() as thread:
-            traced = thread.submit(
-                subprocess.run, ["strace", "-fo", trace, *member], env=ENVIRONMENT, timeout=SECONDS
-            )
+            traced = thread.submit(subprocess.run, ["strace", "-fo", trace, *member], timeout=SECONDS)
             machine.sh(f"trap 'kill $(pidof etcd)' EXIT; {work}")  # the machine has its own processes
         traced.result()
         own = trace.read_text().partition('execve("/usr/local/bin/etcd"')[2]

@@ -1,106 +1,228 @@
-"""The image without an engine: the Dockerfile's steps run in chroots of a minimal Debian 12."""
+"""The image under podman. `make test-chart` runs it under kubeadm and with the chart."""
 
 from __future__ import annotations
 
 import json
-import shutil
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from release import project
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from tests.packaging.chroots import Machine, checked, debian, read_only
-from tests.packaging.dockerfile_steps import instructions, of_the_image
+from tests.go_programs import go_program
+from tests.nodes.enclosure import ROOT, Enclosure
+from tests.nodes.podman import build_image
+from tests.nodes.prerequisites import need_nodes
+from tests.packaging.machines import VARIABLES
+from tests.support.certificates import BOTH, HOSTS, Form, issue
+from tests.support.conda_programs import conda_program
+from tests.support.waiting import until
 
-ENTRYPOINT, COMMAND = (json.loads(*of_the_image(word)) for word in ("ENTRYPOINT", "CMD"))
-PKI = "/etc/kubernetes/pki/etcd"
-KUBEADM = f"""etcd --advertise-client-urls=https://127.0.0.2:2379 --cert-file={PKI}/server.crt
-    --client-cert-auth=true --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true
-    --initial-advertise-peer-urls=https://127.0.0.2:2380 --initial-cluster=node=https://127.0.0.2:2380
-    --key-file={PKI}/server.key --listen-client-urls=https://127.0.0.1:2379,https://127.0.0.2:2379
-    --listen-metrics-urls=http://127.0.0.1:2381 --listen-peer-urls=https://127.0.0.2:2380 --name=node
-    --peer-cert-file={PKI}/peer.crt --peer-client-cert-auth=true --peer-key-file={PKI}/peer.key
-    --peer-trusted-ca-file={PKI}/ca.crt --snapshot-count=10000 --trusted-ca-file={PKI}/ca.crt
-    --watch-progress-notify-interval=5s"""
+SOCKET = "/run/podman.sock"
+# Gives the manual's commands their engine.
+DOCKER = """#!/bin/sh
+[ "$1" = compose ] || exec podman "$@"
+shift
+exec docker-compose "$@"
+"""
+VOLUME = "-v etcd:/var/lib/etcd"
+TLS = "--cert-file /pki/member.crt --key-file /pki/member.key --trusted-ca-file /pki/ca.crt"
+MUTUAL_TLS = f"--advertise-client-urls https://localhost:4001 {TLS} --client-cert-auth"
+SERVER_ONLY_TLS = MUTUAL_TLS.replace("member.", "server-only.")
+HEALTHY = '{"health":"true","reason":""}'
 
 
 @pytest.fixture(scope="module")
-def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    stages: list[Path] = []
-    for word, rest in instructions():
-        if word == "FROM":
-            assert rest.startswith("debian:bookworm")
-            stages.append(debian(tmp_path_factory.mktemp("stage") / "root"))
-        elif word == "RUN":
-            checked("chroot", stages[-1], "sh", "-c", rest)
-        elif word == "COPY":
-            *from_stage, pattern, folder = rest.split()
-            (source,) = (stages[0] if from_stage else project.ROOT).glob(pattern.lstrip("/"))
-            target = stages[-1] / folder.lstrip("/")
-            target.mkdir(parents=True, exist_ok=True)
-            checked("cp", "-a", f"{source}/." if source.is_dir() else source, target)
-    return stages[-1]
+def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Enclosure]:
+    """A machine with the image, Go's etcd and etcdctl in /opt/bin, and certificates in /opt/pki."""
+    need_nodes({"/usr/lib/podman/netavark": "netavark", "/usr/lib/podman/aardvark-dns": "aardvark-dns"})
+    variables = VARIABLES | {"DOCKER_HOST": f"unix://{SOCKET}"}
+    with Enclosure(tmp_path_factory.mktemp("host"), variables=variables) as host:
+        build_image(host)
+        programs = go_program("etcd"), go_program("etcdctl"), conda_program("docker-compose")
+        host.run("install", "-D", "--target-directory=/opt/bin", *programs)
+        host.run("install", "/dev/stdin", "/opt/bin/docker", stdin=DOCKER)
+        host.variables["PATH"] = f"/opt/bin:{host.variables['PATH']}"
+        write_certificates(host.folder / "opt/pki")
+        yield host
 
 
-@pytest.fixture
-def container(image: Path) -> Iterator[Machine]:
-    for path in (image / "var/lib/etcd").iterdir():
-        project.remove(path)
-    with read_only(image, "var/lib/etcd") as machine:
-        yield machine
+@pytest.fixture(autouse=True)
+def _no_containers(host: Enclosure) -> None:
+    host.sh("podman rm --all --force --time 0; podman volume rm --all")
 
 
-def test_the_default_command_passes_the_health_check_without_root(container: Machine) -> None:
-    container.user = "10001:10001"
-    with container.serving(*ENTRYPOINT, *COMMAND):
-        container.run(*json.loads(of_the_image("HEALTHCHECK")[0].partition("CMD ")[2]))
-        assert container.sh("etcdctl --endpoints=127.0.0.2:2379 put k v; ls /var/lib/etcd") == "OK\nmember"
+def write_certificates(folder: Path) -> None:
+    folder.mkdir()
+    authority = issue(Form("ca", authority=True))
+    (folder / "ca.crt").write_bytes(authority.pem)
+    for name, usages in (("member", BOTH), ("server-only", [ExtendedKeyUsageOID.SERVER_AUTH])):
+        issued = issue(Form(name, usages=usages, hosts=HOSTS), authority)
+        (folder / f"{name}.crt").write_bytes(issued.pem)
+        (folder / f"{name}.key").write_bytes(issued.key_pem)
 
 
-def test_the_command_of_etcds_documentation_runs_unchanged(container: Machine) -> None:
-    flags = "--advertise-client-urls http://localhost:2379 --listen-client-urls http://0.0.0.0:2379"
-    with container.serving(
-        *ENTRYPOINT, "/usr/local/bin/etcd", *flags.split(), ETCD_DATA_DIR="/var/lib/etcd/x"
-    ):
-        assert container.sh("/usr/local/bin/etcdctl put k v; ls /var/lib/etcd") == "OK\nx"
+def manuals_command(beginning: str) -> str:
+    manual = (ROOT / "docs/install.md").read_text().replace("\\\n", "")
+    (command,) = re.findall(rf"^    ({beginning} .*)", manual, re.MULTILINE)
+    return command
 
 
-def test_kubeadms_command_serves_and_passes_its_probes(container: Machine) -> None:
-    pki = project.emptied(container.root / PKI.lstrip("/"))
-    signed = ("-CA", pki / "ca.crt", "-CAkey", pki / "ca.key", "-addext", "subjectAltName=IP:127.0.0.1")
-    for name in ("ca", "server", "peer"):
-        request = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}")
-        files = ("-keyout", pki / f"{name}.key", "-out", pki / f"{name}.crt")
-        checked(*request, *files, *(() if name == "ca" else signed))
-    (container.user,) = of_the_image("USER")
-    with container.serving(*KUBEADM.split()):
-        keys = f"--cacert={PKI}/ca.crt --cert={PKI}/peer.crt --key={PKI}/peer.key"
-        assert container.sh(f"etcdctl --endpoints=https://127.0.0.1:2379 {keys} put k v") == "OK"
-        for path in ("/livez", "/readyz"):
-            probe = rf"exec 3<>/dev/tcp/127.0.0.1/2381; printf 'GET {path} HTTP/1.0\r\n\r\n' >&3; head -1 <&3"
-            assert " 200 " in container.run("bash", "-c", probe)
+def wait_for_log(host: Enclosure, text: str = "ready to serve client") -> None:
+    def log() -> str:
+        return host.sh("podman logs etcd 2>&1")
+
+    until(lambda: text in log(), f"the log has {text!r}", pause_seconds=0.3, details=log)
 
 
-def test_the_charts_scripts_find_their_tools(container: Machine) -> None:
-    shutil.copytree(project.PACKAGING / "helm/pyetcd/files", container.root / "scripts")
-    container.user = "10001:10001"
-    member = {"ETCD_NAME": "a", "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://localhost:2380"}
-    member |= {"ETCD_DATA_DIR": "/var/lib/etcd/restored", "ETCD_INITIAL_CLUSTER_TOKEN": "pyetcd"}
-    with container.serving("etcd", ETCD_DATA_DIR="/var/lib/etcd/data"):
-        container.sh("BACKUP_DIR=/var/lib/etcd BACKUP_KEEP=1 sh /scripts/backup.sh")
-        container.sh("ETCDCTL_PASSWORD=secret sh /scripts/auth.sh")
-    variables = " ".join(f"{name}={value}" for name, value in member.items())
-    container.sh(f"{variables} sh /scripts/restore.sh /var/lib/etcd/snapshot-*.db")
-    container.sh("ls /var/lib/etcd/restored/member")
+def start(host: Enclosure, arguments: str) -> None:
+    host.sh(f"podman run --detach --name etcd -v /opt/pki:/pki {arguments}")
+    wait_for_log(host)
 
 
-def test_the_steward_runs_a_member_with_the_images_python(container: Machine) -> None:
-    files = project.PACKAGING / "helm/pyetcd/files"
-    shutil.copytree(files / "steward", container.root / "run/etcd/steward")
-    container.user = "10001:10001"
-    url = "http://localhost:2380"
-    variables = {"ETCD_NAME": "a-0", "ETCD_DATA_DIR": "/var/lib/etcd/data", "STEWARD_NAMESPACE": "apps"}
-    variables |= {"ETCD_INITIAL_ADVERTISE_PEER_URLS": url, "ETCD_INITIAL_CLUSTER": f"a-0={url}"}
-    with container.serving("sh", "-c", (files / "steward.sh").read_text(), "steward", "etcd", **variables):
-        assert container.sh("etcdctl put k v") == "OK"
+def stop(host: Enclosure) -> None:
+    host.sh("podman stop --time 60 etcd")
+    assert host.sh("podman inspect --format '{{.State.ExitCode}}' etcd") == "0"
+    host.sh("podman rm etcd")
+
+
+def health(host: Enclosure, container: str = "etcd") -> tuple[int, str]:
+    """Run the health check that the image declares, and return its exit status and output."""
+    (image,) = json.loads(host.sh("podman image inspect pyetcd"))
+    done = host.attempt("podman", "exec", container, *image["Healthcheck"]["Test"][1:])
+    return done.returncode, (done.stdout + done.stderr).strip()
+
+
+def test_the_manuals_command_serves_is_healthy_and_keeps_its_data(host: Enclosure) -> None:
+    host.sh(manuals_command("docker run"))
+    host.sh("etcdctl put k v; podman healthcheck run etcd")
+    stop(host)
+    host.sh(manuals_command("docker run"))
+    assert host.sh("etcdctl get k") == "k\nv"
+
+
+@pytest.mark.parametrize("user", ["0:0", "10001:10001", "4711:4711"])
+def test_any_user_needs_no_capability_and_keeps_its_data_private(host: Enclosure, user: str) -> None:
+    # podman gives a new volume to its first user. Docker leaves the image's owner, as this first run does.
+    host.sh(f"podman run --rm {VOLUME} --user 10001:10001 pyetcd touch used")
+    start(host, f"{VOLUME} -p 2379:2379 --cap-drop ALL --read-only --user {user} pyetcd")
+    assert host.sh("etcdctl put k v") == "OK"
+    assert host.sh("podman exec etcd stat -c '%a %u:%g' . default.etcd") == f"1777 10001:10001\n700 {user}"
+    assert health(host) == (0, HEALTHY)
+
+
+def test_the_volume_itself_can_be_the_data_directory(host: Enclosure) -> None:
+    start(host, "--cap-drop ALL pyetcd --data-dir /var/lib/etcd")
+    assert host.sh("podman exec etcd find . -mindepth 1 -maxdepth 1 -printf '%m %f'") == "700 member"
+
+
+def test_with_client_certificates_it_opens_no_plain_port(host: Enclosure) -> None:
+    start(host, f"-p 4001:4001 pyetcd {MUTUAL_TLS}")
+    keys = "--cacert /opt/pki/ca.crt --cert /opt/pki/member.crt --key /opt/pki/member.key"
+    assert host.sh(f"etcdctl --endpoints https://127.0.0.1:4001 {keys} put k v") == "OK"
+    plain = "ETCDCTL_COMMAND_TIMEOUT=2s ETCDCTL_DIAL_TIMEOUT=2s etcdctl --endpoints 127.0.0.1:4001 put k v"
+    assert "deadline exceeded" in host.attempt("sh", "-c", plain).stderr
+    pid = host.sh("podman inspect --format '{{.State.Pid}}' etcd")
+    listeners = host.sh(f"nsenter --net --target={pid} ss -Hltn 'not src 127.0.0.1 and not src [::1]'")
+    assert re.findall(r":(\d+) ", listeners) == ["4001"]
+
+
+def test_a_volume_goes_to_go_etcd_and_back(host: Enclosure) -> None:
+    ours = f"--network host {VOLUME} pyetcd --name a"
+    for key, arguments in (("first", ours), ("second", f"-v /opt/bin:/go --entrypoint /go/etcd {ours}")):
+        start(host, arguments)
+        host.sh(f"etcdctl put {key} v")
+        stop(host)
+    start(host, ours)
+    assert host.sh("etcdctl get '' --prefix --keys-only").split() == ["first", "second"]
+
+
+def test_a_volume_of_0_2_0_opens_unless_it_also_has_etcds_layout(host: Enclosure) -> None:
+    ours = f"--network host --user 10001:10001 {VOLUME} pyetcd"
+    host.sh(f"podman run --rm {ours} sh -c 'touch used; chmod 700 .'")
+    start(host, f"-e ETCD_DATA_DIR=/var/lib/etcd {ours}")  # as that image's entry point did
+    host.sh("etcdctl put k v")
+    stop(host)
+    start(host, ours)
+    assert host.sh("etcdctl get k") == "k\nv"
+    stop(host)
+    start(host, f"-v /opt/bin:/go --entrypoint /go/etcd {ours}")
+    stop(host)
+    refused = host.attempt("podman", "run", "--rm", *ours.split())
+    assert refused.returncode == 1
+    assert "/var/lib/etcd/member and in /var/lib/etcd/default.etcd" in refused.stderr
+    start(host, f"{ours} --data-dir=/var/lib/etcd")
+    assert host.sh("etcdctl get k") == "k\nv"
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "--init -e ETCD_ADVERTISE_CLIENT_URLS=http://a:4001 pyetcd --host-whitelist a",
+        "--entrypoint etcd pyetcd --listen-client-urls http://[::1]:1 --advertise-client-urls http://a:1",
+        "pyetcd --listen-client-urls unix://socket:1 --advertise-client-urls unix://socket:1",
+        "pyetcd --listen-client-http-urls http://127.0.0.1:4001",
+        "pyetcd --advertise-client-urls https://a:4001 --auto-tls",
+        f"pyetcd {MUTUAL_TLS}",
+        f"pyetcd {SERVER_ONLY_TLS} --listen-metrics-urls http://127.0.0.1:2381",
+        f"-e ETCDCTL_CERT=/pki/member.crt -e ETCDCTL_KEY=/pki/member.key pyetcd {SERVER_ONLY_TLS}",
+    ],
+)
+def test_the_health_check_reaches_the_member(host: Enclosure, arguments: str) -> None:
+    start(host, arguments)
+    assert health(host) == (0, HEALTHY)
+
+
+def test_with_users_the_health_check_passes_until_the_member_hangs(host: Enclosure) -> None:
+    start(host, "-p 2379:2379 pyetcd")
+    host.sh("etcdctl user add root:secret; etcdctl auth enable")
+    assert health(host) == (0, HEALTHY)
+    host.sh("podman kill --signal STOP etcd")
+    assert health(host) == (1, "the member does not answer: timed out")
+    assert host.attempt("podman", "healthcheck", "run", "etcd").returncode == 1
+
+
+def test_the_health_check_trusts_a_configuration_file_until_it_changes(host: Enclosure) -> None:
+    host.write("/opt/settings/etcd.yml", "listen-client-urls: http://127.0.0.1:4001")
+    start(host, "-v /opt/settings:/settings pyetcd --config-file /settings/etcd.yml")
+    assert health(host) == (0, HEALTHY)
+    host.write("/opt/settings/etcd.yml", "listen-client-urls: http://127.0.0.1:4002")
+    assert health(host) == (0, "health unknown: /settings/etcd.yml has changed since the member started")
+
+
+@pytest.mark.parametrize(
+    ("command", "logged"),
+    [
+        (SERVER_ONLY_TLS, "ready to serve client"),
+        ("etcd gateway start", "ready to proxy"),
+        ("sh -c 'echo idle; sleep infinity'", "idle"),
+    ],
+)
+def test_a_health_check_that_cannot_know_passes(host: Enclosure, command: str, logged: str) -> None:
+    host.sh(f"podman run --detach --name etcd -v /opt/pki:/pki pyetcd {command}")
+    wait_for_log(host, logged)
+    status, output = health(host)
+    assert status == 0
+    assert output.startswith("health unknown: ")
+
+
+def test_the_compose_file_makes_a_cluster_that_outlives_its_containers(host: Enclosure) -> None:
+    host.spawn("podman", "system", "service", "--time=0", f"unix://{SOCKET}", log="podman.log")
+    until(lambda: host.attempt("test", "-S", SOCKET).returncode == 0, "podman listens", pause_seconds=0.3)
+    up = manuals_command("docker compose")
+    compose = up.partition(" up")[0]
+
+    def wait_until_healthy(*numbers: int) -> None:
+        until(lambda: all(health(host, f"pyetcd-etcd{each}-1") == (0, HEALTHY) for each in numbers))
+
+    host.sh(up)
+    wait_until_healthy(1, 2, 3)
+    host.sh(f"{compose} stop --timeout 30 etcd3")
+    wait_until_healthy(1, 2)
+    host.sh(f"etcdctl put k v; {compose} stop --timeout 30 etcd2")
+    until(lambda: health(host, "pyetcd-etcd1-1") == (1, '{"health":"false","reason":"RAFT NO LEADER"}'))
+    host.sh(f"{compose} down; {up}")
+    wait_until_healthy(1, 2, 3)
+    for port in (2379, 22379, 32379):
+        assert host.sh(f"etcdctl --endpoints 127.0.0.1:{port} get k") == "k\nv"

@@ -11,8 +11,10 @@ from collections.abc import Iterator
 
 import pytest
 from release import project, tarball
+from release.tarball import TARBALL
 
-from tests.packaging.chroots import TARBALL, Machine, checked, read_only
+from tests.nodes.prerequisites import need_nodes
+from tests.packaging.machines import Machine, read_only
 
 IMPORT_ALL = """
 import importlib, pathlib, sys
@@ -32,6 +34,7 @@ print(sys.modules["pyetcd.mvcc.store"].__file__)
 
 @pytest.fixture(scope="module")
 def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+    need_nodes({})
     root = tmp_path_factory.mktemp("bare") / "root"
     sysroot = project.TOOLCHAIN / f"{project.MACHINE}-conda-linux-gnu" / "sysroot"
     shutil.copytree(sysroot / "lib64", root / "lib64", symlinks=True)
@@ -43,19 +46,17 @@ def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     os.mknod(root / "dev/null", stat.S_IFCHR, os.makedev(1, 3))
     (root / "dev/null").chmod(0o666)
     os.chown(root / "data", 4711, 4711)
-    checked("tar", "-C", root, "-xf", TARBALL)
+    project.run("tar", "-C", root, "-xf", TARBALL)
     folder = root / tarball.NAME
     for program in [*(folder / name for name in project.PROGRAMS), *folder.glob("lib/*/*/bin/python3")]:
         (root / "bin" / program.name).symlink_to("/" / program.relative_to(root))
-    with read_only(root, "data") as machine:
-        machine.user = "4711:4711"
+    with read_only(root, writable="data", user="4711:4711") as machine:
         yield machine
 
 
 def test_it_serves_survives_sigkill_and_restores_a_snapshot(bare: Machine) -> None:
-    with bare.serving("etcd", "--data-dir=/data/first") as stop:
+    with bare.serving("etcd", "--data-dir=/data/first", stop=signal.SIGKILL):
         bare.run("etcdctl", "put", "k", "v")
-        stop(signal.SIGKILL)
     with bare.serving("etcd", "--data-dir=/data/first"):
         assert bare.run("etcdctl", "get", "k") == "k\nv"
         bare.run("etcdctl", "snapshot", "save", "/data/saved.db")

@@ -19,7 +19,6 @@ import pytest
 import yaml
 from release import launcher, project, tarball
 
-from tests.packaging.dockerfile_steps import instructions
 from tests.support.missing import missing
 from tests.support.ports import free_port
 
@@ -189,7 +188,7 @@ def test_everything_has_the_version_of_pyproject(unpacked: Path) -> None:
     chart = yaml.safe_load((project.PACKAGING / "helm/pyetcd/Chart.yaml").read_text())
     crate = tomllib.loads((project.ROOT / "native/Cargo.toml").read_text())["package"]
     assert chart["version"] == crate["version"] == project.VERSION
-    copied = next(rest for word, rest in instructions() if word == "COPY").split()[0]
+    (copied,) = re.findall(r"COPY (dist/\S+)", (project.PACKAGING / "container/Dockerfile").read_text())
     assert Path("dist", f"{tarball.NAME}.tar.gz").match(copied)
 
 
