@@ -129,6 +129,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="read_rounds_across_a_change_of_leader",
     ),
     _defect(
+        "overlapping rounds flood a follower with probes",
+        ("member/replication/thinning.py", "_REPEAT_SECONDS: Final = 0.05", "_REPEAT_SECONDS: Final = 0.0"),
+        schedule="reads_beside_a_follower_that_catches_up",
+    ),
+    _defect(
         "reads behind overlapping rounds wait for a tick",
         ("member/turn.py", "if self._reads.is_round_due():", "if False:"),
         schedule="more_reads_than_rounds",

@@ -127,7 +127,32 @@ async def more_reads_than_rounds(stage: Stage) -> None:
         assert await asyncio.gather(*reads) == [b"value"] * 3
 
 
+async def reads_beside_a_follower_that_catches_up(stage: Stage) -> None:
+    """The heartbeats of many reads do not each send the follower's missing entries again."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    await stage.put(follower, KEY, b"old")
+    _Withheld(stage, leader, follower)
+    await stage.put(leader, KEY, b"new")
+    probes: list[Message] = []
+
+    def lose_probes(message: Message, send: Callable[[], None]) -> None:
+        if message.to == follower.member.id and message.entries:
+            probes.append(message)
+        else:
+            send()
+
+    leader.intercept(lose_probes)
+    end = stage.world.now + 0.3
+    while stage.world.now < end:
+        await stage.get(leader, KEY)
+    assert 2 <= len(probes) <= 7, f"{len(probes)} probes in three heartbeat intervals"
+    leader.intercept(None)
+    assert await _value_or_error(stage, follower) == b"new"
+
+
 SCHEDULES = (
+    Schedule(reads_beside_a_follower_that_catches_up),
     Schedule(read_indexes_lost_and_reordered),
     Schedule(read_rounds_across_a_change_of_leader),
     Schedule(calls_that_wait_for_no_other),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.replication.thinning import Thinning
+from pyetcd.member.replication.thinning import RecentAppends, Thinning
 from pyetcd.raft import Entry, Message, MessageType
 
 HEARTBEAT_RESPONSE = Message(MessageType.MsgHeartbeatResp, to=1, term=3)
@@ -46,3 +46,28 @@ def test_a_later_message_supersedes_only_its_own_kind_to_the_same_member() -> No
     others = [append(2), heartbeat(2, 4), append(1, b"a"), HEARTBEAT_RESPONSE, HEARTBEAT_RESPONSE]
     last = [append(1, b"b"), heartbeat(1, 5), acknowledgement(6)]
     assert Thinning().needed([*superseded, *others, *last]) == [*others, *last]
+
+
+def append_after(index: int, count: int, commit: int = 5, to: int = 2, term: int = 3) -> Message:
+    entries = [Entry(term, index + 1 + offset, 0, b"data") for offset in range(count)]
+    return Message(MessageType.MsgApp, to=to, term=term, index=index, entries=entries, commit=commit)
+
+
+@pytest.mark.parametrize("repeat", [append_after(7, 2), append_after(7, 3, commit=6), append_after(9, 0)])
+def test_an_append_is_repeated_only_after_a_while(repeat: Message) -> None:
+    appends = RecentAppends()
+    assert appends.admit(append_after(7, 2), 0.0)
+    assert [appends.admit(repeat, now) for now in (0.01, 0.04, 0.06, 0.07)] == [False, False, True, False]
+
+
+@pytest.mark.parametrize(
+    "messages",
+    [
+        [append_after(7, 2), append_after(9, 1), append_after(7, 3)],
+        [append_after(7, 2), append_after(9, 0, commit=9), append_after(9, 1, commit=9)],
+        [append_after(7, 2), append_after(7, 2, to=3), append_after(7, 2, term=4)],
+    ],
+)
+def test_an_append_with_news_goes_at_once(messages: list[Message]) -> None:
+    appends = RecentAppends()
+    assert all(appends.admit(message, 0.0) for message in messages)

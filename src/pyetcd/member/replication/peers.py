@@ -34,7 +34,7 @@ from pyetcd.cluster.membership import Applied, Membership
 from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
-from pyetcd.member.replication.thinning import Thinning
+from pyetcd.member.replication.thinning import RecentAppends, Thinning
 from pyetcd.net.urls import Url, UrlError, parse_urls
 from pyetcd.peer.calls import CallFailed, Calls, ClusterInfo, has_served
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
@@ -111,6 +111,7 @@ class Peers:
         self._amnesia = amnesia
         self._ask_seconds = ask_seconds
         self._thinning = Thinning()
+        self._recent_appends = RecentAppends()
         self._remotes: dict[int, Member] = {}  # members that the applied log does not list yet
         self._connected: set[int] = set()
         self._looked_up_at = -INTRODUCTION_SECONDS
@@ -198,6 +199,8 @@ class Peers:
         out: list[Message] = []
         for message in self._thinning.needed(messages):
             if message.to in removed:
+                continue
+            if message.type is MessageType.MsgApp and not self._recent_appends.admit(message, self._clock()):
                 continue
             if message.type is MessageType.MsgSnap:
                 self._outgoing.send(message)

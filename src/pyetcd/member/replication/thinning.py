@@ -7,13 +7,19 @@
 * After a heartbeat's response, an acknowledgement is sent again. A leader that has missed it probes then.
 
 This saves a tenth of a cluster's CPU for the puts of one client.
+
+Raft also takes each heartbeat's response as a cue to repeat its last append, and each round of reads has a
+heartbeat. `RecentAppends` keeps those repeats from flooding a follower that is catching up.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from pyetcd.raft import Message, MessageType
+
+_REPEAT_SECONDS: Final = 0.05  # half of the default heartbeat interval, so that periodic repeats pass
 
 
 class Thinning:
@@ -43,6 +49,41 @@ class Thinning:
         if previous is None or message.reject:
             return True
         return message.index != previous.index or message.term != previous.term or message.to != previous.to
+
+
+class _SentAppend:
+    """Describes an append without keeping its entries."""
+
+    def __init__(self, append: Message, now: float) -> None:
+        self.sent_at = now
+        self._term = append.term
+        self._previous_index = append.index
+        self._last_index = append.index + len(append.entries)
+        self._commit = append.commit
+
+    def is_repeated_by(self, append: Message) -> bool:
+        """Return whether `append` begins with the same entry, or is empty and tells nothing new."""
+        if append.term != self._term:
+            return False
+        if append.entries:
+            had_entries = self._last_index > self._previous_index
+            return had_entries and append.index == self._previous_index
+        return append.index == self._last_index and append.commit == self._commit
+
+
+class RecentAppends:
+    """Lets the last append to a member be repeated only after a while, in case it was lost."""
+
+    def __init__(self) -> None:
+        self._last: dict[int, _SentAppend] = {}  # by receiver
+
+    def admit(self, append: Message, now: float) -> bool:
+        """Return whether a MsgApp should be sent, and remember it if so."""
+        last = self._last.get(append.to)
+        if last is not None and now - last.sent_at < _REPEAT_SECONDS and last.is_repeated_by(append):
+            return False
+        self._last[append.to] = _SentAppend(append, now)
+        return True
 
 
 def _without_superseded(messages: Sequence[Message]) -> list[Message]:
