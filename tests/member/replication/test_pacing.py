@@ -38,7 +38,7 @@ def test_at_first_nothing_is_waited_for() -> None:
     assert Pacing(lambda: 0.0).is_open(0)
 
 
-@pytest.mark.parametrize(("per_second", "is_busy"), [(1000, False), (4000, True)])
+@pytest.mark.parametrize(("per_second", "is_busy"), [(800, False), (1200, True)])
 def test_a_cluster_is_busy_only_while_it_commits_many_entries(per_second: int, is_busy: bool) -> None:
     leader = Leader(disk=1 / per_second, others=0.0)
     for _ in range(per_second):

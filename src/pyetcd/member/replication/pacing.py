@@ -16,7 +16,7 @@ from typing import Final
 from pyetcd.member._load import Load
 
 PATIENCE_SECONDS: Final = 0.005
-_BUSY_ENTRIES_PER_SECOND = 2000
+_BUSY_ENTRIES_PER_SECOND = 1000  # more than Kubernetes writes at 5,000 nodes
 
 
 class Pacing:
