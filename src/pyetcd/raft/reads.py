@@ -5,8 +5,9 @@ grows, so it identifies the round regardless of the readers' own contexts. A fol
 confirms every read queued before the heartbeat was sent. The round that a quorum has confirmed is computed
 like a commit index. A round may also begin without a read; no read waits for such a round to end.
 
-etcd-raft sends heartbeats for every read. With `Config.gather_reads` only one round is in flight, and reads
-that arrive meanwhile share the next. If a round is lost, the next periodic heartbeat replaces it.
+Every read sends heartbeats, as in etcd-raft. With `Config.gather_reads`, which members do not set, only one
+round is in flight, and reads that arrive meanwhile share the next. If a round is lost, the next periodic
+heartbeat replaces it.
 
 New reads are dropped while `MAX_WAITING` are queued. Their callers retry, as they do after a lost message.
 """

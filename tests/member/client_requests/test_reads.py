@@ -119,6 +119,17 @@ def test_a_response_confirms_the_earlier_rounds_and_no_later_one() -> None:
     assert asked.told == ["a", "b", "c"]
 
 
+def test_responses_that_a_later_request_has_replaced_do_not_count_as_slow() -> None:
+    asked = Asked()
+    overtaken, second, _, of_the_old_leader = map(asked.begin, "abcd")
+    asked.answer(second)
+    asked.reads.leader_changed()
+    asked.reads.flush()
+    asked.answer(overtaken)
+    asked.answer(of_the_old_leader)
+    assert (asked.told, asked.reads.slow) == (["a", "b", "c: etcdserver: leader changed"], 0)
+
+
 def test_one_repeated_request_serves_all_rounds_before_it() -> None:
     asked = Asked()
     asked.begin("a")

@@ -4,7 +4,8 @@ A sole member that leads and has committed in its term is always current, becaus
 acknowledging it. Its reads do not wait. In a cluster, reads are confirmed in rounds (ReadIndex, Raft thesis
 section 6.4). A round asks raft for the index that its reads must see, and runs them once that index is
 applied. The reads of one turn share a round, and rounds overlap. Only on a busy member does a round wait for
-the response to the one before it, for `_PATIENCE_SECONDS` at most. The clock decides no more than that.
+the response to the one before it, or for the first turn after `_PATIENCE_SECONDS`. So the clock decides when
+a request is made, but never whether a read is safe.
 
 Rules that hold here:
 
@@ -39,7 +40,9 @@ from pyetcd.raft import Node, ReadState
 
 RETRY_SECONDS = 0.5
 ROUTINE = -1  # the `call` of a read that a member repeats all the time; a round of only these is not traced
-_UNCONFIRMED_MAX = 32  # enough for a round every 5 ms, through a leader with a round trip of 80 ms
+# Enough for a round every 5 ms at a round trip of 40 ms. More could hurt: for each round, a Go leader sends
+# its probe of up to 1 MB again to a follower that is catching up.
+_UNCONFIRMED_MAX = 16
 _BUSY_READS_PER_SECOND = 1000
 _PATIENCE_SECONDS: Final = 0.005
 
@@ -104,6 +107,8 @@ class Reads:
         self._gathering: list[WaitingRead] = []  # waiting for a round
         self._unconfirmed: deque[_Round] = deque()  # waiting for their index
         self._confirmed: deque[_Round] = deque()  # waiting until it is applied
+        # The contexts of requests that a later one has replaced. Their responses are no sign of trouble.
+        self._superseded: deque[bytes] = deque(maxlen=_UNCONFIRMED_MAX)
         self._repeated_at = -math.inf
         self._traced_at = -math.inf
         self._stopped = False
@@ -164,6 +169,8 @@ class Reads:
             return
         for _ in range(count):
             round = self._unconfirmed.popleft()
+            if state.context not in round.contexts:
+                self._superseded.extend(round.contexts)
             round.index = state.index
             round.confirmed_at = self._clock()
             round.applied_when_confirmed = self._applied()
@@ -191,6 +198,8 @@ class Reads:
         self.failed += 1
         oldest = self._unconfirmed.popleft()
         later = [read for round in self._unconfirmed for read in round.reads]
+        for round in self._unconfirmed:
+            self._superseded.extend(round.contexts)
         self._unconfirmed.clear()
         self._gathering = later + self._gathering
         for read in oldest.reads:
@@ -257,7 +266,7 @@ class Reads:
             read.fail(errors.TIMEOUT())
 
     def _report_late_response(self, context: bytes) -> None:
-        if self._unconfirmed:
+        if self._unconfirmed and context not in self._superseded:
             self.slow += 1
             _log.warn(
                 "ignored out-of-date read index response; local node read indexes queueing up and "
