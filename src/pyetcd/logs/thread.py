@@ -43,13 +43,15 @@ class SinkThread:
         self._thread = Thread(target=self._run, name="etcd-log", daemon=True)
         self._thread.start()
 
-    def put(self, level: int, line: bytes) -> None:
+    def put(self, level: int, line: bytes) -> bool:
+        """Queue a line. If the queue is full, count the line as lost and return False."""
         with self._changed:
             if self._waiting and self._bytes + len(line) > WAITING_BYTES_MAX:
                 self._lost += 1
-                return
+                return False
             self._tell_lost()
             self._add(level, line, 1)
+            return True
 
     def _add(self, level: int, line: bytes, lines: int) -> None:
         self._waiting.append((level, line, lines))

@@ -7,9 +7,12 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
-from pyetcd.api.telemetry.audit_writer import AuditWriter
+from pyetcd.api.telemetry.audit_writer import AuditStream, AuditWriter
 from pyetcd.logs.files import File
+from pyetcd.logs.sinks import DescriptorSink
+from tests.support.waiting import until
 
 
 def test_lines_come_out_in_order_however_many_batches_it_takes(tmp_path: Path) -> None:
@@ -64,3 +67,20 @@ def test_lines_that_the_disk_refuses_are_counted_as_lost(tmp_path: Path) -> None
             return writer.lost_total
 
     assert asyncio.run(write()) == 2
+
+
+def test_a_loss_is_logged_while_the_reader_stalls_and_counted_when_it_resumes() -> None:
+    resumes = threading.Event()
+    with (
+        mock.patch.object(DescriptorSink, "write", side_effect=lambda *_: resumes.wait()) as write,
+        mock.patch("pyetcd.logs.thread.WAITING_BYTES_MAX", 4),
+        mock.patch("pyetcd.api.telemetry.audit_writer._log") as log,
+    ):
+        stream = AuditStream(1, lambda: "now")
+        for _ in range(3):
+            stream.write_all(b"a\nb\n")
+        log.warn.assert_called_once()
+        resumes.set()
+        until(lambda: write.call_count == 3, "the count of lost lines")
+        stream.close()
+    assert json.loads(write.call_args.args[1]) == {"ts": "now", "lost_lines": 4}

@@ -37,12 +37,16 @@ class AuditStream:
     def __init__(self, fd: int, wall: Callable[[], str]) -> None:
         self._wall = wall
         self._thread = SinkThread(DescriptorSink(fd), self._report_loss)
+        self._is_dropping = False
 
     def write_all(self, data: bytes) -> bool:
         """Queue the lines singly: a pipe may split a large write, and put a log line into its middle."""
         for line in data.splitlines(keepends=True):
-            self._thread.put(logs.INFO, line)
-        return True
+            is_queued = self._thread.put(logs.INFO, line)
+            if not is_queued and not self._is_dropping:
+                _log.warn("lines of the audit log are being lost; its reader is too slow")
+            self._is_dropping = not is_queued
+        return True  # the thread counts what is lost
 
     def _report_loss(self, count: int) -> bytes:
         _log.warn("lines of the audit log were lost; its reader is gone or too slow", {"lost": count})
