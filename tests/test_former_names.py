@@ -6,15 +6,19 @@ import subprocess
 import sys
 from pathlib import Path
 from pkgutil import resolve_name
+from types import ModuleType
+from unittest import mock
 
 import pytest
 
 import pyetcd
 from pyetcd.api.interceptors import permissions
 from pyetcd.cli.fast_start import write_cache
+from pyetcd.cluster.identity import Identity
 from pyetcd.former_names.modules import MODULES
 from pyetcd.former_names.names import NAMES
 from pyetcd.lease.lease import Lease
+from pyetcd.logs.sinks import DescriptorSink, Outlet
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, serving
@@ -98,3 +102,25 @@ def test_a_program_loads_no_retired_code() -> None:
     program = "import sys, pyetcd.cli.etcdctl.tree, pyetcd.server.run; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "pyetcd.former_names.retired" not in loaded
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_a_former_method_can_be_patched_on_an_instance() -> None:
+    sink = DescriptorSink(2)
+    for instance, name in ((Outlet(sink, bytes), "go_aside"), (sink, "flush")):
+        original = getattr(instance, name)
+        with mock.patch.object(instance, name) as fake:
+            assert getattr(instance, name) is fake
+        assert getattr(instance, name) == original
+
+
+def test_a_module_can_be_replaced_by_a_stand_in() -> None:
+    with mock.patch("pyetcd.logs.sinks", ModuleType("pyetcd.logs.sinks")) as stand_in:
+        assert pyetcd.logs.sinks is stand_in
+
+
+def test_a_record_that_was_pickled_as_a_named_tuple_keeps_its_fields() -> None:
+    released = b"\x80\x02cpyetcd.cluster.identity\nIdentity\n(K\x01K\x02N)t\x81."
+    assert pickle.loads(released) == Identity._make((1, 2, None, ()))
+    present = Identity(1, 2, log="log")
+    assert pickle.loads(pickle.dumps(present)) == present

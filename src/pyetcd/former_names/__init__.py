@@ -71,10 +71,11 @@ def _add_former_names(module: ModuleType) -> None:
     of_module: dict[str, str] = {}
     for former, present in NAMES.get(module.__name__, {}).items():
         class_name, _, name = former.rpartition(".")
-        if class_name:
-            setattr(getattr(module, class_name), name, _FormerAttribute(former, present))
-        else:
+        if not class_name:
             of_module[name] = present
+        elif hasattr(module, class_name):  # a test's stand-in for the module may lack the class
+            descriptor = _FormerAttribute if ":" in present else _RenamedAttribute
+            setattr(getattr(module, class_name), name, descriptor(former, present))
     if of_module:
         vars(module)["__getattr__"] = _FormerGlobals(module, of_module)
 
@@ -99,7 +100,7 @@ class _FormerGlobals:
 
 
 class _FormerAttribute:
-    """A descriptor that forwards a former attribute or method of a class."""
+    """A descriptor that serves a former attribute or method of a class. An instance may shadow it."""
 
     def __init__(self, former: str, present: str) -> None:
         self.former = former
@@ -115,13 +116,23 @@ class _FormerAttribute:
         _warn(self.former, self.present)
         return found
 
+
+class _RenamedAttribute(_FormerAttribute):
+    """Also forwards assignment and deletion to the present name. `mock.patch.object` needs both."""
+
     def __set__(self, instance: object, value: object) -> None:
-        if ":" in self.present:
-            raise AttributeError(f"{self.former} can no longer be assigned")
         _warn(self.former, self.present)
+        holder, name = self._target(instance)
+        setattr(holder, name, value)
+
+    def __delete__(self, instance: object) -> None:
+        holder, name = self._target(instance)
+        delattr(holder, name)
+
+    def _target(self, instance: object) -> tuple[object, str]:
         path, _, name = self.present.rpartition(".")
         holder = _resolve(path, instance) if path else instance
-        setattr(holder, name, value)
+        return holder, name
 
 
 def _resolve(path: str, start: object) -> Any:

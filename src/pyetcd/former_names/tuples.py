@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar, Self
 
 
@@ -10,6 +10,17 @@ class FormerTuple:
     """A base for a frozen dataclass with `eq=False`. Like `os.stat_result`, it unpacks only `_fields`."""
 
     _fields: ClassVar[tuple[str, ...]]
+
+    def __new__(cls, *values: object, **named: object) -> Self:
+        """Set the fields already here, because the pickle of a named tuple calls no `__init__`."""
+        record = super().__new__(cls)
+        if values:
+            cls.__init__(record, *values, **named)
+        return record
+
+    @classmethod
+    def _make(cls, values: Iterable[object]) -> Self:
+        return cls(*values)
 
     def __iter__(self) -> Iterator[Any]:
         return (getattr(self, name) for name in self._fields)
