@@ -119,6 +119,19 @@ async def a_member_that_differs_and_reaches_only_one_peer_takes_itself_out(stage
     await stage.put(leader, b"other")
 
 
+async def a_member_that_differs_raises_no_alarm_beside_a_peer_that_checks_nothing(stage: Stage) -> None:
+    peer = await settled(stage)
+    victim, third = stage.others(peer)
+    restart(stage, victim, **OFTEN)
+    await stage.serves()
+    stage.cluster.network.cut([(victim.name, third.name), (third.name, victim.name)])
+    behind_its_back(victim, garble)
+    with mock.patch.object(corruption, "LATE_SECONDS", 2.0):
+        await asyncio.sleep(200.0)
+    assert has_said(stage, victim, "no quorum has agreed")
+    await stage.put(peer, b"other")
+
+
 async def two_that_differ_raise_the_alarm_if_the_third_stays_away(stage: Stage) -> None:
     victim, third = stage.others(await settled(stage))
     third.kill()
@@ -286,6 +299,7 @@ SCHEDULES = (
     Schedule(a_member_that_differs_and_checks_nothing_is_only_named, settings=OFTEN),
     Schedule(two_that_differ_wait_for_the_third, settings=OFTEN),
     Schedule(a_member_that_differs_and_reaches_only_one_peer_takes_itself_out),
+    Schedule(a_member_that_differs_raises_no_alarm_beside_a_peer_that_checks_nothing, settings=AS_IN_GO),
     Schedule(two_that_differ_raise_the_alarm_if_the_third_stays_away, settings=OFTEN),
     Schedule(two_that_differ_and_have_no_third_raise_the_alarm, size=2, settings=OFTEN),
     Schedule(an_empty_pair_gives_way_to_the_last_copy),

@@ -54,6 +54,7 @@ AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilo
 COMPACTION: Final = "/pyetcd/compaction"
 COMPARE: Final = "/pyetcd/compare"
 OUTVOTED: Final = b"outvoted"  # a body for COMPARE
+UNDECIDED: Final = b"undecided"  # a response to it
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
@@ -438,9 +439,10 @@ class Calls:
         return (response.status, response.body) == (200, b"unset")
 
     async def ask_to_compare(self, member: Member, timeout_seconds: float, *, is_outvoted: bool) -> bool:
-        """Ask a member to compare its data with the others', and return whether it has accepted that.
+        """Ask a member to compare its data with the others'. A Go member does not.
 
-        A Go member does not. `is_outvoted` tells the member that a quorum agrees on other data.
+        `is_outvoted` tells the member that a quorum agrees on other data. Return whether it reports that its
+        last comparison showed a difference, and no quorum that agrees.
         """
         body = OUTVOTED if is_outvoted else b""
 
@@ -451,7 +453,7 @@ class Calls:
             response = await self._anywhere(member, COMPARE, ask)
         except CallFailed:
             return False
-        return response.status == 200
+        return response.status == 200 and response.body == UNDECIDED
 
     async def defrag_states(
         self, members: Iterable[Member], timeout_seconds: float

@@ -38,6 +38,7 @@ from pyetcd.peer.calls import (
     NOT_A_LEARNER,
     OUTVOTED,
     PROMOTE,
+    UNDECIDED,
     VERSION,
     PeerHash,
     Versions,
@@ -146,7 +147,7 @@ class PeerHandlers:
         self,
         serving: Serving,
         about: Callable[[], Sequence[tuple[str, str]]] = tuple,
-        compare_soon: Callable[[bool], None] = lambda is_outvoted: None,
+        compare_soon: Callable[[bool], bool] = lambda is_outvoted: False,
     ) -> None:
         self._compare_soon = compare_soon
         self._serving = serving
@@ -210,8 +211,8 @@ class PeerHandlers:
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
             return _not_allowed("POST")
-        self._compare_soon(request.body == OUTVOTED)
-        return 200, (), b""
+        is_undecided = self._compare_soon(request.body == OUTVOTED)
+        return 200, (), UNDECIDED if is_undecided else b""
 
     async def promote(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":

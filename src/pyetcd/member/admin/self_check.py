@@ -9,8 +9,8 @@ is seen twice. Then:
 * A member that cannot compare enough voters asks those that it reaches to compare, because they may reach the
   rest. If one of them reports a quorum against this member, it takes itself out.
 * If no quorum agrees, nobody knows which data is right, and the alarm CORRUPT is raised. Voters that could
-  not be compared may yet decide, so they get some minutes first. Beside a Go member, which cannot report
-  what it reaches, the alarm needs the hashes of all voters.
+  not be compared may yet decide, so they get some minutes first. Without their hashes, the alarm needs
+  each compared voter to report that it finds no quorum either. A Go member never reports that.
 """
 
 from __future__ import annotations
@@ -60,11 +60,16 @@ class SelfCheck:
         self._raise_alarm = raise_alarm
         self._is_due = asyncio.Event()
         self._is_outvoted = False  # a peer has said so, and no comparison has ended since
+        self._is_undecided = False  # the last comparison showed a difference, and no quorum that agrees
 
-    def check_soon(self, is_outvoted: bool) -> None:
-        """Handle a peer's request to compare. Its verdict counts only if this member sees a difference."""
+    def check_soon(self, is_outvoted: bool) -> bool:
+        """Handle a peer's request to compare, and return whether the last comparison was undecided.
+
+        The peer's verdict counts only if this member sees a difference.
+        """
         self._is_outvoted |= is_outvoted
         self._is_due.set()
+        return self._is_undecided
 
     async def check_late(self) -> None:
         """Make up for an initial check that did not pass, and follow up the hints of peers."""
@@ -92,7 +97,7 @@ class SelfCheck:
 
     async def _check(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
         """Compare the members, act on a difference, and return the last hashes."""
-        comparing = {self._cluster.local_id}
+        own = {self._cluster.local_id}
         for _ in range(_UNDECIDED_ROUNDS_MAX):
             hashes = await self._confirmed(fetch)
             suspects = self._suspects(hashes)
@@ -104,11 +109,11 @@ class SelfCheck:
             if self._voters() <= hashes.keys():
                 self._raise_alarm(0)
                 return hashes
-            comparing |= await self._ask_to_compare(hashes.keys() - comparing, is_outvoted=False)
+            undecided = await self._ask_to_compare(hashes.keys() - own, is_outvoted=False)
             await asyncio.sleep(corruption.LATE_SECONDS)
             fetch = self._present_hashes  # a voter that has restarted remembers no compaction
         compared = self._voters() & hashes.keys()
-        if compared <= comparing and len({hashes[id] for id in compared}) > 1:
+        if compared - own <= undecided and len({hashes[id] for id in compared}) > 1:
             self._raise_alarm(0)
         return hashes
 
@@ -119,6 +124,7 @@ class SelfCheck:
             return [self._cluster.local_id]
         if hashes:
             self._is_outvoted = False
+            self._is_undecided = suspects == [0]
         return suspects
 
     async def _blame(self, suspects: list[int]) -> None:
@@ -135,14 +141,14 @@ class SelfCheck:
             await self._ask_to_compare(suspects, is_outvoted=True)  # one that is down compares at its start
 
     async def _ask_to_compare(self, ids: Collection[int], *, is_outvoted: bool) -> set[int]:
-        """Ask these members to compare their data, and return those that have accepted."""
-        accepted = set()
+        """Ask these members to compare their data, and return those whose last comparison was undecided."""
+        undecided = set()
         for member in self._cluster.list():
             if member.id not in ids:
                 continue
             if await self._calls.ask_to_compare(member, _ANSWER_SECONDS, is_outvoted=is_outvoted):
-                accepted.add(member.id)
-        return accepted
+                undecided.add(member.id)
+        return undecided
 
     async def _confirmed(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
         """Fetch the hashes, and once more if they differ. Return none if this member cannot hash now."""
