@@ -67,6 +67,10 @@ def test_a_method_that_has_moved_into_a_part_of_the_member_still_works(tmp_path:
         async with serving(configured(tmp_path), UnsyncedFiles()) as member:
             with pytest.warns(DeprecationWarning, match="quota.is_nearly_full"):
                 assert member.is_nearly_full() is False
+            for former in NAMES["pyetcd.member.member"]:
+                if former.startswith("Member."):
+                    with pytest.warns(DeprecationWarning, match=f"{former} is now"):
+                        getattr(member, former.removeprefix("Member."))
             assert not hasattr(member, "nothing")
 
     virtual_time.run(scenario())
