@@ -46,7 +46,7 @@ def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
 
 
 def test_a_part_runs_alone(tmp_path: Path) -> None:
-    assert run(tmp_path, "scripts/ci", "chart") == (0, ["make test-chart"])
+    assert run(tmp_path, "scripts/ci", "chart") == (0, ["make test-chart WAIVE="])
 
 
 def test_a_misspelt_part_is_refused_before_anything_runs(tmp_path: Path) -> None:
