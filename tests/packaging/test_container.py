@@ -35,6 +35,8 @@ def defaults(volume: Path, flags: str = "", **variables: str) -> dict[str, str]:
         (f"{ADVERTISE} http://a:1 --client-cert-auth=false --cert-file=", "http://0.0.0.0:1"),
         (f"{ADVERTISE} http://a:1 {ADVERTISE}=https://a:2 {CERTIFICATE}", "https://0.0.0.0:2"),
         (f"{ADVERTISE} http://a:1,https://a:2 --auto-tls", "https://0.0.0.0:2"),
+        (f"{ADVERTISE} https://a:1 --auto-tls --client-cert-auth", None),
+        (f"{ADVERTISE} https://a:1 --auto-tls --trusted-ca-file ca", None),
         (f"{ADVERTISE} http://a:1 {CERTIFICATE}", None),
         (f"{ADVERTISE} http://a:1 --client-cert-auth", None),
         (f"{ADVERTISE} http://a:1 --peer-auto-tls", None),
@@ -58,8 +60,9 @@ def test_a_new_volume_gets_etcds_layout(tmp_path: Path) -> None:
     assert defaults(tmp_path, ETCD_NAME="it's $a") == {"ETCD_DATA_DIR": f"{tmp_path}/it's $a.etcd"}
 
 
-def test_a_volume_of_0_2_0_keeps_its_layout(tmp_path: Path) -> None:
-    (tmp_path / "member").mkdir()
+@pytest.mark.parametrize("entry", ["member", "member.aside-1", "seen-cluster"])
+def test_a_volume_of_0_2_0_keeps_its_layout_also_while_it_heals(tmp_path: Path, entry: str) -> None:
+    (tmp_path / entry).mkdir()
     assert defaults(tmp_path, "--name a") == {"ETCD_DATA_DIR": str(tmp_path)}
 
 

@@ -11,6 +11,8 @@ from settings import read_settings
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 
 TLS_FLAGS_OF_ALL_PORTS = {"cipher-suites", "tls-min-version", "tls-max-version"}
+# While the autopilot heals a member, its data directory has only the last two.
+DATA_DIR_ENTRIES = ("member/", "member.aside-*", "seen-cluster")
 
 
 def print_exports(volume: Path, arguments: Sequence[str]) -> None:
@@ -21,7 +23,7 @@ def print_exports(volume: Path, arguments: Sequence[str]) -> None:
     config = settings.config
     if settings.file:
         if not config.data_dir and _data_dir(volume, config.name) == volume:
-            sys.exit(f"etcd: found data in {volume}/member. Add 'data-dir: {volume}' to {settings.file}.")
+            sys.exit(f"etcd: found data in {volume}. Add 'data-dir: {volume}' to {settings.file}.")
         return
     if "data-dir" not in config.explicit:
         _export("ETCD_DATA_DIR", str(_data_dir(volume, config.name)))
@@ -40,13 +42,14 @@ def _export(name: str, value: str) -> None:
 def _data_dir(volume: Path, name: str) -> Path:
     """Return etcd's NAME.etcd, or the volume itself if the image of 0.1.0 or 0.2.0 has written there."""
     parent = Path.cwd() if any(Path.cwd().glob("*.etcd/")) else volume
-    if not os.path.isdir(volume / "member"):
+    found = [path for pattern in DATA_DIR_ENTRIES for path in volume.glob(pattern)]
+    if not found:
         return parent / f"{name}.etcd"
     others = sorted(map(str, parent.glob("*.etcd/")))
     if others:
         choices = " or ".join(f"--data-dir={each}" for each in (volume, *others))
         sys.exit(
-            f"etcd: found data both in {volume}/member and in {', '.join(others)}. "
+            f"etcd: found data both in {found[0]} and in {', '.join(others)}. "
             f"Choose with {choices}, or with data-dir in the configuration file if you use one."
         )
     return volume
@@ -55,12 +58,17 @@ def _data_dir(volume: Path, name: str) -> Path:
 def _listen_urls(config: ServerConfig) -> list[str]:
     """Return a URL on all addresses for each advertised port that the member can serve safely."""
     scheme = "https" if _has_tls_setting(config) else "http"
-    if scheme == "https" and config.client_tls.is_empty and not config.client_tls.auto_tls:
+    if scheme == "https" and not _can_serve_as_asked(config.client_tls):
         return []
     advertised = {url.port for url in config.advertise_client_urls if url.scheme == scheme}
     other_listeners = config.listen_peer_urls + config.listen_client_http_urls + config.listen_metrics_urls
     taken = {url.port for url in other_listeners}
     return [f"{scheme}://0.0.0.0:{port}" for port in sorted(advertised - taken)]
+
+
+def _can_serve_as_asked(tls: TlsConfig) -> bool:
+    """Return whether an https port would honour these settings. With --auto-tls, etcd checks no client."""
+    return not tls.is_empty or tls == TlsConfig(auto_tls=True)
 
 
 def _has_tls_setting(config: ServerConfig) -> bool:
