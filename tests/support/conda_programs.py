@@ -34,6 +34,11 @@ def conda_program(name: str) -> Path:
     """Return the executable on the PATH, or else conda-forge's."""
     if found := shutil.which(name):
         return Path(found)
+    return pinned_program(name)
+
+
+def pinned_program(name: str) -> Path:
+    """Return conda-forge's executable, for tests that depend on its version."""
     prefix = CACHE / PACKAGES[name]
     installed = prefix / "bin" / name
     CACHE.mkdir(parents=True, exist_ok=True)
@@ -41,7 +46,7 @@ def conda_program(name: str) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it
         if not installed.exists():
             if shutil.which("micromamba") is None:
-                missing(name, f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
+                missing(name, f"{name} is missing: put micromamba on the PATH, which then installs it")
             command = ["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", PACKAGES[name]]
             done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
             if done.returncode:
