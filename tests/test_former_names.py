@@ -37,6 +37,20 @@ def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
         assert getattr(old, before) is resolve_name(now if ":" in now else f"{successor}:{now}")
 
 
+def test_a_method_that_is_overridden_under_its_former_name_is_still_called() -> None:
+    calls = []
+
+    class Observed(Outlet):
+        def come_back(self, timeout_seconds: float) -> None:
+            calls.append("before")
+            super().come_back(timeout_seconds)
+            calls.append("after")
+
+    with pytest.warns(DeprecationWarning, match="stop_thread"):
+        Observed(DescriptorSink(2), bytes).stop_thread(1.0)
+    assert calls == ["before", "after"]
+
+
 def test_a_setting_changed_through_a_former_name_takes_effect(monkeypatch: pytest.MonkeyPatch) -> None:
     sys.modules.pop("pyetcd.cluster.dns", None)
     with pytest.warns(DeprecationWarning, match="pyetcd.net.dns"):

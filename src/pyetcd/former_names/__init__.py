@@ -15,7 +15,7 @@ Every program loads this file and `names.py`, so they import nothing else until 
 from __future__ import annotations
 
 import sys
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.former_names.names import NAMES
@@ -74,10 +74,33 @@ def _add_former_names(module: ModuleType) -> None:
         if not class_name:
             of_module[name] = present
         elif hasattr(module, class_name):  # a test's stand-in for the module may lack the class
-            descriptor = _FormerAttribute if ":" in present else _RenamedAttribute
-            setattr(getattr(module, class_name), name, descriptor(former, present))
+            _add_former_attribute(getattr(module, class_name), name, present)
     if of_module:
         vars(module)["__getattr__"] = _FormerGlobals(module, of_module)
+
+
+def _add_former_attribute(owner: type, name: str, present: str) -> None:
+    former = f"{owner.__name__}.{name}"
+    if ":" in present:
+        setattr(owner, name, _FormerAttribute(former, present))
+    elif isinstance(vars(owner).get(present), FunctionType):  # not compiled, so a subclass can override it
+        setattr(owner, name, _RenamedMethod(owner, name, present))
+        _follow_overrides(owner)
+    else:
+        setattr(owner, name, _RenamedAttribute(former, present))
+
+
+def _follow_overrides(base: Any) -> None:
+    """Let a subclass that overrides a method under its former name override the present one too."""
+
+    def init_subclass(subclass: type, /, **options: object) -> None:
+        super(base, subclass).__init_subclass__(**options)
+        own = vars(subclass)
+        for name, method in vars(base).items():
+            if isinstance(method, _RenamedMethod) and name in own and method.present not in own:
+                setattr(subclass, method.present, own[name])
+
+    base.__init_subclass__ = classmethod(init_subclass)
 
 
 class _FormerGlobals:
@@ -133,6 +156,22 @@ class _RenamedAttribute(_FormerAttribute):
         path, _, name = self.present.rpartition(".")
         holder = _resolve(path, instance) if path else instance
         return holder, name
+
+
+class _RenamedMethod(_RenamedAttribute):
+    """Also gives an override the method of `base` when it calls `super()` with the former name."""
+
+    def __init__(self, base: type, name: str, present: str) -> None:
+        super().__init__(f"{base.__name__}.{name}", present)
+        self._base = base
+        self._name = name
+
+    def __get__(self, instance: object, owner: type) -> object:
+        nearest = next(each for each in owner.__mro__ if self._name in vars(each))
+        _warn(self.former, self.present)
+        if nearest is not self._base:
+            return vars(self._base)[self.present].__get__(instance, owner)
+        return getattr(owner if instance is None else instance, self.present)
 
 
 def _resolve(path: str, start: object) -> Any:
