@@ -124,7 +124,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "if raft.gather_reads and raft.read_queue.wants_round():",
     ),
     *_never_false("raft/leader.py", LIBRARY, "if not raft.gather_reads or raft.read_queue.wants_round():"),
-    *_functions("raft/reads.py", LIBRARY, "wants_round"),
+    *_functions("raft/reads.py", LIBRARY, "ReadQueue.wants_round"),
     *_never_true("raft/config.py", BUG, "if wrong:"),
     *_never_true("raft/start.py", BUG, "if not peers:", "if raft.log.storage.last_index():"),
     *_never_true(
