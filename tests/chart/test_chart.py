@@ -121,6 +121,11 @@ def test_only_a_pod_that_may_have_to_wait_ends_unlike_others(
     assert spec.get("shareProcessNamespace", False) == has_sweeper
 
 
+def test_a_short_grace_period_alone_does_not_turn_the_protection_off() -> None:
+    for values, protects in (({"terminationGracePeriodSeconds": 30}, "true"), ({"replicas": 1}, "false")):
+        assert variables(member_pod(render(values)))["STEWARD_PROTECTS"] == protects
+
+
 def test_without_the_steward_there_is_no_token_and_no_role() -> None:
     objects = render(EVERYTHING | {"steward": {"enabled": False}})
     spec = member_pod(objects)["spec"]

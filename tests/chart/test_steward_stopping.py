@@ -33,7 +33,7 @@ Stops = Callable[..., bool]
 def stops(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stops]:
     """Yield a function that tells whether the member stops within 100 looks, given these answers."""
 
-    def stops(status: int, body: bytes = b"", dns: str | int = OWN_ADDRESS) -> bool:
+    def stops(status: int, body: bytes = b"", dns: str | int = OWN_ADDRESS, serves: bool = True) -> bool:
         def resolve(host: str) -> set[str]:
             answer = dns if host.endswith(".") else OWN_ADDRESS
             if isinstance(answer, int):
@@ -45,6 +45,7 @@ def stops(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stops]:
         stopping.kubernetes.HTTPSConnection = Mock(return_value=connection)
         stopping.kubernetes.ssl = stopping.kubernetes.ACCOUNT = MagicMock()
         stopping.members._addresses = resolve
+        stopping.members.is_ready = lambda: serves
         stopping.time = Mock(monotonic=count().__next__)
         departure = stopping.Departure()
         return any(departure.is_due() for _ in range(100))
@@ -62,7 +63,7 @@ def test_an_error_permits_nothing_and_the_log_names_the_way_out(
     stops: Stops, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert not stops(status, ABOUT_THE_SET)
-    assert "kubectl delete pod store-0 --force --namespace apps" in capsys.readouterr().err
+    assert "kubectl -n apps exec store-0 -- touch /tmp/stop-anyway" in capsys.readouterr().err
 
 
 def test_only_a_404_about_the_stateful_set_means_that_it_is_gone(stops: Stops) -> None:
@@ -71,12 +72,14 @@ def test_only_a_404_about_the_stateful_set_means_that_it_is_gone(stops: Stops) -
     assert not stops(404, b'{"details": {}}')
 
 
-def test_a_pod_without_rights_stops_once_dns_says_that_it_is_gone(stops: Stops) -> None:
+def test_a_pod_without_rights_stops_once_it_is_cut_off(stops: Stops) -> None:
     assert stops(401, dns=socket.EAI_NONAME)
     assert stops(401, dns="192.0.2.2")
     assert not stops(401, dns=socket.EAI_AGAIN)
+    assert not stops(401, serves=False)
+    assert stops(401, dns=socket.EAI_AGAIN, serves=False)
 
 
-def test_a_pod_that_cannot_wait_needs_no_answer(stops: Stops, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("STEWARD_CAN_WAIT", "false")
+def test_a_pod_without_protection_needs_no_answer(stops: Stops, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STEWARD_PROTECTS", "false")
     assert stops(503)

@@ -18,7 +18,7 @@ ETCD_INITIAL_ADVERTISE_PEER_URLS: {{ $peer }}://$(ETCD_NAME).{{ $domain }}:2380
 STEWARD_ENDPOINT: {{ $client }}://$(ETCD_NAME).{{ $domain }}:2379
 STEWARD_PROBE_URL: http://127.0.0.1:2381
 STEWARD_NAMESPACE: {{ quote .Release.Namespace }}
-STEWARD_CAN_WAIT: {{ include "pyetcd.canWait" . | default "false" }}
+STEWARD_PROTECTS: {{ or .Values.terminationGracePeriodSeconds (include "pyetcd.canWait" .) | empty | not }}
 {{- end }}
 
 {{- if .Values.tls.client.enabled }}

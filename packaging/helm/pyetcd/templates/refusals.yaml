@@ -22,7 +22,7 @@
   {{- end -}}
 {{- end -}}
 
-{{- /* No steward protects pods that have none, have no time to wait, or cannot reach Kubernetes' API. */ -}}
+{{- /* No steward protects pods that have none, wait less than a day, or cannot reach Kubernetes' API. */ -}}
 {{- if and $ready (include "pyetcd.isOn" .Values.protectQuorum) -}}
   {{- $replicas := int $set.spec.replicas -}}
   {{- range $at := untilStep (int .Values.replicas) $replicas 1 -}}
@@ -34,8 +34,8 @@
       {{- fail (printf "replicas cannot be lowered yet, because no steward would remove the member %s-%d. First upgrade with replicas=%d, and let the pods reach Kubernetes' API." $name $at $replicas) -}}
     {{- end -}}
   {{- end -}}
-  {{- $canWait := and $record (gt (int $set.spec.template.spec.terminationGracePeriodSeconds) 30) -}}
-  {{- if and (not $canWait) (lt (int $ready) $replicas) -}}
+  {{- $awaitsRepair := and $record (ge (int $set.spec.template.spec.terminationGracePeriodSeconds) 86400) -}}
+  {{- if and (not $awaitsRepair) (lt (int $ready) $replicas) -}}
     {{- fail (printf "Only %d of %d pods are ready, and the running pods stop even if the quorum needs them. Repair the others first, or set protectQuorum=false." (int $ready) $replicas) -}}
   {{- end -}}
 {{- end -}}

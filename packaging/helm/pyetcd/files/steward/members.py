@@ -28,8 +28,8 @@ def is_ready() -> bool:
     return _get(os.environ["STEWARD_PROBE_URL"], "/readyz") is not None
 
 
-def has_lost_name() -> bool:
-    """Whether DNS says that this pod's name is unknown or another pod's. No answer says neither."""
+def is_cut_off() -> bool:
+    """Whether DNS has dropped this pod's address, or gives no answer while the member does not serve."""
     host = urlsplit(os.environ["STEWARD_ENDPOINT"]).hostname
     try:
         own = _addresses(POD)  # the kubelet has put it in /etc/hosts
@@ -38,7 +38,7 @@ def has_lost_name() -> bool:
     try:
         return own.isdisjoint(_addresses(f"{host}."))  # the dot bypasses that file
     except OSError as error:
-        return error.errno == socket.EAI_NONAME
+        return error.errno == socket.EAI_NONAME or not is_ready()
 
 
 def _addresses(host: str) -> set[object]:

@@ -6,18 +6,20 @@ was deleted by force, or with its account, never gets an answer again. It learns
 
 import os
 import time
+from pathlib import Path
 
 import kubernetes
 import members
 import rules
-from kubernetes import POD
+from kubernetes import NAMESPACE, POD
 from log import logging_failure, say
 
 # Deadlines order the pods, and have whole seconds. Several looks also outlast a change that is under way.
 CLEAR_LOOKS = 3
-NAMELESS_SECONDS = 30.0  # outlasts what DNS has cached from before the pod's start
+CUT_OFF_SECONDS = 30.0  # outlasts what DNS has cached from before the pod's start
 LAST_SECONDS = 10.0  # of the grace period, for the member's own shutdown
-CAN_WAIT = os.environ.get("STEWARD_CAN_WAIT") != "false"
+PROTECTS = os.environ.get("STEWARD_PROTECTS") != "false"
+OVERRIDE = Path("/tmp/stop-anyway")  # the operator's way out that needs no network in the pod
 
 
 class Departure:
@@ -32,14 +34,14 @@ class Departure:
             self._existed_at = time.monotonic()
             return self._clear_looks >= CLEAR_LOOKS
         self._clear_looks = 0
-        if not CAN_WAIT:  # the kubelet is about to kill the member
+        if not PROTECTS or OVERRIDE.exists():
             return True
-        if not members.has_lost_name():
+        if not members.is_cut_off():
             self._existed_at = time.monotonic()
-        elif time.monotonic() - self._existed_at > NAMELESS_SECONDS:
-            say("stopping, because the pod's name is gone from DNS, so no peer can find its member")
+        elif time.monotonic() - self._existed_at > CUT_OFF_SECONDS:
+            say("stopping, because the pod has lost its name or its network")
             return True
-        _say_why("Kubernetes does not tell whether the quorum needs it", "--force")
+        _say_why("Kubernetes does not tell whether the quorum needs it", f"exec {POD} -- touch {OVERRIDE}")
         return False
 
 
@@ -47,7 +49,7 @@ def _is_needed() -> bool:
     view = _protected_view()
     if view is None or not (reason := _reason_to_stay(view)):
         return False
-    _say_why(reason, "--now")
+    _say_why(reason, f"delete pod {POD} --now")
     if POD in view.answering and (name := rules.next_to_update(view)):
         with logging_failure(f"update {name}"):
             kubernetes.delete_pod(name, view.pods[name].uid)
@@ -55,9 +57,8 @@ def _is_needed() -> bool:
     return True
 
 
-def _say_why(reason: str, flag: str) -> None:
-    command = f"kubectl delete pod {POD} {flag} --namespace {kubernetes.NAMESPACE}"
-    say(f"{POD} does not stop yet: {reason}. To stop it anyway: {command}")
+def _say_why(reason: str, command: str) -> None:
+    say(f"{POD} does not stop yet: {reason}. To stop it anyway: kubectl -n {NAMESPACE} {command}")
 
 
 def _reason_to_stay(view: rules.View) -> str:
