@@ -11,6 +11,7 @@ a read index. `durable_log` says what is on its disk. Quorums are counted here, 
 * All members apply the same entry at an index, and only once it is committed and durable there.
 * A read index covers all that was committed before it was asked for. Its leader has committed in its term,
   and a quorum has answered a heartbeat since the question.
+* A read runs only after the answer to its own round or a later one, and once that index is applied.
 
 Only faults are excused. A member whose disk was wiped or rolled back is not held to its past. A forced start,
 a restore and a new founding begin a new history. The founders' first entries count as committed.
@@ -22,6 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 from pyetcd._native import crc32c
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
@@ -119,6 +121,8 @@ class _Watcher:
         self._past = history.members[member.id]
         self._log = log
         self._fail = fail
+        self._reads = reads
+        self._answered_moment = 0  # of the latest question that has its read index
         self._term = self._commit = self._led_term = 0
         self._send, consensus._send = consensus._send, self._sending
         self._apply, consensus._apply = consensus._apply, self._applying
@@ -264,14 +268,29 @@ class _Watcher:
         history = self._history
         history.moment += 1
         voters = self._raft.tracker.config.voters.incoming
-        self._past.questions[context] = _Question(history.moment, history.commit, voters)
+        question = self._past.questions[context] = _Question(history.moment, history.commit, voters)
+        round = self._reads._unconfirmed[-1]
+        if round.contexts == [context]:  # not a repetition
+            for read in round.reads:
+                read.run = partial(self._reading, question, read.run)
         self._ask(context)
+
+    def _reading(self, question: _Question, run: Callable[[], object]) -> None:
+        """Check a read that has waited for a round. `question` is that round's first."""
+        if not self._reads.are_current:
+            if self._answered_moment < question.moment:
+                self._fail("runs a read without an answer to its round or a later one")
+            if self._reads._applied() < question.commit:
+                self._fail(f"runs a read before it has applied commit {question.commit}")
+        run()
 
     def _told_read_index(self, state: ReadState) -> None:
         self._look()
         question = self._past.questions.get(state.context)
         if question is not None and state.index < question.commit:
             self._fail(f"gets a stale read index, {state.index}, asked for after commit {question.commit}")
+        if question is not None:
+            self._answered_moment = max(self._answered_moment, question.moment)
         if self._node.is_leader:
             self._check_read_answer(question, state.index, self._raft.term)
         self._on_read_state(state)
