@@ -89,8 +89,8 @@ test-arm64: current  ## cross-compile for arm64, and test storage and a member u
 test-packages: deb current  ## test the tarball, the units under systemd-nspawn and the image under podman (needs root)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
-test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
-	$(PY) -m pytest tests/chart/proof_*.py --timeout=900 $(ARGS)
+test-chart: tarball current  ## test the Helm chart and the steps for kubeadm on real Kubernetes nodes (needs root)
+	$(PY) -m tests.chart.lab $(PY) -m pytest tests/chart/proof_*.py -n 6 --dist loadgroup --timeout=1800 $(ARGS)
 
 raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see tests/README.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)

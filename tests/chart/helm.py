@@ -14,7 +14,7 @@ import yaml
 from tests.support.conda_programs import conda_program
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
-SECONDS = 400
+SECONDS = 700
 
 Object = dict[str, Any]
 

@@ -1,15 +1,21 @@
-"""The chart at work: Helm installs it under a real control plane, and its pods run as processes."""
+"""The chart at work: Helm installs it on real nodes, with all its features."""
 
 from __future__ import annotations
 
 import json
 import re
+import ssl
+from contextlib import closing
+from http.client import HTTPSConnection
 
 import pytest
 import yaml
 
+from tests.chart.cluster import GATEWAY, IPV4
 from tests.chart.helm import CHART, EVERYTHING, Object, Refused
 from tests.chart.stage import PATIENT, ROOT, Site
+
+OWN_ADDRESS = IPV4.host.format(GATEWAY)  # a peer's certificate must name where it calls from
 
 
 def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restarts(site: Site) -> None:
@@ -17,13 +23,14 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     site.login = ROOT
     founders = site.settle(3)
     site.ctl("store-1", "put", "greeting", "hello")
-    first = site.kubelet.pods["store-0"]
-    assert "user name is empty" in first.execute("etcdctl", *PATIENT, "get", "greeting").stderr
+    containers = site.pod("store-0").running
+    with pytest.raises(Refused, match="user name is empty"):
+        site.kubectl("exec", "store-0", "--", "etcdctl", *PATIENT, "get", "greeting")
 
     site.apply(EVERYTHING | {"replicas": 5})
     grown = site.settle(5)
     assert founders.items() <= grown.items()
-    assert (site.kubelet.pods["store-0"], first.starts) == (first, 1), "scaling restarts nobody"
+    assert site.pod("store-0").running == containers, "scaling restarts nobody"
     assert site.value("store-4", "greeting") == "hello"
 
     site.lose_volume("store-0")
@@ -41,9 +48,9 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     assert [each["Status"]["dbSizeQuota"] for each in status] == [8589934592] * 3
     assert site.value("store-2", "greeting") == "hello"
 
-    pod = site.kubelet.pods["store-0"]
-    site.until(lambda: "round_trip_time" in (pod.get("metrics", "/metrics") or ""), "its first probe")
-    exported = pod.get("metrics", "/metrics") or ""
+    pod = site.pod("store-0")
+    site.until(lambda: "round_trip_time" in pod.get("metrics", "/metrics"), "its first probe")
+    exported = pod.get("metrics", "/metrics")
     # The first comes from Prometheus, and the others with a refusal.
     later = {"up", "pyetcd_wire_refusals_total", "pyetcd_writes_refused_since_timestamp_seconds"}
     for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text()).values():
@@ -56,14 +63,15 @@ def test_one_member_grows_to_three_even_if_it_is_down_and_a_rollback_shrinks_it(
     alone = site.settle(1)
     site.ctl("store-0", "put", "greeting", "hello")
 
-    site.kubelet.held |= {"store-1", "store-2"}
+    site.hold("store-1", "store-2")
     site.apply({"replicas": 3})
     site.crash("store-0")
+    site.until(lambda: not site.ready_pods(), "no ready pod")
     site.apply({"replicas": 3})  # no pod is ready, but the cluster is known to exist
-    site.kubelet.held -= {"store-1", "store-2"}
+    site.release("store-1", "store-2")
     for pod in ("store-1", "store-2"):
         site.until_said(pod, "no member with data answers")
-    site.kubelet.held.clear()
+    site.release()
     assert alone.items() <= site.settle(3).items()
     assert site.value("store-2", "greeting") == "hello", "the new majority made no cluster of its own"
 
@@ -93,15 +101,11 @@ def test_snapshots_and_the_archive_restore_into_new_releases(site: Site) -> None
     assert kept == "snapshot-20200102T000000Z.db"
     site.ctl("store-0", "put", "greeting", "archived")
     site.until(
-        lambda: (
-            "\npyetcd_archive_healthy 1" in (site.kubelet.pods["store-0"].get("metrics", "/metrics") or "")
-        ),
+        lambda: "\npyetcd_archive_healthy 1" in site.pod("store-0").get("metrics", "/metrics"),
         "a base",
     )
     site.helm("uninstall", "store")
-    site.until(lambda: not site.api.get("statefulsets/store"), "the deletion")
-    site.api.delete("pods/store-0")  # no garbage collector runs here
-    site.until(lambda: "store-0" not in site.kubelet.pods, "the member's end")
+    site.until(lambda: not site.member_pods(), "the member's end")
 
     site.apply(one | {"restore": {"from": "archive", "flags": ["--to-time=latest"]}}, "late")
     assert site.value("late-0", "greeting") == "archived"
@@ -116,8 +120,8 @@ def test_snapshots_and_the_archive_restore_into_new_releases(site: Site) -> None
 def test_tls_from_secrets_and_authentication_are_turned_on_later_and_a_wrong_password_is_reported(
     site: Site,
 ) -> None:
-    domain = f"{site.api.name}.svc.cluster.local"
-    site.issue("peers", "", [f"*.store-peers.{domain}"])
+    domain = f"{site.name}.svc.cluster.local"
+    site.issue("peers", "", [f"*.store-peers.{domain}", OWN_ADDRESS])
     values: Object = {"replicas": 1, "tls": {"peer": {"enabled": True, "secret": "peers"}}}
     site.apply(values)
     site.settle(1)
@@ -131,17 +135,25 @@ def test_tls_from_secrets_and_authentication_are_turned_on_later_and_a_wrong_pas
     assert site.value("store-0", "greeting") == "hello"
 
     # An application's certificate from the same authority does not make it a member.
-    site.authority.issue("application")
-    as_peer = f"https://store-0.store-peers.{domain}:2380/members"
-    files = site.authority.directory
-    curl = ("curl", "-sf", "--cacert", f"{files}/ca.pem", as_peer)
-    for name, is_admitted in (("peers", True), ("application", False)):
-        done = site.kubelet.pods["store-0"].execute(
-            *curl, "--cert", f"{files}/{name}.pem", "--key", f"{files}/{name}.key"
-        )
-        assert (done.returncode == 0) == is_admitted
+    site.authority.issue("application", [OWN_ADDRESS])
+    assert is_admitted_as_peer(site, "peers")
+    assert not is_admitted_as_peer(site, "application")
 
     site.api.create("secrets", "other", stringData={"password": "another"})
     with pytest.raises(Refused):
         site.helm("upgrade", "store", CHART, "--reuse-values", "--set=auth.secret=other", "--timeout=15s")
     site.until(lambda: "cannot log in as root" in site.log("store-auth-*"), "the job's complaint")
+
+
+def is_admitted_as_peer(site: Site, certificate: str) -> bool:
+    files = site.authority.directory
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname = False
+    tls.load_verify_locations(site.authority.ca)
+    tls.load_cert_chain(files / f"{certificate}.pem", files / f"{certificate}.key")
+    with closing(HTTPSConnection(site.pod("store-0").address, 2380, timeout=60, context=tls)) as connection:
+        try:
+            connection.request("GET", "/members")
+            return connection.getresponse().status == 200
+        except (ssl.SSLError, ConnectionError):
+            return False

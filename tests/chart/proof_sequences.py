@@ -8,32 +8,25 @@ from __future__ import annotations
 import os
 import random
 import time
-from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
-from pathlib import Path
 
 import pytest
 
 from tests.chart.helm import Object, Refused
 from tests.chart.stage import BAD, Site
 from tests.chart.witness import Witness, witnessed
-from tests.clusters.kube_apiserver import ApiServer
 
 FIRST, LAST = map(int, os.environ.get("SEEDS", "1-20").split("-"))
-SIDE_BY_SIDE = 4  # they mostly wait
 ROUNDS = 2
 PAUSES_SECONDS = (0, 3, 8, 15)  # before the next command interrupts the work of the last
 
 
 class Operator:
-    """Notes each step in the file `diary`. `history` has the values of each good revision."""
+    """Prints each step. `history` has the values of each good revision."""
 
-    def __init__(self, site: Site, seed: int, diary: Path) -> None:
+    def __init__(self, site: Site, seed: int) -> None:
         self.site = site
         self.chance = random.Random(seed)
         self.uses_helm = seed % 2 == 0
-        self.diary = diary
         self.values: Object = {"replicas": self.chance.choice((3, 3, 5))}
         self.history: list[tuple[int, Object]] = []
 
@@ -67,7 +60,7 @@ class Operator:
             time.sleep(self.chance.choice(PAUSES_SECONDS))
         witness.await_write()
         self.note("all pods may run")
-        self.site.kubelet.held.clear()
+        self.site.release()
         self.site.settle(self.values["replicas"])
 
     def resize(self) -> None:
@@ -101,6 +94,11 @@ class Operator:
         self.site.kubectl("rollout", "restart", "statefulset/store")
 
     def scale(self) -> None:
+        if (
+            self.history[-1][1]["replicas"] == 1
+        ):  # its pods do not wait, so the guide says to change the value
+            self.resize()
+            return
         self.site.kubectl("scale", "statefulset/store", f"--replicas={self.want(self.resized())['replicas']}")
 
     def delete_pods(self) -> None:
@@ -126,31 +124,15 @@ class Operator:
         else:
             self.site.apply_plainly(values)
         revisions = [
-            int(each["metadata"]["labels"]["version"]) for each in self.site.api.get("secrets")["items"]
+            int(each["metadata"]["labels"]["version"])
+            for each in self.site.api.get("secrets?labelSelector=owner=helm")["items"]
         ]
         self.history.append((max(revisions, default=0), values))
 
     def note(self, *words: object) -> None:
-        with self.diary.open("a") as file:
-            print(time.strftime("%T"), *words, file=file)
+        print(time.strftime("%T"), *words)
 
 
-@pytest.fixture(scope="module")
-def runs(
-    plane: tuple[ApiServer, Path], tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
-) -> Iterator[dict[int, Future[None]]]:
-    def run(seed: int, directory: Path) -> None:
-        site = Site(*plane, directory)
-        with closing(site.kubelet):
-            Operator(site, seed, directory / "diary").run()
-
-    seeds = [each.callspec.params["seed"] for each in request.session.items if each.path == request.path]
-    with ThreadPoolExecutor(SIDE_BY_SIDE) as threads:
-        yield {seed: threads.submit(run, seed, tmp_path_factory.mktemp(f"seed-{seed}-")) for seed in seeds}
-        threads.shutdown(cancel_futures=True)
-
-
-@pytest.mark.timeout(0)  # it also waits for its turn, and each of its steps has a limit
 @pytest.mark.parametrize("seed", range(FIRST, LAST + 1))
-def test_a_drawn_sequence(runs: dict[int, Future[None]], seed: int) -> None:
-    runs[seed].result()
+def test_a_drawn_sequence(site: Site, seed: int) -> None:
+    Operator(site, seed).run()

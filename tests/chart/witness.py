@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+import uuid
 from base64 import b64encode
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -26,16 +27,19 @@ class Witness:
         self.outages: list[str] = []
         self._site = site
 
-    def await_write(self) -> None:
-        enough = len(self.acknowledged) + 2  # one may be under way
+    def await_write(self, writes: int = 1) -> None:
+        enough = len(self.acknowledged) + writes + 1  # one may be under way
         self._site.until(lambda: self.outages or len(self.acknowledged) >= enough, "a write")
         assert not self.outages, self.outages[0]
 
     def write(self, ending: threading.Event) -> None:
+        run = uuid.uuid4().hex[:6]
         for number in count():
             if ending.wait(PAUSE_SECONDS):
                 return
-            pods, key = list(self._site.member_pods().values()), f"witness/{number}"
+            held = self._site.held()
+            pods = [pod for name, pod in self._site.member_pods().items() if name not in held]
+            key = f"witness/{run}/{number}"
             body = json.dumps({"key": b64encode(key.encode()).decode()})
             if pods and pods[number % len(pods)].get("client", "/v3/kv/put", PUT_SECONDS, body):
                 self.acknowledged.add(key)
@@ -64,7 +68,7 @@ class Witness:
 
 @contextmanager
 def witnessed(site: Site) -> Iterator[Witness]:
-    """Check that the quorum stands throughout, and that in the end each member has all writes."""
+    """Check that the quorum stands throughout, and that in the end each running member has all writes."""
     witness, ending = Witness(site), threading.Event()
     with ThreadPoolExecutor() as threads:
         runs = [threads.submit(each, ending) for each in (witness.write, witness.watch)]
@@ -76,7 +80,7 @@ def witnessed(site: Site) -> Iterator[Witness]:
             ending.set()
             for run in runs:
                 run.result()
-    for pod in site.member_pods():
+    for pod in site.member_pods().keys() - site.held():
         assert witness.acknowledged <= set(
             site.ctl(pod, "get", "witness/", "--prefix", "--keys-only").split()
         )
