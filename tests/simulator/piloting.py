@@ -325,7 +325,10 @@ async def lose_a_write(stage: Stage, victim: Machine, image: dict[str, bytes | N
 async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
     """Let the leader send a snapshot before the loss is certain."""
     leader, victim = await accused_follower(stage)
+    # Any rejection arrives only when the leader has trimmed its log.
+    victim.intercept(lambda message, send: victim.around.loop.call_later(0.2, send))
     await asyncio.gather(*(stage.put(leader, b"other") for _ in range(300)))
+    victim.intercept(None)
     return victim
 
 
@@ -365,6 +368,8 @@ async def a_replaced_leader_ends_no_doubt(stage: Stage) -> None:
     [victim] = [machine for machine in images if machine is not leader]
     await lose_a_write(stage, victim, images[victim])
     leader.kill()
+    for other in images:  # or messages that waited on the cut links would tell it of the new term
+        stage.cluster.network.reset(former.name, other.name)
     stage.heal(former, links)
     former.around.resume()
     await asyncio.sleep(10.0)

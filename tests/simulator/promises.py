@@ -117,6 +117,7 @@ async def renewal_at_a_paused_leader(stage: Stage) -> None:
 async def lease_at_a_cut_off_leader(stage: Stage) -> None:
     """A leader that has been replaced without knowing it does not deny a lease of its successor."""
     leader = await stage.leader()
+    await stage.until(lambda: leader.member.is_certain, "no heartbeat is answered")
     heir = stage.others(leader)[0]
     assert leader.member is not None
     assert heir.member is not None
