@@ -103,7 +103,7 @@ def test_the_pods_of_an_uninstalled_release_end_though_it_is_installed_again(sit
     members = site.settle(3)
     site.crash("store-0")
     late = [site.pod("store-1"), site.pod("store-2")]
-    for pod in late:
+    for pod in late:  # they get SIGTERM while they are stopped, so any of their threads may take it
         pod.signal(signal.SIGSTOP)
     site.helm("uninstall", "store")
     site.apply({})

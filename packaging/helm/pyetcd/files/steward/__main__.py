@@ -29,6 +29,7 @@ IDLE_SECONDS = 5.0
 LOOK_SECONDS = 1.0
 STOP_SECONDS = 30.0  # for the member's own shutdown
 FILES_SECONDS = 0.2  # the member itself needs more than a second to miss its files
+PASSED_SIGNALS = (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 
 
 def main(command: list[str]) -> int:
@@ -38,11 +39,14 @@ def main(command: list[str]) -> int:
     told_to_stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: told_to_stop.set())
     member = subprocess.Popen(command, env=os.environ | variables)
-    for passed in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
+    for passed in PASSED_SIGNALS:
         signal.signal(passed, lambda number, _: member.send_signal(number))
+    # Threads inherit this mask. A signal that one of them took would not wake this one, which runs handlers.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, *PASSED_SIGNALS})
     threading.Thread(target=attend, args=(member, told_to_stop), daemon=True).start()
     if variables.get("ETCD_INITIAL_CLUSTER_STATE") == "new":
         threading.Thread(target=end_when_wiped, args=(member,), daemon=True).start()
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     code = member.wait()
     if code == -signal.SIGTERM:  # how etcd ends a clean shutdown, unless it is process 1
         return 0
