@@ -77,14 +77,14 @@ def await_store(node: Enclosure, version: str, storage_version: str = "") -> Non
     expected = (f'"version":"{version}.', f'"storageVersion":"{storage_version or version}.0"')
 
     def status() -> str:
-        return ctl(node, "endpoint status --cluster -w json 2>&1 || true")
+        """Ask the store. This fails at times, because the kubelet replaces the pod's object later."""
+        return ctl(node, "endpoint health --cluster 2>&1 && ctl endpoint status --cluster -w json || true")
 
     def has_versions() -> bool:
         text = status()
         return all(each in text for each in expected)
 
     until(has_versions, f"etcd {version}", SECONDS, pause_seconds=5, details=status)
-    ctl(node, "endpoint health --cluster --command-timeout=60s")
     await_api(node)
 
 
