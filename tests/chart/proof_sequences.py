@@ -1,6 +1,6 @@
 """Drawn sequences of commands and faults keep the quorum and all writes, and end with a whole cluster.
 
-Even seeds use Helm, and odd ones a plain apply. SEEDS=21-40 draws others.
+Even seeds use Helm, and odd ones a plain apply. The nightly CI sets SEEDS=1-20.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from tests.chart.helm import Object, Refused
 from tests.chart.stage import BAD, Site
 from tests.chart.witness import Witness, witnessed
 
-FIRST, LAST = map(int, os.environ.get("SEEDS", "1-20").split("-"))
+FIRST, LAST = map(int, os.environ.get("SEEDS", "1-8").split("-"))
 ROUNDS = 2
 PAUSES_SECONDS = (0, 3, 8, 15)  # before the next command interrupts the work of the last
 
