@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -48,6 +49,7 @@ def run_beside_cluster(command: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cgroups are removed
     step = run_beside_cluster if "CHART_LAB" in os.environ else enclose
     try:
         sys.exit(step(sys.argv[1:] or ["bash"]))
