@@ -27,12 +27,14 @@ async def ask_without_a_sound_quorum(cluster: Cluster, choice: random.Random) ->
     image = garbled(claimant, choice.choice(("/snap/db", ".wal")))
     cluster.is_abandoned = cluster.journal.is_damaged = True
     cluster.roll_back(claimant, image)
-    for machine in others[len(sound) :]:
+    for machine in [claimant, *others[len(sound) :]]:
+        machine.is_out = True  # a restart after an earlier fault may still be due
         machine.kill()
     await asyncio.sleep(ASKING_SECONDS / 2)  # for an election, and for snapshots that would undo a difference
     if choice.random() < 0.3 or not await _make_differ(unsound, sound[0]):
         unsound.is_out = True
         unsound.kill()
+    claimant.is_out = False
     cluster.start(claimant)
     await asyncio.sleep(ASKING_SECONDS)
     has_removed = any(each.member and set(each.member.cluster.removed) - cluster.removed for each in sound)
