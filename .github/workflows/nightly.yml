@@ -37,7 +37,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          fetch-depth: 0 # the chart's tests upgrade from the charts of released commits
       - uses: actions/setup-go@v6
         with:
           go-version-file: bench/go/go.mod
