@@ -90,7 +90,9 @@ test-packages: deb current  ## test the tarball, the units under systemd-nspawn 
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
 test-chart: tarball current  ## test the Helm chart and the steps for kubeadm on real Kubernetes nodes (needs root)
-	$(PY) -m tests.chart.lab $(PY) -m pytest tests/chart/proof_*.py -n 6 --dist loadgroup --timeout=1800 $(ARGS)
+	@# The longest proof starts first, and loadgroup deals the others out one by one.
+	$(PY) -m tests.chart.lab $(PY) -m pytest tests/chart/proof_nodes.py tests/chart/proof_*.py \
+		-n 6 --dist loadgroup --timeout=1800 $(ARGS)
 
 raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see tests/README.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)

@@ -1,6 +1,6 @@
 """What disturbs a whole cluster: the manual's steps for kubeadm, an outage of the API, a drain, a power cut.
 
-These proofs run in their order, on a cluster of their own. It has only IPv6, and begins with Go etcd 3.6.
+They are one proof, because they share a cluster of their own. It has only IPv6, and begins with Go etcd 3.6.
 """
 
 from __future__ import annotations
@@ -29,10 +29,8 @@ KUBEADM_GUIDE = (ROOT / "docs/operations/kubeadm.md").read_text().replace("REGIS
 (TWO_LINES,) = re.findall(r"```yaml\n(.*?)```", KUBEADM_GUIDE, re.DOTALL)
 MANIFESTS = "/etc/kubernetes/manifests"
 
-pytestmark = pytest.mark.xdist_group("nodes")
 
-
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(lab: Path) -> Iterator[Cluster]:
     """Yield the cluster after the swap to pyetcd."""
     if not Path("/proc/sys/net/ipv6").exists():
@@ -48,13 +46,17 @@ def cluster(lab: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-@pytest.fixture(scope="module")
-def site(cluster: Cluster) -> Site:
-    """Return one release for all these proofs."""
+@pytest.mark.timeout(0)  # each of its steps has a limit
+def test_a_cluster_from_the_swap_to_the_way_back(cluster: Cluster) -> None:
+    check_kubeadm_upgrade_keeps_the_image_and_the_data(cluster)
     site = Site(cluster.folder)
     site.apply({})
     site.settle(3)
-    return site
+    check_the_chart_serves_on_ipv6_pods(site)
+    check_a_needed_member_outlasts_a_restart_of_the_api_server(cluster, site)
+    check_a_drain_evicts_a_member_that_is_down_and_waits_with_one_that_is_needed(site)
+    check_the_guides_steps_replace_the_member_of_a_node_that_lost_power(cluster, site)
+    check_the_way_back_to_go_etcd_keeps_the_data(cluster)
 
 
 def ctl(node: Enclosure, arguments: str) -> str:
@@ -98,7 +100,7 @@ def follow_guide(site: Site, command: str, pod: str, node: str) -> None:
     site.kubectl(*command.replace("store-1", pod).replace("NODE", node).split())
 
 
-def test_kubeadm_upgrade_keeps_the_image_and_the_data(cluster: Cluster) -> None:
+def check_kubeadm_upgrade_keeps_the_image_and_the_data(cluster: Cluster) -> None:
     node = cluster.nodes["n1"]
     # CoreDNS and kube-proxy are no pods here, and our pause image does not end as a Job.
     ignored = (
@@ -111,13 +113,13 @@ def test_kubeadm_upgrade_keeps_the_image_and_the_data(cluster: Cluster) -> None:
     node.run("kubectl", "get", "configmap", "from-go")
 
 
-def test_the_chart_serves_on_ipv6_pods(site: Site) -> None:
+def check_the_chart_serves_on_ipv6_pods(site: Site) -> None:
     assert all(":" in pod.address for pod in site.member_pods().values())
     site.until(lambda: site.try_ctl("store-0", "--endpoints=store:2379", "put", "a", "b"), "the Service")
     assert site.value("store-2", "a") == "b"
 
 
-def test_a_needed_member_outlasts_a_restart_of_the_api_server(cluster: Cluster, site: Site) -> None:
+def check_a_needed_member_outlasts_a_restart_of_the_api_server(cluster: Cluster, site: Site) -> None:
     node = cluster.nodes["n1"]
     members = site.settle(3)
     site.crash("store-0")
@@ -135,7 +137,7 @@ def test_a_needed_member_outlasts_a_restart_of_the_api_server(cluster: Cluster, 
         assert site.settle(3) == members
 
 
-def test_a_drain_evicts_a_member_that_is_down_and_waits_with_one_that_is_needed(site: Site) -> None:
+def check_a_drain_evicts_a_member_that_is_down_and_waits_with_one_that_is_needed(site: Site) -> None:
     members = site.settle(3)
     down, needed = site.pod("store-0"), site.pod("store-1")
     with witnessed(site):
@@ -153,7 +155,7 @@ def test_a_drain_evicts_a_member_that_is_down_and_waits_with_one_that_is_needed(
     site.kubectl("uncordon", needed.node)
 
 
-def test_the_guides_steps_replace_the_member_of_a_node_that_lost_power(cluster: Cluster, site: Site) -> None:
+def check_the_guides_steps_replace_the_member_of_a_node_that_lost_power(cluster: Cluster, site: Site) -> None:
     members = site.settle(3)
     name = put_one_member_on(site, "n3")
     with witnessed(site) as witness:
@@ -187,7 +189,7 @@ def put_one_member_on(site: Site, node: str) -> str:
     raise AssertionError(f"the members do not spread: {nodes}")
 
 
-def test_the_way_back_to_go_etcd_keeps_the_data(cluster: Cluster) -> None:
+def check_the_way_back_to_go_etcd_keeps_the_data(cluster: Cluster) -> None:
     node = cluster.nodes["n1"]
     node.run("kubectl", "create", "configmap", "from-pyetcd")
     ctl(node, "downgrade enable 3.6")
