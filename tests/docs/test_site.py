@@ -28,7 +28,9 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FETCHED = re.compile(r"""<(?:script|img|link|iframe|source)\b[^>]*(?:src|href)=["']?(?:https?:)?//[^>]*>""")
 # Flags of other programs, in commands that pages show.
-NOT_OURS = {"logger", "no-hooks"}
+OF_KUBERNETES = {"grace-period", "no-hooks", "reset-then-reuse-values", "reuse-values"}
+OF_BENCHMARKS = {"megabytes", "members", "scale"}
+NOT_OURS = {"logger"} | OF_KUBERNETES | OF_BENCHMARKS
 
 
 @pytest.fixture(scope="module")
