@@ -126,7 +126,7 @@ def test_only_a_failure_that_the_mutant_causes_kills_it(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     shutil.copytree(Path(__file__).parent, tmp_path / "tests" / "mutation")
-    shutil.copy(Path(__file__).parents[1] / "tracing.py", tmp_path / "tests")
+    shutil.copytree(Path(__file__).parents[1] / "support", tmp_path / "tests" / "support")
     (tmp_path / "tests" / "__init__.py").touch()
     [excused] = named(tmp_path / "src" / "pyetcd", f"{MODULE}:excused")
     monkeypatch.setattr(drive, "EQUIVALENT", {excused.name: "nobody calls it"})
