@@ -96,9 +96,11 @@ def health(host: Enclosure, container: str = "etcd") -> tuple[int, str]:
 
 def test_the_manuals_command_serves_is_healthy_and_keeps_its_data(host: Enclosure) -> None:
     host.sh(manuals_command("docker run"))
+    wait_for_log(host)
     host.sh("etcdctl put k v; podman healthcheck run etcd")
     stop(host)
     host.sh(manuals_command("docker run"))
+    wait_for_log(host)
     assert host.sh("etcdctl get k") == "k\nv"
 
 
