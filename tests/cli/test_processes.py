@@ -66,7 +66,9 @@ def test_a_page_that_the_disk_cannot_read_ends_it_with_the_stack_of_one_thread(t
         wait_until_idle(server)
         assert server.stop(signal.SIGBUS) == -signal.SIGBUS
         assert "Bus error" in server.printed.text()
-        assert server.printed.text().count("most recent call first") == 1
+        headings = [line for line in server.printed.text().splitlines() if "most recent call first" in line]
+        of_python = [line for line in headings if "C stack" not in line]  # Python 3.14 adds that one
+        assert len(of_python) == 1
     finally:
         server.close()
 
