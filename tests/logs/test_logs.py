@@ -11,6 +11,7 @@ import threading
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -257,6 +258,18 @@ def test_lines_that_find_no_room_are_counted_where_they_are_missing(
     assert [str(message)[0] for message in disk.messages()[:4]] == list("0123")
     assert disk.messages()[4:] == ["log lines were lost", "after"]
     assert disk.objects()[4]["lost-lines"] == 3
+
+
+@pytest.mark.parametrize(("taken", "kept"), [(4, b"one\n"), (5, b"one\nt\n")])
+def test_a_line_that_a_full_disk_has_cut_does_not_spoil_the_next(tmp_path, taken, kept) -> None:
+    file = File(str(tmp_path / "log"))
+    write = os.write
+    with mock.patch("os.write", lambda fd, data: write(fd, data[:taken])):
+        assert not file.write_all(b"one\ntwo\n")
+    assert file.write_all(b"three\n")
+    assert file.write_all(b"four\n")
+    file.close()
+    assert (tmp_path / "log").read_bytes() == kept + b"three\nfour\n"
 
 
 def test_lines_that_a_full_disk_refuses_are_counted_once_it_takes_some(disk: Disk) -> None:

@@ -61,6 +61,7 @@ class File:
             _make_folder(path)
         self._fd = _open(path, _FOR_ALL if rotation is None and not private else _FOR_ITS_OWNER)
         self._size_bytes = os.fstat(self._fd).st_size
+        self._is_torn = False  # a full disk took only part of the last line
         if rotation is not None:
             self._tidy(rotation)
 
@@ -75,11 +76,14 @@ class File:
             and self._size_bytes
         ):
             self._rotate(self._rotation)
+        if self._is_torn and self._size_bytes:
+            data = b"\n" + data
         try:
             written = os.write(self._fd, data)
         except OSError:
             return False
         self._size_bytes += written
+        self._is_torn = written < len(data) and not data[:written].endswith(b"\n")
         return written == len(data)
 
     def takes(self, line: bytes) -> bool:
