@@ -49,8 +49,9 @@ def test_the_lines_go_to_that_stream_and_to_no_file(tmp_path: Path, path: str) -
     assert [each.name for each in tmp_path.iterdir()] == ["data"]
 
 
-def test_a_stalled_reader_holds_up_neither_calls_nor_the_exit(tmp_path: Path) -> None:
-    with audited(tmp_path, "stdout") as (member, client):
+@pytest.mark.parametrize("path", ["stdout", "/dev/fd/1"])
+def test_a_stalled_reader_holds_up_neither_calls_nor_the_exit(tmp_path: Path, path: str) -> None:
+    with audited(tmp_path, path) as (member, client):
         for _ in range(500):  # more lines than a pipe holds
             client.get("k" * 200)
         member.terminate()

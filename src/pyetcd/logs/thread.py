@@ -87,6 +87,11 @@ class SinkThread:
         except Exception:  # a program's own sink may raise, and later lines must still be written
             return False
 
+    def unwritten_lines(self) -> int:
+        """Return how many lines are queued, or are lost without the output saying so."""
+        with self._changed:
+            return self._lost + sum(lines for _, _, lines in self._waiting)
+
     def flush(self, timeout_seconds: float) -> bool:
         """Wait up to the timeout, and return whether all lines have been written."""
         with self._changed:

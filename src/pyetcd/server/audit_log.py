@@ -14,7 +14,10 @@ if TYPE_CHECKING:
     from pyetcd.api.telemetry.audit_writer import AuditWriter
 
 # A stream is never rotated: that would rename the link in /dev.
-_STREAMS = {"stdout": 1, "/dev/stdout": 1, "stderr": 2, "/dev/stderr": 2}
+_STREAMS = {
+    **dict.fromkeys(("stdout", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"), 1),
+    **dict.fromkeys(("stderr", "/dev/stderr", "/dev/fd/2", "/proc/self/fd/2"), 2),
+}
 
 
 class CannotAudit(Exception):

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
+
+import pytest
 
 from pyetcd.api.telemetry.audit_writer import AuditStream, AuditWriter
 from pyetcd.logs.files import File
@@ -67,6 +70,69 @@ def test_lines_that_the_disk_refuses_are_counted_as_lost(tmp_path: Path) -> None
             return writer.lost_total
 
     assert asyncio.run(write()) == 2
+
+
+def test_each_time_of_a_full_disk_causes_one_warning_and_the_whole_count() -> None:
+    written = []
+    file = mock.Mock(File)
+
+    def take(data: bytes) -> bool:
+        written.extend(json.loads(line) for line in data.splitlines())
+        return True
+
+    async def write() -> int:
+        with ThreadPoolExecutor(1) as executor:
+            loop = asyncio.get_running_loop()
+            writer = AuditWriter(file, executor, loop, lambda: "now")
+            for number in range(14):
+                file.write_all = take if number in (10, 13) else lambda _: False
+                writer.write(b"%d" % number)
+                await loop.run_in_executor(executor, int)  # the only thread comes to this after the line
+            await writer.close()
+            return writer.lost_total
+
+    with mock.patch("pyetcd.api.telemetry.audit_writer._log") as log:
+        assert asyncio.run(write()) == 12
+    assert written == [{"ts": "now", "lost_lines": 10}, 10, {"ts": "now", "lost_lines": 2}, 13]
+    assert log.warn.call_count == 2
+
+
+def test_a_reader_that_is_gone_causes_one_warning() -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    with mock.patch("pyetcd.api.telemetry.audit_writer._log") as log:
+        stream = AuditStream(writer, lambda: "now")
+        for _ in range(10):
+            stream.write_all(b"line\n")
+            assert stream._thread.flush(timeout_seconds=30)
+        log.warn.assert_called_once()
+        stream.close()
+    os.close(writer)
+    log.warn.assert_called_with("the last lines of the audit log are lost", {"lost": 10})
+
+
+@pytest.mark.parametrize(("lines", "lost"), [(5, []), (15, [{"lost": 5}])])
+def test_closing_waits_for_a_slow_reader_but_not_for_ever(lines, lost) -> None:
+    may_read = threading.Semaphore(0)
+    stream = AuditStream(1, lambda: "now")
+    thread = stream._thread
+
+    def read_one_line(timeout_seconds: float) -> bool:
+        left = thread.unwritten_lines() - 1
+        may_read.release()
+        until(lambda: thread.unwritten_lines() == left, "a line is written")
+        return left == 0
+
+    with (
+        mock.patch.object(DescriptorSink, "write", side_effect=lambda *_: may_read.acquire()),
+        mock.patch("pyetcd.api.telemetry.audit_writer._log") as log,
+    ):
+        stream.write_all(b"line\n" * lines)
+        with mock.patch.object(thread, "flush", read_one_line):
+            stream.close()
+        assert [call.args[1] for call in log.warn.call_args_list] == lost
+        may_read.release(lines)
+        assert thread.end(timeout_seconds=30)
 
 
 def test_a_loss_is_logged_while_the_reader_stalls_and_counted_when_it_resumes() -> None:
