@@ -204,6 +204,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.applying.state": {"Database": "LoadedDatabase"},
     "pyetcd.member.bootstrap.discovery": {"Registry": "DiscoveryClient"},
     "pyetcd.member.bootstrap.dns_members": {"Found": "DnsMembers"},
+    "pyetcd.member.bootstrap.opening": {"check_contents": "pyetcd.member.bootstrap._checks:check_contents"},
     "pyetcd.member.bootstrap.registry": {
         "AUTH_NOT_ENABLED": "pyetcd.proto.retries:AUTH_NOT_ENABLED",
         "CLIENT_API_VERSION": "pyetcd.proto.retries:API_VERSION",

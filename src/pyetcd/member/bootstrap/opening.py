@@ -41,57 +41,48 @@ from pyetcd.cluster.bootstrap import (
     new_cluster,
     read_metadata,
 )
-from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import (
     DataDir,
     Found,
     check_database,
     discard_unused,
     note,
-    place_received,
     prepare,
-    received_databases,
 )
 from pyetcd.cluster.identity import Identity, log_name
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
-from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.applying.old_entries import warn_of_v2_keys
 from pyetcd.member.applying.position import Position
-from pyetcd.member.bootstrap.forcing import force, is_removed, kept
+from pyetcd.member.bootstrap import _checks
+from pyetcd.member.bootstrap._checks import CannotOpen as CannotOpen
+from pyetcd.member.bootstrap._database import DatabaseOpener
+from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
-from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import (
     Config,
     Entry,
     HardState,
-    InvalidMessage,
     MemoryStorage,
     Node,
     Snapshot,
     SnapshotMetadata,
 )
-from pyetcd.raft.codec import conf_change_of, decode_conf_state, encode_conf_state
+from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.backend import Backend
-from pyetcd.storage.defrag import defragment_now
 from pyetcd.storage.files import Files
 from pyetcd.storage.schema import (
-    AUTH,
-    AUTH_REVISION,
-    create_buckets,
     storage_version,
-    uint64,
 )
 from pyetcd.storage.snap import Snapshots
-from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal, read_only
+from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal
 
 MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
@@ -100,10 +91,6 @@ MAX_INFLIGHT_BYTES = 8 << 20  # for each follower; far below the backlog at whic
 UNANSWERED = "no other member has answered yet"
 
 _log = logs.get("member")
-
-
-class CannotOpen(Exception):
-    """The data directory is not one this member can serve. Nothing was changed."""
 
 
 class Opened(NamedTuple):
@@ -164,6 +151,7 @@ def open_member(
         appender=appender,
         chance=chance,
         place=place,
+        database=DatabaseOpener(config, files, executor, place),
         cluster=cluster,
         segment_bytes=segment_bytes,
     )
@@ -182,6 +170,7 @@ class _Opening:
     appender: Appender
     chance: random.Random
     place: DataDir
+    database: DatabaseOpener
     cluster: Beginning | None
     segment_bytes: int
     storage: MemoryStorage = field(default_factory=MemoryStorage)
@@ -200,12 +189,11 @@ class _Opening:
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
-        backend = self._defragmented(self._open_database(self.place.database))
-        return self._begin(beginning, wal, backend)
+        return self._begin(beginning, wal, self.database.create())
 
     def reopen(self, found: Found) -> Opened:
         """Reopen a member from its log."""
-        backend = self._defragmented(self._open_current_database(found))
+        backend = self.database.reopen(found)
         try:
             return self._continue(found, backend)
         except _Discarded:
@@ -214,102 +202,6 @@ class _Opening:
             backend.discard()
             raise
         return self.create()
-
-    def _open_current_database(self, found: Found) -> Backend:
-        """Open the database. If the log depends on one received from a leader, install that first."""
-        if not found.has_database:  # never create an empty one for a log that needs the lost one
-            received = self._needed_received(found, 0)
-            if received is None:
-                return self._open_database(self.place.database)
-            return self._install_received(received)
-        backend = self._open_database(self.place.database)
-        try:
-            applied = Position(backend).index
-            # Received databases are rare, and without one the log need not be read here.
-            is_waiting = any(index > applied for index in received_databases(self.files, self.place))
-            received = self._needed_received(found, applied) if is_waiting else None
-        except BaseException:
-            backend.discard()
-            raise
-        if received is None:
-            return backend
-        backend.discard()
-        return self._install_received(received)
-
-    def _defragmented(self, backend: Backend) -> Backend:
-        """Defragment the database if its free space reaches the bootstrap threshold, and return it."""
-        threshold = self.config.bootstrap_defrag_threshold_megabytes << 20
-        size = backend.size_bytes
-        in_use = backend.size_in_use_bytes
-        if not threshold:
-            return backend
-        if size - in_use < threshold:
-            fields = {
-                "current-db-size-bytes": size,
-                "current-db-size": decimal_size(size),
-                "current-db-size-in-use-bytes": in_use,
-                "current-db-size-in-use": decimal_size(in_use),
-                "bootstrap-defrag-threshold-bytes": threshold,
-                "bootstrap-defrag-threshold": decimal_size(threshold),
-            }
-            _log.info("Skipping defragmentation", fields)
-            return backend
-        path = backend.path
-        try:
-            defragment_now(self.files, backend)
-        finally:
-            backend.discard()
-        return self._open_database(path)
-
-    def _needed_received(self, found: Found, applied: int) -> str | None:
-        """Return the path of the received database that the log needs, or None if the current one suffices.
-
-        `applied` is the current database's index. Raises DataDirError if the needed one is missing.
-        """
-        marker = read_only(self.files, self.place.wal, entry=Entry).marker
-        if marker.index <= applied:
-            return None
-        return check_database(
-            files=self.files,
-            place=self.place,
-            found=found,
-            marker_index=marker.index,
-            consistent_index=applied,
-        )
-
-    def _install_received(self, received: str) -> Backend:
-        """Check that a received database is readable, then install it."""
-        backend = self._open_database(received)
-        try:
-            Membership(backend, 0, 0).load()
-        except BadMembership as error:
-            raise CannotOpen(f"{received}: {error}") from None
-        finally:
-            backend.discard()
-        place_received(self.files, self.place, received)
-        return self._open_database(self.place.database)
-
-    def _open_database(self, path: str) -> Backend:
-        """Open or create the database at `path`, with all its buckets. Raises CannotOpen."""
-        config = self.config
-        backend = Backend.open(
-            self.files,
-            path,
-            self.executor,
-            interval_seconds=config.effective_backend_batch_interval_seconds,
-            writes_max=config.effective_backend_batch_limit,
-            sync=not config.unsafe_no_fsync,
-        )
-        try:
-            check_contents(backend)
-        except CannotOpen:
-            backend.discard()
-            raise
-        create_buckets(backend)
-        if uint64(backend.get(AUTH, AUTH_REVISION)) == 0:
-            # As etcd's first start does, and `Hash` covers it.
-            backend.put(AUTH, AUTH_REVISION, (1).to_bytes(8, "big"))
-        return backend
 
     def _beginning(self) -> Beginning:
         """Return the beginning that was passed in, or the new cluster that the flags describe."""
@@ -360,13 +252,13 @@ class _Opening:
         def accept(replay: Replay[Entry]) -> None:
             nonlocal beginning
             self._load_membership(found, backend, cluster, replay, position.index)
-            self._check_learners(cluster)
+            _checks.check_learner_count(cluster, self.config.max_learners)
             if is_forced:
-                self._check_forcible(cluster, replay, position.index)
+                _checks.check_forcible(cluster, replay, position.index)
             else:
-                self._check_no_suspected_loss(cluster)
+                _checks.check_no_suspected_loss(self.files, self.place, cluster)
             if replay.hard_state is None:
-                self._check_unused(position.index)
+                _checks.check_unused(self.files, self.place, position.index)
                 beginning = self._begin_again(cluster)
 
         wal, replay = Wal.open(
@@ -408,15 +300,8 @@ class _Opening:
             raise CannotOpen(f"{self.place.database}: {error}") from None
         history = LogTail(replay.marker, replay.entries, applied)
         if not lists_only_former(cluster, history):
-            self._check_owner(cluster, replay, applied)
+            _checks.check_owner(self.place, cluster, replay, applied)
         settle(backend=backend, cluster=cluster, files=self.files, place=self.place, history=history)
-
-    def _check_unused(self, applied: int) -> None:
-        """Refuse a log without a hard state, unless an interrupted first start explains it."""
-        if applied:
-            reason = f"holds no hard state, yet {self.place.database} has applied entry {applied}"
-            raise CannotOpen(f"{self.place.wal} {reason}")
-        side_files.check_not_barred(self.files, self.place)  # such a log cannot be forced
 
     def _restart(
         self, wal: Wal, replay: Replay[Entry], backend: Backend, cluster: Membership, position: Position
@@ -490,58 +375,6 @@ class _Opening:
             others = {*identity.forced_out, *cluster.members} - {cluster.local_id}
             identity = identity._replace(forced_out=tuple(sorted(others)))
         return identity
-
-    def _check_owner(self, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-        """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
-        though the log had this one by then. A member that joins applies older entries before its addition."""
-        id = cluster.local_id
-        if not cluster.members or id in cluster.members or id in cluster.removed:
-            return
-        changed_at = [entry.index for entry in replay.entries if entry.type and _changes_member(entry, id)]
-        should_be_listed = max(changed_at) <= applied if changed_at else _may_be_member_at(replay.marker, id)
-        if should_be_listed:
-            members = ", ".join(member.hex_id for member in cluster.list())
-            raise CannotOpen(
-                f"{self.place.database} does not belong to the log {self.place.wal}: that is the log of "
-                f"member {id:x}, but the database has the members {members}. Put back a database and a log "
-                "from the same copy of the data directory"
-            )
-
-    @staticmethod
-    def _check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-        """Raise CannotOpen if this member is removed, or an entry that a forced start keeps removes it."""
-        id = cluster.local_id
-        if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
-            raise CannotOpen(
-                f"member {id:x} was removed from its cluster, so it cannot force a new one. To use its "
-                "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
-            )
-
-    def _check_no_suspected_loss(self, cluster: Membership) -> None:
-        """Raise CannotOpen if this is the only voter, and its log may have lost entries.
-
-        It would elect itself, so no other leader would ever confirm or dismiss the loss.
-        """
-        is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
-        if not is_alone:
-            return
-        doubt = side_files.why_doubted(self.files, self.place)
-        if doubt:
-            # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
-            raise CannotOpen(
-                f"{self.place.doubted}: {doubt}. It knows no other voter. If its cluster has others, "
-                f"replace it. Otherwise copy {self.place.path}, then start once with --force-new-cluster"
-            )
-
-    def _check_learners(self, cluster: Membership) -> None:
-        try:
-            check_learners(cluster.list(), self.config.max_learners)
-        except EtcdError:
-            count = len(cluster.learners())
-            raise CannotOpen(
-                f"membership: too many learner members in cluster: it has {count}, so start with "
-                f"--max-learners={count}"
-            ) from None
 
     def _begin_again(self, cluster: Membership) -> Beginning:
         """Return how a member begins whose first start was interrupted.
@@ -644,33 +477,3 @@ class _Opening:
 
 def _id_fields(cluster: Membership) -> dict[str, object]:
     return {"cluster-id": f"{cluster.cluster_id:x}", "local-member-id": f"{cluster.local_id:x}"}
-
-
-def check_contents(backend: Backend) -> None:
-    """Raise CannotOpen if the database's storage version is not supported."""
-    stored = storage_version(backend)
-    try:
-        if stored is not None:
-            check_storage_version(Version(*stored))
-    except UnknownStorage as error:
-        raise CannotOpen(f"{backend.path}: {error}") from None
-
-
-def _may_be_member_at(marker: Marker, id: int) -> bool:
-    """Whether `id` may have been a member at the marker. Those of etcd 3.4 have no configuration."""
-    try:
-        state = decode_conf_state(marker.conf_state)
-    except InvalidMessage:
-        return True
-    if not marker.index:
-        return False
-    return not state.voters or id in state.voters or id in state.learners
-
-
-def _changes_member(entry: Entry, id: int) -> bool:
-    """Return whether the entry is a configuration change that concerns the member `id`."""
-    try:
-        change = conf_change_of(entry).as_v2()
-    except InvalidMessage:
-        return False
-    return any(single.node_id == id for single in change.changes)

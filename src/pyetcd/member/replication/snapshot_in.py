@@ -23,8 +23,8 @@ from pyetcd.cluster.versions import check_not_newer
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
 from pyetcd.member.applying.state import LoadedDatabase
+from pyetcd.member.bootstrap._checks import check_contents
 from pyetcd.member.bootstrap.old_members import settle_received
-from pyetcd.member.bootstrap.opening import check_contents
 from pyetcd.member.jobs import Jobs
 from pyetcd.mvcc.restore import restore
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink

@@ -1,0 +1,122 @@
+"""Checks that a member can serve from a database and a log. No check changes a file."""
+
+from __future__ import annotations
+
+from pyetcd.cluster import side_files
+from pyetcd.cluster.changes import check_learners
+from pyetcd.cluster.datadir import (
+    DataDir,
+)
+from pyetcd.cluster.membership import Membership
+from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
+from pyetcd.member.bootstrap.forcing import is_removed, kept
+from pyetcd.proto.errors import EtcdError
+from pyetcd.raft import (
+    Entry,
+    InvalidMessage,
+)
+from pyetcd.raft.codec import conf_change_of, decode_conf_state
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.files import Files
+from pyetcd.storage.schema import (
+    storage_version,
+)
+from pyetcd.storage.wal import Marker, Replay
+
+
+class CannotOpen(Exception):
+    """The data directory is not one this member can serve. Nothing was changed."""
+
+
+def check_contents(backend: Backend) -> None:
+    """Raise CannotOpen if the database's storage version is not supported."""
+    stored = storage_version(backend)
+    try:
+        if stored is not None:
+            check_storage_version(Version(*stored))
+    except UnknownStorage as error:
+        raise CannotOpen(f"{backend.path}: {error}") from None
+
+
+def check_unused(files: Files, place: DataDir, applied: int) -> None:
+    """Refuse a log without a hard state, unless an interrupted first start explains it."""
+    if applied:
+        reason = f"holds no hard state, yet {place.database} has applied entry {applied}"
+        raise CannotOpen(f"{place.wal} {reason}")
+    side_files.check_not_barred(files, place)  # such a log cannot be forced
+
+
+def check_owner(place: DataDir, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
+    """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
+    though the log had this one by then. A member that joins applies older entries before its addition."""
+    id = cluster.local_id
+    if not cluster.members or id in cluster.members or id in cluster.removed:
+        return
+    changed_at = [entry.index for entry in replay.entries if entry.type and _changes_member(entry, id)]
+    should_be_listed = max(changed_at) <= applied if changed_at else _may_be_member_at(replay.marker, id)
+    if should_be_listed:
+        members = ", ".join(member.hex_id for member in cluster.list())
+        raise CannotOpen(
+            f"{place.database} does not belong to the log {place.wal}: that is the log of "
+            f"member {id:x}, but the database has the members {members}. Put back a database and a log "
+            "from the same copy of the data directory"
+        )
+
+
+def check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
+    """Raise CannotOpen if this member is removed, or an entry that a forced start keeps removes it."""
+    id = cluster.local_id
+    if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
+        raise CannotOpen(
+            f"member {id:x} was removed from its cluster, so it cannot force a new one. To use its "
+            "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
+        )
+
+
+def check_no_suspected_loss(files: Files, place: DataDir, cluster: Membership) -> None:
+    """Raise CannotOpen if this is the only voter, and its log may have lost entries.
+
+    It would elect itself, so no other leader would ever confirm or dismiss the loss.
+    """
+    is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
+    if not is_alone:
+        return
+    doubt = side_files.why_doubted(files, place)
+    if doubt:
+        # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
+        raise CannotOpen(
+            f"{place.doubted}: {doubt}. It knows no other voter. If its cluster has others, "
+            f"replace it. Otherwise copy {place.path}, then start once with --force-new-cluster"
+        )
+
+
+def check_learner_count(cluster: Membership, max_learners: int) -> None:
+    """Raise CannotOpen if the cluster has more learners than `--max-learners` allows."""
+    try:
+        check_learners(cluster.list(), max_learners)
+    except EtcdError:
+        count = len(cluster.learners())
+        raise CannotOpen(
+            f"membership: too many learner members in cluster: it has {count}, so start with "
+            f"--max-learners={count}"
+        ) from None
+
+
+def _may_be_member_at(marker: Marker, id: int) -> bool:
+    """Whether `id` may have been a member at the marker. Those of etcd 3.4 have no configuration."""
+    try:
+        state = decode_conf_state(marker.conf_state)
+    except InvalidMessage:
+        return True
+    if not marker.index:
+        return False
+    return not state.voters or id in state.voters or id in state.learners
+
+
+def _changes_member(entry: Entry, id: int) -> bool:
+    """Return whether the entry is a configuration change that concerns the member `id`."""
+    try:
+        change = conf_change_of(entry).as_v2()
+    except InvalidMessage:
+        return False
+    return any(single.node_id == id for single in change.changes)
