@@ -1,9 +1,11 @@
 """Programs that use the names of earlier releases keep working, and get a warning."""
 
 import importlib
+import inspect
 import pickle
 import subprocess
 import sys
+import warnings
 from pathlib import Path
 from pkgutil import resolve_name
 from types import ModuleType
@@ -51,6 +53,22 @@ def test_a_method_that_is_overridden_under_its_former_name_is_still_called() -> 
     assert calls == ["before", "after"]
 
 
+def test_a_mixin_may_override_a_method_under_its_former_name() -> None:
+    calls = []
+
+    class Observing:
+        def come_back(self, timeout_seconds: float) -> None:
+            super().come_back(timeout_seconds)
+            calls.append(timeout_seconds)
+
+    class Observed(Observing, Outlet):
+        pass
+
+    with pytest.warns(DeprecationWarning, match="stop_thread"):
+        Observed(DescriptorSink(2), bytes).stop_thread(1.0)
+    assert calls == [1.0]
+
+
 def test_a_setting_changed_through_a_former_name_takes_effect(monkeypatch: pytest.MonkeyPatch) -> None:
     sys.modules.pop("pyetcd.cluster.dns", None)
     with pytest.warns(DeprecationWarning, match="pyetcd.net.dns"):
@@ -91,10 +109,16 @@ def test_a_method_that_has_moved_into_a_part_of_the_member_still_works(tmp_path:
 
 
 @pytest.mark.parametrize("module", NAMES)
-def test_each_former_name_is_found_and_warns(module: str) -> None:
+def test_each_former_name_is_found_and_warns_unless_a_class_is_inspected(module: str) -> None:
     for former in NAMES[module]:
-        with pytest.warns(DeprecationWarning, match=f"{former} is now"):
-            resolve_name(f"{module}:{former}")
+        class_name, _, name = former.rpartition(".")
+        if class_name:
+            with warnings.catch_warnings(action="error"):
+                assert name in dict(inspect.getmembers(resolve_name(f"{module}:{class_name}")))
+                resolve_name(f"{module}:{former}")
+        else:
+            with pytest.warns(DeprecationWarning, match=f"{former} is now"):
+                resolve_name(f"{module}:{former}")
 
 
 def test_the_warning_names_the_line_that_uses_a_former_attribute() -> None:

@@ -28,7 +28,7 @@ def lost_names(record: Path) -> set[str]:
 def test_a_releases_names_take_the_same_calls(record: Path) -> None:
     excused = GONE if record.stem in EXCUSED else []
     lost = sorted(lost_names(record).difference(excused))
-    assert not lost, "\n".join(["keep these working, as docs/interface.md describes:", *lost])
+    assert not lost, "\n".join(["keep these working, as CONTRIBUTING.md describes:", *lost])
 
 
 def test_all_flags_routes_metrics_and_chart_values_remain() -> None:

@@ -1,6 +1,8 @@
 """The calls of former releases still do what they did."""
 
 import hmac
+import json
+import pickle
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -228,6 +230,15 @@ def test_a_record_with_new_fields_unpacks_to_the_released_ones() -> None:
     assert identity == (1, 3, UNKNOWN, ())
     assert identity != identity._replace(log="other")
     assert (*ClusterInfo(9, (), is_empty=True),) == (9, (), UNKNOWN, "")
+
+
+def test_a_record_with_new_fields_is_still_a_tuple() -> None:
+    identity = Identity(1, forced_out=(7,), log="log")
+    assert json.dumps(identity) == json.dumps((1, 0, UNKNOWN, (7,)))
+    assert sorted([Identity(2), identity]) == [identity, Identity(2)]
+    assert pickle.loads(pickle.dumps(identity)) == identity
+    with pytest.raises(TypeError, match="members"):
+        ClusterInfo(9)
 
 
 def test_the_overview_says_why_the_cluster_does_not_serve(tmp_path: Path) -> None:

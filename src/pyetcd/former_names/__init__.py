@@ -5,7 +5,8 @@
 * `retired/` has the code that only programs of former releases still call.
 * `tuples.py` lets a released named tuple gain fields.
 
-Using a former name emits a DeprecationWarning with the present one.
+Using a former name emits a DeprecationWarning with the present one. Looking it up on a class does not,
+because `inspect` and `mock` do that with every attribute.
 
 An import ends by making the module an attribute of its package. `_Package` gives the module its former names
 at that moment. An import hook could not, because compiled modules import each other without asking one.
@@ -95,12 +96,18 @@ def _follow_overrides(base: Any) -> None:
 
     def init_subclass(subclass: type, /, **options: object) -> None:
         super(base, subclass).__init_subclass__(**options)
-        own = vars(subclass)
         for name, method in vars(base).items():
-            if isinstance(method, _RenamedMethod) and name in own and method.present not in own:
-                setattr(subclass, method.present, own[name])
+            if isinstance(method, _RenamedMethod):
+                nearest = vars(_nearest_with(subclass, name, method.present))
+                if method.present not in nearest:
+                    setattr(subclass, method.present, nearest[name])
 
     base.__init_subclass__ = classmethod(init_subclass)
+
+
+def _nearest_with(owner: type, *names: str) -> type:
+    """Return the first class in the method resolution order that defines one of `names`."""
+    return next(each for each in owner.__mro__ if vars(each).keys() & names)
 
 
 class _FormerGlobals:
@@ -136,7 +143,8 @@ class _FormerAttribute:
             found = _resolve(self.present, instance)
         else:
             found = getattr(owner, self.present, self)
-        _warn(self.former, self.present)
+        if instance is not None:
+            _warn(self.former, self.present)
         return found
 
 
@@ -167,9 +175,9 @@ class _RenamedMethod(_RenamedAttribute):
         self._name = name
 
     def __get__(self, instance: object, owner: type) -> object:
-        nearest = next(each for each in owner.__mro__ if self._name in vars(each))
-        _warn(self.former, self.present)
-        if nearest is not self._base:
+        if instance is not None:
+            _warn(self.former, self.present)
+        if _nearest_with(owner, self._name) is not self._base:
             return vars(self._base)[self.present].__get__(instance, owner)
         return getattr(owner if instance is None else instance, self.present)
 

@@ -2,39 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any, ClassVar, Self
 
 
-class FormerTuple:
+class FormerTuple(tuple[Any, ...]):
     """A base for a frozen dataclass with `eq=False`. Like `os.stat_result`, it unpacks only `_fields`."""
 
     _fields: ClassVar[tuple[str, ...]]
 
     def __new__(cls, *values: object, **named: object) -> Self:
         """Set the fields already here, because the pickle of a named tuple calls no `__init__`."""
-        record = super().__new__(cls)
-        if values:
-            cls.__init__(record, *values, **named)
+        fields = {name: getattr(cls, name, None) for name in cls._fields}  # the defaults
+        fields.update(zip(cls._fields, values, strict=False))
+        fields.update(named)
+        record = super().__new__(cls, [fields[name] for name in cls._fields])
+        cls.__init__(record, *values, **named)
         return record
+
+    def __getnewargs__(self) -> tuple[Any, ...]:
+        return tuple(self)
 
     @classmethod
     def _make(cls, values: Iterable[object]) -> Self:
         return cls(*values)
 
-    def __iter__(self) -> Iterator[Any]:
-        return (getattr(self, name) for name in self._fields)
-
-    def __len__(self) -> int:
-        return len(self._fields)
-
-    def __getitem__(self, index: int | slice) -> Any:
-        return tuple(self)[index]
-
     def __eq__(self, other: object) -> bool:
         if type(other) is type(self):
             return vars(self) == vars(other)
         return tuple(self) == other
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
 
     def __hash__(self) -> int:
         return hash(tuple(self))
