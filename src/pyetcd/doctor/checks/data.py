@@ -44,7 +44,7 @@ def alarms(observed: Observed) -> Iterator[Finding]:
         yield Finding("alarms", "critical", summary, evidence, cure)
     evidence = _alarm_evidence(observed, "CORRUPT")
     if evidence:
-        summary = "The alarm CORRUPT stops all service."
+        summary = "The alarm CORRUPT stops all writes."
         steps = list(replacing(observed, _corrupt_members(observed))) or ["# etcdctl member replace NAME"]
         cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *steps)
         yield Finding("alarms", "critical", summary, evidence, cure)
