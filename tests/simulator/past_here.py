@@ -155,7 +155,8 @@ async def single_member_on_a_slow_disk(stage: Stage) -> None:
     """A sole member becomes leader even if syncing its vote takes longer than a tick."""
     [machine] = stage.machines
     machine.kill()
-    machine.disk.sync_seconds = lambda: 0.15
+    # Slow syncs of the start itself would hold back the ticks until the vote is on disk.
+    machine.disk.sync_seconds = lambda: 0.001 if machine.member is None else 0.15
     stage.start_again(machine)
     await stage.serves()
 
