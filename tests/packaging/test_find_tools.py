@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -31,13 +32,21 @@ def home(tmp_path: Path) -> Path:
     add_program(tmp_path / "bin/id", "echo 1000")
     add_program(tmp_path / "bin/cc", "")
     add_program(tmp_path / "bin/cargo", "echo cargo 1.85.0")
+    add_program(tmp_path / "bin/rustc", "echo rustc 1.85.0")
     add_program(tmp_path / "bin/python3", GOOD_PYTHON)
     add_program(tmp_path / "bin/apt-get", 'echo "$@" >>apt.log')
     return tmp_path
 
 
 @pytest.mark.parametrize(
-    "good", ["bin/python3", "bin/python3.13", "later/python3", ".pyenv/versions/3.12.1/bin/python3"]
+    "good",
+    [
+        "bin/python3",
+        "bin/python3.13",
+        "later/python3",
+        ".pyenv/versions/3.12.1/bin/python3",
+        ".local/share/uv/python/cpython-3.13/bin/python3",
+    ],
 )
 def test_it_passes_over_inactive_and_old_pythons(home: Path, good: str) -> None:
     add_program(home / "bin/python3.11", INACTIVE_STUB)
@@ -45,6 +54,31 @@ def test_it_passes_over_inactive_and_old_pythons(home: Path, good: str) -> None:
     add_program(home / good, GOOD_PYTHON)
     done = find_tools(home)
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{home / good}\n", "")
+
+
+def test_it_asks_pyenv_where_its_pythons_are(home: Path) -> None:
+    add_program(home / "bin/python3", OLD_PYTHON)
+    add_program(home / "bin/pyenv", f"echo {home}/opt")
+    add_program(home / "opt/versions/3.12.1/bin/python3", GOOD_PYTHON)
+    assert find_tools(home).stdout == f"{home}/opt/versions/3.12.1/bin/python3\n"
+
+
+def test_an_old_rustc_that_hides_rustups_is_named(home: Path) -> None:
+    add_program(home / "bin/rustc", "echo rustc 1.75.0")
+    add_program(home / ".cargo/bin/rustc", "echo rustc 1.90.0")
+    done = find_tools(home)
+    assert done.returncode == 1
+    assert "rustc 1.75.0" in done.stderr
+    assert f"export PATH={home}/.cargo/bin:$PATH" in done.stderr
+
+
+def test_a_venv_without_pip_is_refused_with_the_remedy(tmp_path: Path) -> None:
+    (tmp_path / "scripts").mkdir()
+    setup = shutil.copy(SCRIPT.with_name("setup"), tmp_path / "scripts")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / ".venv"], check=True)
+    done = subprocess.run([setup, "--quick"], capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "make clean" in done.stderr
 
 
 def test_a_chosen_python_is_used_or_refused_but_never_replaced(home: Path) -> None:
