@@ -18,8 +18,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: scripts/ci test  # first, so that it has only the packages that it installs itself
-      - run: scripts/ci lint native
+      - run: scripts/ci quick native
 
   full:
     runs-on: ubuntu-24.04
