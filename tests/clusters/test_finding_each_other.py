@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterator, Sequence
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,7 +20,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.support.missing import need_program
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
 TOKEN = "a-token"
@@ -146,20 +144,9 @@ def test_a_registry_may_demand_a_password(
         assert member.output.has("authentication failed, invalid user ID or password")
 
 
-def made_certificates(directory: Path) -> dict[str, str]:
-    """An authority, and one certificate of it for both sides, by openssl."""
-    need_program("openssl", "openssl")
-    run = partial(subprocess.run, cwd=directory, check=True, capture_output=True)
-    new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1"]
-    run([*new, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt"])
-    names = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
-    signed = ["-CA", "ca.crt", "-CAkey", "ca.key", "-keyout", "own.key", "-out", "own.crt"]
-    run([*new, "-subj", "/CN=own", *names, *signed])
-    return {name: str(directory / name) for name in ("ca.crt", "own.crt", "own.key")}
-
-
 def test_a_registry_may_demand_certificates(tmp_path: Path, members: list[Member]) -> None:
-    made = made_certificates(tmp_path)
+    authority = Authority(tmp_path / "certificates")
+    cert, key = authority.issue("own", ["127.0.0.1"])
     keeper = Member("keeper", GO, tmp_path, {})
     members.append(keeper)
     keeper.begin(f"keeper={keeper.peer_url}", "new")
@@ -170,17 +157,17 @@ def test_a_registry_may_demand_certificates(tmp_path: Path, members: list[Member
     keeper.flags = {
         "listen-client-urls": secure,
         "advertise-client-urls": secure,
-        "cert-file": made["own.crt"],
-        "key-file": made["own.key"],
-        "trusted-ca-file": made["ca.crt"],
+        "cert-file": str(cert),
+        "key-file": str(key),
+        "trusted-ca-file": str(authority.ca),
         "client-cert-auth": "true",
     }
     keeper.begin(f"keeper={keeper.peer_url}", "new")
     keeper.wait_ready()
     files = {
-        "discovery-cacert": made["ca.crt"],
-        "discovery-cert": made["own.crt"],
-        "discovery-key": made["own.key"],
+        "discovery-cacert": str(authority.ca),
+        "discovery-cert": str(cert),
+        "discovery-key": str(key),
     }
     begin(tmp_path, members, [OURS], secure, **files)
     members[-1].wait_ready()
