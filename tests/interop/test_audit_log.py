@@ -164,7 +164,7 @@ def test_a_transaction_is_audited_with_all_its_operations_at_any_depth(server: A
     assert len(line["operations"]) == 64  # type: ignore[arg-type]
 
 
-def test_a_long_key_is_cut_and_its_length_told(server: Audited) -> None:
+def test_a_long_key_is_cut_and_its_length_logged(server: Audited) -> None:
     server.ask("KV/Put", PutRequest(key=b"own" + b"x" * 5000), "low")
     line = server.of("KV/Put", key_bytes=5003)
     assert line["key"] == "own" + "x" * 1021

@@ -137,7 +137,7 @@ def test_a_user_has_one_limit_over_all_connections_and_others_theirs(by_user: Et
         assert refused(ranges(one, A_SECOND, modest), "user") == 0
 
 
-def test_a_wrong_token_is_told_what_is_wrong_with_it_however_often(by_user: Etcd) -> None:
+def test_a_wrong_token_gets_its_own_error_however_often_it_is_sent(by_user: Etcd) -> None:
     with another(by_user) as channel:
         ends = ranges(channel, 3 * A_SECOND, (("token", "wrong.1"),))
     assert set(ends) == {("UNAUTHENTICATED", "etcdserver: invalid auth token")}

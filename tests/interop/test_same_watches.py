@@ -62,7 +62,7 @@ def all_keys(**options: object) -> WatchCreateRequest:
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEQUENCES))
-def test_random_watchers_are_told_the_same(twins: Twins, seed: int) -> None:
+def test_random_watchers_get_the_same_responses(twins: Twins, seed: int) -> None:
     chance = random.Random(seed)
     requests = Requests(chance, twins.history)
     watches = Watches(chance, twins.history, requests)
@@ -235,7 +235,9 @@ def test_progress_is_reported_when_asked_for(twins: Twins, stream: TwinStreams) 
     finish(twins, [stream])
 
 
-def test_progress_of_a_watcher_of_the_future_is_not_told(twins: Twins, stream: TwinStreams) -> None:
+def test_a_watcher_of_a_future_revision_gets_no_progress_notification(
+    twins: Twins, stream: TwinStreams
+) -> None:
     stream.create(all_keys(start_revision=twins.history.current + 10))
     stream.send(WatchRequest(progress_request=WatchProgressRequest()))
     finish(twins, [stream])

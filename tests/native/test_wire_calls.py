@@ -361,7 +361,7 @@ def test_events_beyond_the_bound_stay_in_the_sockets():
         assert len(harness.wait("UNARY", count)) == count
 
 
-def test_a_slow_reader_fills_its_stream_and_is_told_writable_later(harness):
+def test_a_slow_reader_fills_its_stream_and_it_is_reported_writable_later(harness):
     raw = Raw(harness.port)
     raw.request(1, "/test.Echo/Drip", payload=None)
     call = harness.wait("OPEN")[0].call

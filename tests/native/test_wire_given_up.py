@@ -48,7 +48,7 @@ def settle(raw: Raw) -> None:
     assert raw.until(PING).flags == ACK
 
 
-def test_a_call_given_up_while_the_loop_was_busy_is_never_told(harness: Harness, raw: Raw) -> None:
+def test_a_call_given_up_while_the_loop_was_busy_is_never_delivered(harness: Harness, raw: Raw) -> None:
     harness.stop_draining()
     raw.request(1, "/test.Echo/Hold")
     raw.request(3, "/test.Echo/Drip", payload=b"more")
@@ -59,7 +59,9 @@ def test_a_call_given_up_while_the_loop_was_busy_is_never_told(harness: Harness,
     assert [event.kind for event in harness.seen] == ["UNARY"]
 
 
-def test_a_call_whose_time_was_over_while_the_loop_was_busy_is_never_told(harness: Harness, raw: Raw) -> None:
+def test_a_call_whose_time_was_over_while_the_loop_was_busy_is_never_delivered(
+    harness: Harness, raw: Raw
+) -> None:
     harness.stop_draining()
     raw.request(1, "/test.Echo/Hold", grpc_timeout="100m")
     assert raw.status(1) == ("4", "context deadline exceeded")

@@ -115,7 +115,7 @@ def test_promotion_errors_survive_forwarding(error: type[EtcdError]) -> None:
         run(straight(member).promote(URL, 5, 1))
 
 
-def test_other_reasons_against_a_promotion_are_not_told() -> None:
+def test_other_reasons_against_a_promotion_are_not_passed_on() -> None:
     member = FakeMember()
     member.error = errors.MEMBER_NOT_ENOUGH_STARTED()
     with pytest.raises(errors.TIMEOUT):

@@ -201,7 +201,7 @@ def test_a_peer_that_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net)
         (RuntimeError("a bug"), 500, b"error processing raft message\n"),
     ],
 )
-def test_what_the_member_refuses_is_told(net: Net, error: Exception, status: int, text: bytes) -> None:
+def test_the_members_refusal_reaches_the_peer(net: Net, error: Exception, status: int, text: bytes) -> None:
     async def work() -> None:
         one = Member(1)
         one.raft.raises = error

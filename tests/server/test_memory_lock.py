@@ -31,7 +31,7 @@ def test_a_limit_refuses_the_start_and_locks_nothing() -> None:
     assert asked == [1 | 2 | 4]
 
 
-def test_what_the_system_refuses_is_told() -> None:
+def test_a_refusal_by_the_system_is_reported() -> None:
     with pytest.raises(OSError, match="--memory-mlock: cannot allocate memory"):
         lock_memory(lambda flags: errno.ENOMEM, lambda: resource.RLIM_INFINITY)
 

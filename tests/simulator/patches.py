@@ -157,9 +157,9 @@ def _failed(host: HealingHost, error: BaseException, real: Any = HealingHost.fai
     real(host, error)
 
 
-def _member(*arguments: Any) -> Member:
+def _member(**arguments: Any) -> Member:
     """Create a member and expose it to the checks."""
-    member = Member(*arguments)
+    member = Member(**arguments)
     around, waits_for_room = current(), member.jobs.waits_for_room
 
     def noting(meta: Meta, resume: Callable[[], None]) -> bool:

@@ -215,14 +215,14 @@ class ClientServer:
             if interceptor is not None:
                 admission = interceptor.admission(admission)
         return Dispatcher(
-            self._server,
-            outbox,
-            METHODS,
-            permissions.unary(unary),
-            permissions.coroutines(coroutines),
-            streams,
-            lambda call, request, meta: self._http.handle(call, request, meta),
-            admission,
+            server=self._server,
+            outbox=outbox,
+            methods=METHODS,
+            unary=permissions.unary(unary),
+            coroutines=permissions.coroutines(coroutines),
+            streams=streams,
+            http=lambda call, request, meta: self._http.handle(call, request, meta),
+            admission=admission,
             on_ended=self._calls_ended,
             deferring=lambda: member.token_waits.defer if member.auth.enabled else None,
         )

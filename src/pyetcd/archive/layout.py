@@ -225,7 +225,11 @@ def _parse_batches(body: bytes) -> list[AppliedEntries]:
         lengths = body[lengths_start:data_start]
         data = body[data_start:offset]
         doubt_ms = 0 if earliest_ms is None else unix_ms - earliest_ms
-        batches.append(AppliedEntries(entry, revision, unix_ms, lengths, data, doubt_ms))
+        batches.append(
+            AppliedEntries(
+                entry=entry, revision=revision, unix_ms=unix_ms, lengths=lengths, data=data, doubt_ms=doubt_ms
+            )
+        )
         earliest_ms = None
     return batches
 

@@ -60,7 +60,16 @@ def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
         } if 0 <= lost_id < 1 << 64 and 0 <= given_up < 1 << 64:
             with suppress(UrlError):
                 texts = tuple(url.text for url in parse_urls([str(url) for url in urls]))
-                return Claimant(name, texts, lost_id, cluster_id, token, has_data, given_up, was_voter)
+                return Claimant(
+                    name=name,
+                    peer_urls=texts,
+                    lost_id=lost_id,
+                    cluster_id=cluster_id,
+                    token=token,
+                    has_data=has_data,
+                    given_up=given_up,
+                    was_voter=was_voter,
+                )
     return None
 
 

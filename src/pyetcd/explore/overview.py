@@ -81,14 +81,16 @@ def overview_of(observed: Observed) -> Overview:
     puts = [each.puts_per_second for each in members if each.puts_per_second is not None]
     reads = [each.reads_per_second for each in members if each.reads_per_second is not None]
     return Overview(
-        newest.cluster_id,
-        max(0, *(status.leader for status in statuses if status.raft_term == newest.raft_term)),
-        newest.raft_term,
-        max(status.revision for status in statuses),
-        max(puts, default=None),  # every member applies every put
-        sum(reads) if reads else None,
-        sorted({" ".join(text.split()) for status in statuses for text in status.errors if "alarm:" in text}),
-        members,
+        cluster_id=newest.cluster_id,
+        leader=max(0, *(status.leader for status in statuses if status.raft_term == newest.raft_term)),
+        term=newest.raft_term,
+        revision=max(status.revision for status in statuses),
+        puts_per_second=max(puts, default=None),  # every member applies every put
+        reads_per_second=sum(reads) if reads else None,
+        alarms=sorted(
+            {" ".join(text.split()) for status in statuses for text in status.errors if "alarm:" in text}
+        ),
+        members=members,
     )
 
 

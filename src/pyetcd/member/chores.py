@@ -112,14 +112,14 @@ def by_size(
 ) -> Size:
     store = state.store
     return Size(
-        lambda: store.revision,
-        compact,
-        is_responsible,
-        limit_bytes,
-        lambda: store.compact_revision,
-        used_bytes,
-        lambda: state.alarms.no_space,
-        urgent_bytes,
+        revision=lambda: store.revision,
+        compact=compact,
+        is_leader=is_responsible,
+        limit_bytes=limit_bytes,
+        compact_revision=lambda: store.compact_revision,
+        used_bytes=used_bytes,
+        is_alarmed=lambda: state.alarms.no_space,
+        urgent_bytes=urgent_bytes,
     )
 
 

@@ -96,7 +96,7 @@ class Jobs:
         self._alone_at = self._first_alone_at = 0.0  # when any sender last went alone, and the first in order
         self._current: _Running | None = None
         self._scheduled = False
-        self._look: asyncio.TimerHandle | None = None
+        self._poll_timer: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
         return len(self._all)
@@ -198,11 +198,11 @@ class Jobs:
             self._next += first
             if self._next or self._turns:
                 self._schedule()
-            elif self._parked and self._look is None:
-                self._look = self._loop.call_later(LOOK_SECONDS, self._look_again)
+            elif self._parked and self._poll_timer is None:
+                self._poll_timer = self._loop.call_later(LOOK_SECONDS, self._poll_parked)
 
-    def _look_again(self) -> None:
-        self._look = None
+    def _poll_parked(self) -> None:
+        self._poll_timer = None
         self._schedule()
 
     def _slice(self, running: _Running) -> None:
@@ -343,9 +343,9 @@ class Jobs:
         """Drop all jobs without calling their callbacks."""
         for running in list(self._all):
             self._cancel(running)
-        if self._look is not None:
-            self._look.cancel()
-            self._look = None
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+            self._poll_timer = None
 
 
 def _nothing() -> Job[None]:

@@ -197,15 +197,15 @@ class Transport:
     def _link(self, id: int, urls: Sequence[Url]) -> Link:
         counters = self.counters.setdefault(id, Counters())
         return Link(
-            self.identity,
-            id,
-            UrlPicker(urls),
-            PeerStatus(id, counters, self._loop),
-            counters,
-            self._wire,
-            self._raft,
-            self._loop,
-            self._timeouts,
+            identity=self.identity,
+            id=id,
+            picker=UrlPicker(urls),
+            status=PeerStatus(id, counters, self._loop),
+            counters=counters,
+            wire=self._wire,
+            raft=self._raft,
+            loop=self._loop,
+            timeouts=self._timeouts,
         )
 
     def _forget_when_done(self, tasks: Sequence[asyncio.Task[None]]) -> None:

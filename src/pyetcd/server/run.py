@@ -141,18 +141,18 @@ async def _start_and_serve(
             if audit is not None:
                 undo.push_async_callback(audit.close)
             outside = _Outside(
-                host,
-                undo,
-                files,
-                executor,
-                hashing,
-                certificates,
-                entrances,
-                allowed,
-                local,
-                tracing,
-                audit,
-                pilot,
+                host=host,
+                undo=undo,
+                files=files,
+                executor=executor,
+                hashing=hashing,
+                certificates=certificates,
+                entrances=entrances,
+                allowed=allowed,
+                local=local,
+                tracing=tracing,
+                audit=audit,
+                pilot=pilot,
             )
             return await _serve(config, initial, outside, pool, ending)
         except Interrupted:
@@ -308,7 +308,17 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     try:
         unix_ms = int(time.time() * 1000)
         admit = pilot.admit if pilot is not None and (config.autopilot or config.prefix_quota) else None
-        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens, admit)
+        member = Member(
+            config=config,
+            opened=opened,
+            loop=loop,
+            unix_ms=unix_ms,
+            wire=peer_wire,
+            on_failure=ending.failed,
+            on_removed=removed,
+            tokens=tokens,
+            admit=admit,
+        )
         service = PeerService(member)
         endpoints = PeerHandlers(service, service.about, member.self_check.check_soon)
         guard = partial(_peer_refusal, member)
@@ -325,18 +335,18 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         process = ProcessMetrics(registry, files, loop.time, time.time)
         lag = LoopLag(loop, metrics.histogram("pyetcd_loop_lag_seconds"), metrics.gather)
         server = ClientServer(
-            member,
-            wake,
-            registry,
-            metrics,
-            loop,
-            chance,
-            time.time,
-            outside.hashing,
-            outside.tracing,
-            outside.allowed.clients,
-            outside.audit,
-            Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
+            member=member,
+            wake=wake,
+            registry=registry,
+            metrics=metrics,
+            loop=loop,
+            chance=chance,
+            unix=time.time,
+            hashing=outside.hashing,
+            tracing=outside.tracing,
+            connections=outside.allowed.clients,
+            audit_lines=outside.audit,
+            authorities=Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
         )
         if pilot is not None:
             pilot.export(registry)
@@ -358,7 +368,16 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         await opened.discard()
         raise
     opened.backend.resume_commits()
-    return _Parts(member, server, peer_port, peer_wire, appender, lag, process, expiry)
+    return _Parts(
+        member=member,
+        server=server,
+        peer_port=peer_port,
+        peer_wire=peer_wire,
+        appender=appender,
+        lag=lag,
+        process=process,
+        expiry=expiry,
+    )
 
 
 async def _serve(

@@ -55,7 +55,7 @@ class Paging:
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
-        self._look()
+        self._check_residency()
 
     def stop(self) -> None:
         self._backend.paging = None
@@ -108,7 +108,7 @@ class Paging:
             reading.result()
         return True
 
-    def _look(self) -> None:
+    def _check_residency(self) -> None:
         """Check whether the next part of the map is in memory."""
         database = self._backend.database
         pages, count = database.pages, database.state.meta.high_water
@@ -124,7 +124,9 @@ class Paging:
             self._next, self._some_missing = 0, False
             self._read = {page: reading for page, reading in self._read.items() if not reading.done()}
         parts = -(-count // LOOK_PAGES)
-        self._timer = self._loop.call_later(max(ROUND_SECONDS / parts, LOOK_SECONDS_MIN), self._look)
+        self._timer = self._loop.call_later(
+            max(ROUND_SECONDS / parts, LOOK_SECONDS_MIN), self._check_residency
+        )
 
 
 def _fetch(view: Map, size: int, pages: list[int]) -> None:

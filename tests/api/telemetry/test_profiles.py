@@ -87,7 +87,7 @@ def test_the_heap_shows_what_was_allocated_meanwhile_and_by_whom(member: Etcd) -
     assert get(member, "/heap?seconds=1")[0] == 200, "traced anew"
 
 
-def test_the_stacks_of_tasks_and_threads_are_told(member: Etcd) -> None:
+def test_the_stacks_of_tasks_and_threads_are_served(member: Etcd) -> None:
     status, text = get(member, "/goroutine?debug=2")
     assert status == 200
     assert text.startswith("tasks: ")
@@ -96,7 +96,7 @@ def test_the_stacks_of_tasks_and_threads_are_told(member: Etcd) -> None:
     assert "plain_http/pprof.py" in text, "the very one that tells"
 
 
-def test_the_command_line_and_the_index_are_told(member: Etcd) -> None:
+def test_the_command_line_and_the_index_are_served(member: Etcd) -> None:
     words = get(member, "/cmdline")[1].split("\0")
     assert words[-len(member.flags) :] == [f"--{name}={value}" for name, value in member.flags.items()]
     status, text = get(member, "/")

@@ -103,7 +103,7 @@ def test_a_mistake_is_reported_around_the_usage(utl: Utl, arguments: list[str], 
         ),
     ],
 )
-def test_what_cannot_be_done_is_told_once(utl: Utl, arguments: list[str], code: int, error: str) -> None:
+def test_an_error_is_printed_once(utl: Utl, arguments: list[str], code: int, error: str) -> None:
     ran = utl(*arguments)
     assert (ran.code, ran.out, ran.err) == (code, "", f"Error: {error}\n")
 

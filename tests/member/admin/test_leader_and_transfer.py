@@ -344,7 +344,7 @@ def test_a_go_leader_is_asked_for_one_batch_in_its_term() -> None:
 
 @pytest.mark.parametrize(("failure", "told"), [(WeLead(), "again"), (RuntimeError(), RuntimeError)])
 @pytest.mark.usefixtures("busy")
-def test_all_in_a_failed_batch_are_told_once(failure: Exception, told: object) -> None:
+def test_all_in_a_failed_batch_are_answered_once(failure: Exception, told: object) -> None:
     async def scenario() -> None:
         follower = Forwarding()
         follower.failure = failure

@@ -252,7 +252,7 @@ def test_a_restart_applies_the_same_log_again(tmp_path: Path) -> None:
     again.close()
 
 
-def test_a_snapshot_marker_is_told_of_when_it_is_durable_and_after_a_failure_never(tmp_path: Path) -> None:
+def test_a_snapshot_marker_is_reported_when_it_is_durable_and_after_a_failure_never(tmp_path: Path) -> None:
     member = Member(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)

@@ -64,7 +64,7 @@ def test_a_slow_entry_is_logged_with_its_request(capfd: pytest.CaptureFixture[st
     assert times.slow == 1
 
 
-def test_an_entry_whose_header_is_too_long_to_read_is_told_without_its_id(
+def test_an_entry_whose_header_is_too_long_to_read_is_logged_without_its_id(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
     """From 128 bytes on, the length of the header takes two bytes."""

@@ -233,7 +233,7 @@ class StreamOfMany(ResponseHalf):
             payload = self._heard.popleft()
             self._text += payload
             if b"}" in payload:  # else no message ends here
-                yield from self._look()
+                yield from self._dispatch_complete()
             self._consumed(len(payload), len(self._text))
             if len(self._text) > 2 * self._parts.message_bytes_max:
                 raise too_large(len(self._text), self._parts.message_bytes_max)
@@ -244,7 +244,7 @@ class StreamOfMany(ResponseHalf):
             self._tell(HALF_CLOSE)
             self._has_ended = False
 
-    def _look(self) -> Generator[None, None, None]:
+    def _dispatch_complete(self) -> Generator[None, None, None]:
         """Dispatch each complete message and keep the rest."""
         text = self._text
         at = count = 0

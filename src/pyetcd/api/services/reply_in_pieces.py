@@ -64,7 +64,7 @@ class ReplyInPieces:
         self._outbox.reply_in_parts(self._call, size, self)
         self._outbox.server.send_many([(self._call, header)])
         self._resume(queues=True)
-        self._look(0)
+        self._check_reader(0)
 
     def on_writable(self) -> None:
         self._resume(queues=False)
@@ -100,14 +100,19 @@ class ReplyInPieces:
             self.on_cancel()
             self._outbox.finish_parts(self._call, Abridged(self._tail, self._size_bytes))
 
-    def _look(self, looks: int) -> None:
-        """`looks` have found a compaction waiting."""
-        is_delaying, readers = self._left_out.delays_compaction, self._slow_readers
-        self._timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look, looks + is_delaying)
+    def _check_reader(self, delays: int) -> None:
+        """Resume the reply if it may send ahead, or fail it if it has delayed a compaction for too long.
+
+        `delays` counts the earlier checks that have found a compaction waiting.
+        """
+        is_delaying = self._left_out.delays_compaction
+        readers = self._slow_readers
+        delays_now = delays + 1 if is_delaying else delays
+        self._timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._check_reader, delays_now)
         if self._sends_ahead():
             self._resume(queues=False)
         elif is_delaying:
-            may_wait = looks < URGENT_LOOKS or (readers is not None and readers.has_space())
+            may_wait = delays < URGENT_LOOKS or (readers is not None and readers.has_space())
             if not may_wait or (readers is not None and not readers.is_read(self._call)):
                 self._fail(errors.COMPACTED())
 

@@ -48,13 +48,13 @@ class Refusals:
             "Waits and refusals of clients' calls.",
             ("outcome", "reason"),
         ).rows = lambda: [((outcome, reason), count) for outcome, reason, count, _ in self._rows()]
-        self._timer = loop.call_later(SECONDS, self._look)
+        self._timer = loop.call_later(SECONDS, self._tick)
 
     def _rows(self) -> list[tuple[str, str, int, str]]:
         return [(outcome, *row) for outcome, counts in self._counts for row in counts()]
 
-    def _look(self) -> None:
-        self._timer = self._loop.call_later(SECONDS, self._look)
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(SECONDS, self._tick)
         self.tell()
 
     def tell(self) -> None:

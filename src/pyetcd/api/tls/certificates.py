@@ -103,7 +103,7 @@ class Certificates:
     def start(self, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
         """Start watching the files."""
         if self._watched:
-            self._task = loop.create_task(self._look(loop, executor))
+            self._task = loop.create_task(self._poll_files(loop, executor))
 
     async def stop(self) -> None:
         """Stop watching the files."""
@@ -115,7 +115,7 @@ class Certificates:
     def _watch(self, side: TlsConfig, held: list[bytes | None], reload: Callable[[], None]) -> None:
         self._watched.append(_Watched(side, held, reload))
 
-    async def _look(self, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
+    async def _poll_files(self, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
         while True:
             await asyncio.sleep(PERIOD_SECONDS)
             watching = list(self._watched)

@@ -49,9 +49,9 @@ class LoopLag:
 
     def _schedule(self) -> None:
         self._due = self._loop.time() + INTERVAL_SECONDS
-        self._timer = self._loop.call_at(self._due, self._look)
+        self._timer = self._loop.call_at(self._due, self._measure)
 
-    def _look(self) -> None:
+    def _measure(self) -> None:
         late = max(0.0, self._loop.time() - self._due)
         self._histogram.observe(late)
         self.worst_seconds = max(self.worst_seconds, late)

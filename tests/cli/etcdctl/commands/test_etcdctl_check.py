@@ -109,7 +109,7 @@ def test_an_interrupt_ends_the_writing_and_the_verdict_is_given(ctl: Etcdctl) ->
     assert ctl("get", "--prefix", "/p/").out == b""
 
 
-def test_the_memory_of_data_is_told_and_all_is_cleaned_up_on_request(ctl: Etcdctl) -> None:
+def test_the_memory_of_data_is_printed_and_all_is_cleaned_up_on_request(ctl: Etcdctl) -> None:
     ran = small(ctl, "check", "datascale", "--prefix=/d/", "--auto-compact", "--auto-defrag")
     assert (ran.code, ran.err) == (0, b"")
     revision = revision_of(ctl)
@@ -219,7 +219,7 @@ def test_memory_is_read_off_the_metrics(metrics: str) -> None:
         ),
     ],
 )
-def test_memory_that_cannot_be_read_is_told_why(metrics: str, text: str, reason: str) -> None:
+def test_the_cause_is_printed_if_the_memory_cannot_be_read(metrics: str, text: str, reason: str) -> None:
     with pytest.raises(Unknown) as why:
         memory_of(f"{metrics}/{quote(text)}", None)
     assert str(why.value) == reason

@@ -49,6 +49,8 @@ def test_binary_keys_and_values_are_printed_as_text(ctl: Etcdctl) -> None:
         (["--decode=k8s", "-w", "table"], 4, "--decode is only for `--write-out=simple`, json and yaml"),
     ],
 )
-def test_what_cannot_be_decoded_so_is_told(ctl: Etcdctl, arguments: list[str], code: int, error: str) -> None:
+def test_wrong_flags_for_decoding_are_refused(
+    ctl: Etcdctl, arguments: list[str], code: int, error: str
+) -> None:
     ran = ctl("get", "a", *arguments)
     assert (ran.code, ran.err.decode()) == (code, f"Error: {error}\n")

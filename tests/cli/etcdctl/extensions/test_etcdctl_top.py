@@ -128,7 +128,7 @@ def test_a_member_that_is_behind_shows_by_how_much_and_a_restart_makes_no_rate()
     assert row[-2] == "50"
 
 
-def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
+def test_the_reason_why_there_are_no_prefixes_is_shown() -> None:
     assert texts(view_of(CLUSTER, None, "t", note="permission denied"))[-2:] == [
         "HOTTEST PREFIXES",
         "permission denied",

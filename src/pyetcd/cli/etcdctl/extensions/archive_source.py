@@ -52,7 +52,7 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
             place = place or str(report.get("place", ""))
             if not place:
                 raise ArchiveError(
-                    f"no member has told where its archive is{causes}; name the place with --from"
+                    f"no member has reported where its archive is{causes}; give its location with --from"
                 )
             if not timeline and (found := timelines(open_objects(place, key_file))):
                 chosen = _own(found, str(report.get("timeline", "")), settings)
