@@ -4,23 +4,16 @@ from __future__ import annotations
 
 from pyetcd.cluster import side_files
 from pyetcd.cluster.changes import check_learners
-from pyetcd.cluster.datadir import (
-    DataDir,
-)
+from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.member.bootstrap.forcing import is_removed, kept
 from pyetcd.proto.errors import EtcdError
-from pyetcd.raft import (
-    Entry,
-    InvalidMessage,
-)
+from pyetcd.raft import Entry, InvalidMessage
 from pyetcd.raft.codec import conf_change_of, decode_conf_state
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
-from pyetcd.storage.schema import (
-    storage_version,
-)
+from pyetcd.storage.schema import storage_version
 from pyetcd.storage.wal import Marker, Replay
 
 

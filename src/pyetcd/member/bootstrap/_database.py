@@ -6,30 +6,17 @@ from concurrent.futures import Executor
 from dataclasses import dataclass
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import (
-    DataDir,
-    Found,
-    check_database,
-    place_received,
-    received_databases,
-)
+from pyetcd.cluster.datadir import DataDir, Found, check_database, place_received, received_databases
 from pyetcd.cluster.membership import BadMembership, Membership
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap._checks import CannotOpen, check_contents
-from pyetcd.raft import (
-    Entry,
-)
+from pyetcd.raft import Entry
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.defrag import defragment_now
 from pyetcd.storage.files import Files
-from pyetcd.storage.schema import (
-    AUTH,
-    AUTH_REVISION,
-    create_buckets,
-    uint64,
-)
+from pyetcd.storage.schema import AUTH, AUTH_REVISION, create_buckets, uint64
 from pyetcd.storage.wal import read_only
 
 _log = logs.get("member")

@@ -41,14 +41,7 @@ from pyetcd.cluster.bootstrap import (
     new_cluster,
     read_metadata,
 )
-from pyetcd.cluster.datadir import (
-    DataDir,
-    Found,
-    check_database,
-    discard_unused,
-    note,
-    prepare,
-)
+from pyetcd.cluster.datadir import DataDir, Found, check_database, discard_unused, note, prepare
 from pyetcd.cluster.identity import Identity, log_name
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
@@ -66,21 +59,11 @@ from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
-from pyetcd.raft import (
-    Config,
-    Entry,
-    HardState,
-    MemoryStorage,
-    Node,
-    Snapshot,
-    SnapshotMetadata,
-)
+from pyetcd.raft import Config, Entry, HardState, MemoryStorage, Node, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
-from pyetcd.storage.schema import (
-    storage_version,
-)
+from pyetcd.storage.schema import storage_version
 from pyetcd.storage.snap import Snapshots
 from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal
 
