@@ -62,6 +62,18 @@ def test_a_plain_apply_shrinks_only_when_that_is_safe(site: Site) -> None:
     assert site.value("store-0", "greeting") == "hello"
 
 
+def test_shrinking_frees_a_pod_that_waits_for_the_surplus_members(site: Site) -> None:
+    site.apply({"replicas": 5})
+    members = site.settle(5)
+    with witnessed(site):
+        site.crash("store-3")
+        site.crash("store-4")
+        site.kubectl("delete", "pod", "store-2", "--wait=false")
+        site.until_said("store-2", "the quorum needs it")
+        site.kubectl("scale", "statefulset/store", "--replicas=3")
+        assert site.settle(3).items() <= members.items()
+
+
 def test_a_release_founds_one_cluster_and_never_another(site: Site) -> None:
     site.hold("store-3")
     site.apply_plainly({"replicas": 4})

@@ -26,9 +26,9 @@ def view(states: str, replicas: int, updated: str = "") -> Any:
     return rules.View(replicas, pods, members, {name for name in named if named[name] not in "DC"})
 
 
-def views_with_a_quorum() -> Iterator[Any]:
+def views_with_a_quorum(of_states: str) -> Iterator[Any]:
     for size in (3, 4, 5):
-        for states, replicas in product(product("RCL12", repeat=size), (1, 3, 5)):
+        for states, replicas in product(product(of_states, repeat=size), (1, 2, 3, 4, 5)):
             if stands(seen := view("".join(states), replicas), seen.answering):
                 yield seen
 
@@ -39,12 +39,23 @@ def stands(seen: Any, running: set[str], without: object = None) -> bool:
 
 
 def test_all_that_may_happen_at_once_leaves_a_quorum() -> None:
-    for seen in views_with_a_quorum():
+    for seen in views_with_a_quorum("RDCL12"):
         deleted = [name for name, pod in seen.pods.items() if pod.deadline]
         running = seen.answering - {name for name in deleted if not rules.reason_to_stay(seen, name)}
         if seen.replicas >= 3 or sum(not each.is_learner for each in seen.members) >= 3:
             assert stands(seen, running), seen
             assert stands(seen, running, without=rules.next_to_remove(seen)), seen
+
+
+def test_a_shrinking_cluster_never_waits_for_a_pod_that_will_not_return() -> None:
+    for seen in views_with_a_quorum("RD12"):
+        wanted = {str(ordinal) for ordinal in range(seen.replicas)}
+        if len(seen.members) > seen.replicas and wanted <= seen.answering:
+            remaining = {name: pod for name, pod in seen.pods.items() if name in seen.answering}
+            for each in (seen, seen._replace(pods=remaining)):
+                deleted = [name for name, pod in each.pods.items() if pod.deadline]
+                may_stop = any(not rules.reason_to_stay(each, name) for name in deleted)
+                assert may_stop or rules.next_to_remove(each), each
 
 
 @pytest.mark.parametrize(
@@ -67,7 +78,17 @@ def test_a_member_that_can_be_spared_stops(states: str, replicas: int, stopping:
 
 @pytest.mark.parametrize(
     ("states", "replicas", "removed"),
-    [("R1D", 1, 2), ("DRR11", 3, 3), ("D11", 1, None), ("111", 0, None), ("RRRL", 3, 3)],
+    [
+        ("R1D", 1, 2),
+        ("DRR11", 3, 3),
+        ("D11", 1, None),
+        ("111", 0, None),
+        ("RRRL", 3, 3),
+        ("1D1", 1, 1),
+        ("RR1DD", 3, 3),
+        ("RR1CC", 3, None),
+        ("RDD", 1, None),
+    ],
 )
 def test_which_member_is_removed(states: str, replicas: int, removed: int | None) -> None:
     assert getattr(rules.next_to_remove(view(states, replicas)), "id", None) == removed

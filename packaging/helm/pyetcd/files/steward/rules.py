@@ -46,8 +46,11 @@ def reason_to_stay(view: View, name: str) -> str:
     if own.is_surplus(view.replicas):  # even a learner, which might be promoted as it stops
         absent = "" if next_to_remove(view) else f", which waits for {_absent(view, _staying(view))}"
         return f"it must first be removed from the cluster{absent}"
-    is_down = name not in view.answering and not view.pods[name].is_ready
-    if own.is_learner or is_down or max(view.replicas, len(_voters(view.members))) < TOLERANT_SIZE:
+    if (
+        own.is_learner
+        or _is_down(view, name)
+        or max(view.replicas, len(_voters(view.members))) < TOLERANT_SIZE
+    ):
         return ""
     # Pods that are deleted together stop in turn, so each can count on those behind it.
     queue = sorted((pod.deadline, each) for each, pod in view.pods.items() if pod.deadline)
@@ -65,6 +68,9 @@ def next_to_remove(view: View) -> Member | None:
     for member in sorted(surplus, key=lambda each: (each.name in staying, not each.is_learner, each.name)):
         if member.is_learner or has_quorum([each for each in view.members if each != member], staying):
             return member
+        # No pod counts on a member that is down, but a deleted one may wait for it, and it never returns.
+        if _is_down(view, member.name) and has_quorum(view.members, view.answering):
+            return member
     return None
 
 
@@ -79,7 +85,7 @@ def next_to_update(view: View) -> str | None:
 
     The new settings may be its repair, but Kubernetes updates no other pod while one waits to stop.
     """
-    down = {name: pod for name, pod in view.pods.items() if not pod.is_ready and name not in view.answering}
+    down = {name: pod for name, pod in view.pods.items() if _is_down(view, name)}
     voters = {each.name for each in _voters(view.members)}
     down = {name: pod for name, pod in down.items() if name in voters} or down  # the others wait for these
     return min(down) if down and all(pod.is_outdated and not pod.deadline for pod in down.values()) else None
@@ -98,6 +104,12 @@ def has_quorum(members: Sequence[Member], names: Collection[str]) -> bool:
 
 def _voters(members: Sequence[Member]) -> list[Member]:
     return [each for each in members if not each.is_learner]
+
+
+def _is_down(view: View, name: str) -> bool:
+    """Whether the member does not answer, and its pod is gone or not ready."""
+    is_ready = name in view.pods and view.pods[name].is_ready
+    return not is_ready and name not in view.answering
 
 
 def _staying(view: View) -> set[str]:
