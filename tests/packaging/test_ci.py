@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-GATE = ["make lint", "make test", "make test-all", "make simulate ARGS=--seeds 1-24"]
+GATE = ["make test", "make lint", "make test-all", "make simulate ARGS=--seeds 1-24"]
 STAND_IN = '#!/bin/sh\ncall="${0##*/} $*"; echo "$call"; [ "$call" != "$FAILING" ]\n'
 PROGRAMS = ("apt-get", "check-macos", "dpkg", "git", "go", "make", "micromamba", "sudo")
 
