@@ -61,7 +61,7 @@ def test_revert_restores_a_prefix_and_can_be_undone(client: Client, ctl: Etcdctl
     ctl("revert", "", f"--to-revision={done['from_revision']}")
     assert contents(client) == present
     client.compact(done["from_revision"])
-    assert re.search(rb"compacted;.*\nError: no member has told .* --from", ctl(*revert).err)
+    assert re.search(rb"compacted;.*\nError: no member has reported .* --from", ctl(*revert).err)
     assert b"in the future" in ctl("revert", "a/", "--to-revision=999999").err
 
 
