@@ -144,7 +144,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 
 ## Measure
 
-bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go and h2load)
+bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go, h2load and, for its last part, root)
 	$(PY) -m bench $(ARGS)
 	$(if $(ARGS),,$(PY) -m bench.latency)
 	$(if $(ARGS),,$(PY) -m bench.kubernetes)
@@ -155,6 +155,7 @@ bench: setup  ## compare speed and memory with Go etcd, and write bench/results 
 	$(if $(ARGS),,$(PY) -m bench.waits)
 	$(if $(ARGS),,$(PY) -m bench.waits --megabytes 8192 --rounds 1 --out bench/results/waits-8gib.md)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
+	$(if $(ARGS),,$(PY) -m bench.outages)
 
 bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`
 	$(PY) -m bench.tarball $(ARGS)

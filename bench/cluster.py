@@ -34,6 +34,7 @@ class Member(Server):
         self.name = name
         self.port, self.peer_port = ports
         self.initial_cluster = ""
+        self.executable = programs.etcd if kind == GO else programs.pyetcd / "etcd"
         self.launcher: list[str] = []  # precedes the command
         self.flags: list[str] = []
         channel = grpc.insecure_channel(
@@ -52,10 +53,9 @@ class Member(Server):
 
     def _command(self) -> list[str]:
         client = f"http://{self.endpoint}"
-        executable = self._programs.etcd if self.kind == GO else self._programs.pyetcd / "etcd"
         return [
             *self.launcher,
-            str(executable),
+            str(self.executable),
             f"--name={self.name}",
             f"--data-dir={self._directory / 'data'}",
             f"--listen-client-urls={client}",

@@ -14,7 +14,10 @@ from bench.servers import KINDS
 
 def parser_of(name: str, description: str | None) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog=f"bench.{name}", description=description, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog=f"bench.{name}",
+        description=description,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        conflict_handler="resolve",  # a benchmark may redefine a flag
     )
     add_choices(parser, "--servers", KINDS)
     parser.add_argument("--pyetcd", type=Path, metavar="FOLDER", help="with the `etcd` of another build")

@@ -13,6 +13,7 @@ from bench.cluster import Cluster, Member
 from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline, without_stall
 from bench.load import Sample, parse_result
 from bench.machine import Machine, parse_cpu_model
+from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster_figures, median_and_range
 from bench.plot import advantage, draw, rows
 from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
 from bench.programs import Programs
@@ -216,3 +217,40 @@ def test_a_run_in_which_the_disk_stalled_is_repeated(stalls: list[int], kept: in
     attempts = (Outcome(3, "quiet", GO, None, None, 0, 0, count) for count in stalls)
     assert without_stall(attempts.__next__).slow_syncs == kept
     assert list(attempts) == []
+
+
+def test_an_outage_that_never_ends_counts_until_the_end_of_the_load() -> None:
+    puts = [Call("others", "put", key, 0.5, 1.0, "") for key in ("once", "twice", "lost")]
+    failed = Call("others", "put", "failed", 1.0, 6.0, "timed out")
+    record = Record([*puts, failed], events=[-9.0, 1.0], watch_ended=4.0, versions={"once": 1, "twice": 2})
+    assert cluster_figures(record, 8.0) == {
+        "pause of writes, s": 7.0,
+        "lost puts": 1,
+        "puts applied twice": 1,
+        "watch silent, s": 3.0,
+        "watches ended": 1,
+    }
+
+
+def test_a_group_s_calls_count_if_they_end_after_the_fault() -> None:
+    calls = [
+        Call("all", "get", "", -2.0, -1.0, ""),
+        Call("all", "get", "", -0.25, 0.25, ""),
+        Call("all", "renewal", "7", 3.0, 5.0, LEASE_NOT_FOUND),
+        Call("all", "renewal", "7", 6.0, 6.0, LEASE_NOT_FOUND),
+        Call("victim", "renewal", "8", 6.0, 6.0, LEASE_NOT_FOUND),
+    ]
+    assert client_figures(Record(calls, [], 8.0, {}), "all") == {
+        "calls": 3,
+        "failed": 2,
+        "failed late": 1,
+        "failed renewals": 2,
+        "lost leases": 1,
+        "slow": 1,
+        "slowest, s": 0.5,
+    }
+
+
+def test_a_range_is_shown_only_if_the_rounds_differ() -> None:
+    assert median_and_range([0, 0]) == "0"
+    assert median_and_range([3, 1.004, 1.256]) == "1.26 (1–3)"

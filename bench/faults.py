@@ -1,0 +1,130 @@
+"""Causes one fault in a cluster. That needs root, nftables and strace.
+
+Packets are dropped only in a network namespace of this process's own. All members share its loopback
+interface, so each runs in a group of its own, by which the firewall tells who opened a connection.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+
+import grpc
+
+from bench.cluster import Member
+from bench.servers import ServerFailed
+from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
+
+FAULTS = {
+    "none": "nothing fails",
+    "move": "the leadership is transferred",
+    "leader-stop": "the leader is restarted",
+    "leader-kill": "the leader is killed",
+    "leader-freeze": "the leader freezes",
+    "leader-disk": "the leader's disk hangs",
+    "leader-cut": "the leader is cut off",
+    "leader-loss": "the leader loses packets",
+    "follower-stop": "a follower is restarted",
+    "follower-kill": "a follower is killed",
+    "follower-freeze": "a follower freezes",
+    "follower-disk": "a follower's disk hangs",
+    "follower-cut": "a follower is cut off",
+    "follower-link": "a follower's link to the leader is cut",
+    "follower-loss": "a follower loses packets",
+}
+DOWN_SECONDS = 3.0
+LOSS_PERCENT = 20
+CLONE_NEWNET = 0x40000000  # from linux/sched.h
+
+
+def enter_own_network() -> None:
+    """Move this thread, and what it starts from now on, into a new network namespace. Exit if that fails."""
+    if missing := [tool for tool in ("ip", "nft", "setpriv", "strace") if shutil.which(tool) is None]:
+        raise SystemExit(f"Causing faults needs these programs on the PATH: {', '.join(missing)}")
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise SystemExit(f"Causing faults needs root: {os.strerror(ctypes.get_errno())}")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+@contextmanager
+def firewall(members: Sequence[Member]) -> Iterator[None]:
+    """Mark each connection with the member that opened it. Enter this before the members start."""
+    _nft("add table ip faults")
+    try:
+        for hook in ("input", "output"):
+            _nft(f"add chain ip faults {hook} {{ type filter hook {hook} priority 0; }}")
+        for member in members:
+            number = member.peer_port  # also serves as its group and its mark
+            member.launcher = ["setpriv", f"--regid={number}", "--clear-groups"]
+            _nft(f"add rule ip faults output ct state new meta skgid {number} ct mark set {number}")
+        yield
+    finally:
+        _nft("delete table ip faults")
+
+
+def cause(fault: str, victim: Member, others: Sequence[Member], cleanup: ExitStack) -> None:
+    """Cause one of FAULTS. If the victim is a follower, the first of `others` must be the leader."""
+    match fault.rpartition("-")[2]:
+        case "move":
+            move_leader(victim, others[0])
+        case "stop":
+            victim.stop()
+            _start_later(victim)
+        case "kill":
+            victim.kill()
+            _start_later(victim)
+        case "freeze":
+            os.kill(victim.pid, signal.SIGSTOP)
+        case "disk":
+            cleanup.enter_context(_hanging_syncs(victim))
+        case "cut":
+            _drop_packets(victim, others, 100)
+        case "link":
+            _drop_packets(victim, others[:1], 100)
+        case "loss":
+            _drop_packets(victim, others, LOSS_PERCENT)
+
+
+def move_leader(leader: Member, successor: Member) -> None:
+    status = successor.status()
+    if status is None:
+        raise ServerFailed(f"{successor.name} does not respond")
+    request = MoveLeaderRequest(targetID=status.header.member_id)
+    with grpc.insecure_channel(leader.endpoint) as channel:
+        channel.unary_unary("/etcdserverpb.Maintenance/MoveLeader")(request.SerializeToString(), timeout=10)
+
+
+def _start_later(member: Member) -> None:
+    time.sleep(DOWN_SECONDS)
+    member.begin()
+
+
+@contextmanager
+def _hanging_syncs(member: Member) -> Iterator[None]:
+    delay = ["--trace=fsync,fdatasync", "--inject=fsync,fdatasync:delay_enter=3600s"]
+    with subprocess.Popen(["strace", "-fqq", "-o", os.devnull, *delay, f"--attach={member.pid}"]) as tracer:
+        try:
+            yield
+        finally:
+            tracer.kill()
+
+
+def _drop_packets(victim: Member, peers: Sequence[Member], percent: int) -> None:
+    """Drop packets between the victim and `peers`, in both directions. Clients still reach all of them."""
+    rules = [
+        f"add rule ip faults input meta l4proto tcp ct mark {dialer.peer_port} "
+        f"ct original proto-dst {listener.peer_port} numgen random mod 100 <= {percent - 1} drop"
+        for peer in peers
+        for dialer, listener in ((victim, peer), (peer, victim))
+    ]
+    _nft("; ".join(rules))
+
+
+def _nft(commands: str) -> None:
+    subprocess.run(["nft", commands], check=True)
