@@ -134,6 +134,7 @@ PATHS: Final = (
     HttpPath(ARCHIVE_BASE, Port.CLIENT, Need.ROOT),
     HttpPath(AUTOPILOT_ACTIONS, Port.CLIENT, Need.ROOT),  # its sentences name prefixes of keys
     HttpPath("/raft", Port.PEER, Need.PEER),
+    HttpPath("/raft/bound", Port.PEER, Need.PEER),
     HttpPath("/raft/probing", Port.PEER, Need.PEER),
     HttpPath("/raft/snapshot", Port.PEER, Need.PEER),
     HttpPath("/raft/stream/", Port.PEER, Need.PEER),

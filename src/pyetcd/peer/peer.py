@@ -3,6 +3,9 @@
 Messages are routed as in etcd. A MsgApp uses the append stream if the peer has opened one. Otherwise messages
 use the general stream. A MsgSnap, and any message without an open stream, goes out as a POST.
 
+A proposal that is bound to a term never reaches a program that would ignore the term, or crash on it. It uses
+a stream only if that very stream's request has announced support, and is otherwise posted to `BOUND_PATH`.
+
 Incoming messages are processed at once and in order. Their sender must be the stream's peer, except for
 forwarded proposals, read indexes and leader transfers. A MsgSnap without its database is dropped; it would
 crash etcd.
@@ -11,13 +14,14 @@ crash etcd.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.net.urls import Url
 from pyetcd.peer import kinds, pipeline
+from pyetcd.peer._announcement import NOTHING, Announcement
 from pyetcd.peer.context import Link
 from pyetcd.peer.headers import hex_id
 from pyetcd.peer.kinds import StreamKind
@@ -53,20 +57,49 @@ def described(message: Message, sender: int) -> dict[str, object]:
 
 
 class Peer:
-    def __init__(self, link: Link, urls: Sequence[Url], outbox: Outbox) -> None:
+    """`announcement` is this member's. `on_refused` is called when the peer refuses a connection."""
+
+    def __init__(
+        self,
+        link: Link,
+        urls: Sequence[Url],
+        outbox: Outbox,
+        announcement: Announcement = NOTHING,
+        on_refused: Callable[[], None] = lambda: None,
+    ) -> None:
         self.link = link
+        self._on_refused = on_refused
+        self._refusing: set[Url] = set()  # the URLs that have refused since any dial last ended otherwise
+        self._reader = NOTHING  # what the process that reads `_messages` has announced
         _log.info("starting remote peer", {"remote-peer-id": hex_id(link.id)})
         self._pipeline = Pipeline(link)
         self._appends = OutgoingStream(link, kinds.MSGAPP, outbox)
         self._messages = OutgoingStream(link, kinds.MESSAGE, outbox)
         self.snapshots = SnapshotSender(link)
         self._incoming = [
-            IncomingStream(link, kind, self.receive, lambda: self._messages.attached)
+            IncomingStream(
+                link, kind, self.receive, lambda: self._messages.attached, announcement, self._dialled
+            )
             for kind in (kinds.MSGAPP, kinds.MESSAGE)
         ]
         self._prober = Prober(link, tuple(urls))
         self._ending: list[asyncio.Task[None]] = []
         _log.info("started remote peer", {"remote-peer-id": hex_id(link.id)})
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether all streams with the peer have ended, and all its URLs refuse connections."""
+        if self._messages.attached or self._appends.attached:
+            return False
+        is_read = any(stream.is_open for stream in self._incoming)
+        return not is_read and self._refusing.issuperset(self.link.picker.urls)
+
+    def _dialled(self, url: Url, is_refused: bool) -> None:
+        if is_refused:
+            self._refusing.add(url)
+            self._on_refused()
+        else:
+            self._refusing.clear()
 
     def update(self, urls: Sequence[Url]) -> None:
         self.link.picker.update(urls)
@@ -76,14 +109,24 @@ class Peer:
     def send(self, message: Message) -> None:
         if message.type == MessageType.MsgApp and self._appends.attached:
             self._appends.send(message)
-        elif message.type != MessageType.MsgSnap and self._messages.attached:
+        elif message.type != MessageType.MsgSnap and self._has_stream_for(message):
             self._messages.send(message)
         elif not self._pipeline.put(message):
             self._dropped(message)
 
-    def attach(self, call: int, kind: StreamKind) -> None:
+    def _has_stream_for(self, message: Message) -> bool:
+        if message.is_bound_proposal and not self._reader.takes_bound_proposals:
+            return False
+        return self._messages.attached
+
+    def attach(self, call: int, kind: StreamKind, announcement: Announcement = NOTHING) -> None:
         """Attach the peer's request for a stream. Its response headers have already been sent."""
-        (self._appends if kind is kinds.MSGAPP else self._messages).attach(call)
+        self.link.status.announcement = announcement
+        if kind is kinds.MSGAPP:
+            self._appends.attach(call)
+        else:
+            self._reader = announcement
+            self._messages.attach(call)
 
     def receive(self, message: Message) -> None:
         """Check a message from one of this peer's streams and pass it to raft."""

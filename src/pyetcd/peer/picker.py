@@ -19,6 +19,10 @@ class UrlPicker:
         self._urls = tuple(urls)
         self._picked = 0
 
+    @property
+    def urls(self) -> Sequence[Url]:
+        return self._urls
+
     def pick(self) -> Url:
         return self._urls[self._picked]
 

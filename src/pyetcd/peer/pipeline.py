@@ -15,7 +15,7 @@ from pyetcd.net.urls import Url
 from pyetcd.peer.context import Link
 from pyetcd.peer.headers import hex_id
 from pyetcd.peer.posting import PostFailed, check_post_response
-from pyetcd.peer.wire import RAFT_PATH, reason_of
+from pyetcd.peer.wire import BOUND_PATH, RAFT_PATH, reason_of
 from pyetcd.raft import Message, MessageType
 from pyetcd.raft.codec import encode_message
 
@@ -69,7 +69,7 @@ class Pipeline:
         post.call = link.wire.dial(
             url,
             "POST",
-            RAFT_PATH,
+            _path_of(message),
             self._headers,
             post,
             body=body,
@@ -116,7 +116,7 @@ class _Post:
         link = self._pipeline._link
         error: PostFailed | None = None
         if kind == RESPONSE:
-            url = self.url.text + RAFT_PATH
+            url = self.url.text + _path_of(self.message)
             try:
                 check_post_response(payload, url, link.id, link.identity.cluster_id)  # type: ignore[arg-type]
             except PostFailed as failed:
@@ -126,6 +126,10 @@ class _Post:
         else:
             return
         self._pipeline.ended(self, error)
+
+
+def _path_of(message: Message) -> str:
+    return BOUND_PATH if message.is_bound_proposal else RAFT_PATH
 
 
 def _fields(link: Link) -> logs.Fields:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.peer import kinds, replies
+from pyetcd.peer._announcement import NOTHING, Announcement, parse_announcement
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import Headers, Introduction, header, hex_id, parse_id
 from pyetcd.peer.kinds import StreamKind
@@ -22,7 +23,7 @@ from pyetcd.peer.peer import described, unfit
 from pyetcd.peer.prober import PROBING_PATH, probing_answer
 from pyetcd.peer.seams import PeerRefusal, RaftReceiver
 from pyetcd.peer.snapshot_in import SnapshotReceiver
-from pyetcd.peer.wire import RAFT_PATH, SNAPSHOT_PATH, PeerWire
+from pyetcd.peer.wire import BOUND_PATH, RAFT_PATH, SNAPSHOT_PATH, PeerWire
 from pyetcd.raft import InvalidMessage, ProposalDropped
 from pyetcd.raft.codec import decode_message
 from pyetcd.runtime.version import SERVER_VERSION
@@ -47,7 +48,7 @@ class Members(Protocol):
     def has_peer(self, id: int) -> bool: ...
     def has_remote(self, id: int) -> bool: ...
     def counters_of(self, id: int) -> Counters: ...
-    def attach(self, id: int, call: int, kind: StreamKind) -> None: ...
+    def attach(self, id: int, call: int, kind: StreamKind, announcement: Announcement = NOTHING) -> None: ...
 
 
 class Served:
@@ -58,6 +59,7 @@ class Served:
         raft: RaftReceiver,
         snapshots: SnapshotReceiver,
         messages: MessageReceiver,
+        announcement: Announcement = NOTHING,
     ) -> None:
         self._members = members
         self._wire = wire
@@ -68,10 +70,12 @@ class Served:
         self._identity = members.identity
         self._cluster: Headers = (("X-Etcd-Cluster-ID", hex_id(self._identity.cluster_id)),)
         self._stream: Headers = (("X-Server-Version", SERVER_VERSION), *self._cluster)
+        self._takes_bound_proposals = announcement.takes_bound_proposals
+        self._accepted_stream: Headers = (*self._stream, *announcement.headers())
 
     def handle(self, call: int, request: HttpRequest) -> bool:
         path = request.target.partition("?")[0]
-        if path == RAFT_PATH:
+        if path == RAFT_PATH or (path == BOUND_PATH and self._takes_bound_proposals):
             self._message(call, request)
         elif path.startswith(STREAM_PREFIX):
             self._stream_request(call, request, path)
@@ -203,8 +207,8 @@ class Served:
             )
             replies.error(self._server, call, 412, "to field mismatch", self._stream)
             return
-        self._server.http_reply(call, 200, self._stream, b"", end=False)
-        self._members.attach(sender, call, kind)
+        self._server.http_reply(call, 200, self._accepted_stream, b"", end=False)
+        self._members.attach(sender, call, kind, parse_announcement(request.headers))
 
     def _knows(self, sender: int) -> bool:
         members = self._members

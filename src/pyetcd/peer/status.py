@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd import logs
+from pyetcd.peer._announcement import NOTHING
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import hex_id
 
@@ -17,6 +18,7 @@ class PeerStatus:
         self._counters = counters
         self._loop = loop
         self.since: float | None = None  # loop time; None while inactive
+        self.announcement = NOTHING  # of the process with which a stream was last opened
 
     @property
     def active(self) -> bool:

@@ -19,6 +19,7 @@ from pyetcd._native import FAILED, HALF_CLOSE, MESSAGE, RESPONSE
 from pyetcd.logs import quote
 from pyetcd.net.urls import Url
 from pyetcd.peer import kinds
+from pyetcd.peer._announcement import NOTHING, Announcement, parse_announcement
 from pyetcd.peer.context import Link
 from pyetcd.peer.frames import BadStream, MessageDecoder
 from pyetcd.peer.headers import CLUSTER_ID_MISMATCH, INCOMPATIBLE_VERSION, header, hex_id, sends_streams
@@ -43,7 +44,8 @@ Decoder = MessageDecoder | MsgAppV2Decoder
 class IncomingStream:
     """One kind of stream from one peer. It connects on construction and passes each message to `receive`.
 
-    `can_answer` says whether a stream to that peer is open too.
+    `can_answer` says whether a stream to that peer is open too. `announcement` is this member's.
+    `on_dialled` gets each URL that was tried, and whether it refused the connection.
     """
 
     def __init__(
@@ -52,19 +54,26 @@ class IncomingStream:
         kind: StreamKind,
         receive: Callable[[Message], None],
         can_answer: Callable[[], bool] = bool,
+        announcement: Announcement = NOTHING,
+        on_dialled: Callable[[Url, bool], None] = lambda url, is_refused: None,
     ) -> None:
         self._link = link
         self._kind = kind
         self._receive = receive
         self._can_answer = can_answer
+        self._on_dialled = on_dialled
         self._path = f"{kind.path}/{hex_id(link.identity.local_id)}"
-        self._headers = link.identity.stream_headers(link.id)
+        self._headers = [*link.identity.stream_headers(link.id), *announcement.headers()]
         self._attempt: _Attempt | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._dialled_at = 0.0
         self._stopped = False
         _log.info("started stream reader with remote peer", self._fields())
         self._dial()
+
+    @property
+    def is_open(self) -> bool:
+        return self._attempt is not None and self._attempt.is_accepted
 
     def stop(self) -> None:
         self._stopped = True
@@ -111,6 +120,11 @@ class IncomingStream:
         """Abort an attempt's request."""
         self._link.wire.hang_up(attempt.call)
 
+    def accepted(self, url: Url, response: HttpResponse) -> None:
+        """Note which process has accepted the request."""
+        self._link.status.announcement = parse_announcement(response.headers)
+        self._on_dialled(url, False)
+
     def established(self) -> None:
         self._link.status.activate()
         _log.info("established TCP streaming connection with remote peer", self._fields())
@@ -145,6 +159,7 @@ class IncomingStream:
         if reason is not None:
             self._link.status.deactivate(self._kind.text, "dial", reason)
         self._again()
+        self._on_dialled(url, reason is not None and _is_refusal(reason))
 
     def refused(self, url: Url, response: HttpResponse, body: bytes) -> None:
         """Handle an error response."""
@@ -193,6 +208,11 @@ class IncomingStream:
         }
 
 
+def _is_refusal(reason: str) -> bool:
+    """Return whether a dial has failed because nothing listens at the peer's own address."""
+    return reason.startswith("dial ") and reason.endswith("connection refused")
+
+
 class _Attempt:
     """Handles the events of one stream request."""
 
@@ -205,6 +225,10 @@ class _Attempt:
         self._response: HttpResponse | None = None  # an error response whose body is being read
         self._body = b""
         self._decoder: Decoder | None = None
+
+    @property
+    def is_accepted(self) -> bool:
+        return self._decoder is not None
 
     def on_event(self, kind: int, payload: object) -> None:
         if kind == MESSAGE:
@@ -231,6 +255,7 @@ class _Attempt:
             stream.not_dialled(self._url, None)
         elif response.status == HTTPStatus.OK:
             self._decoder = stream.decoder()
+            stream.accepted(self._url, response)
             stream.established()
             if response.body:
                 self._message(response.body)

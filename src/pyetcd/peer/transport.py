@@ -9,12 +9,13 @@ report.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
 from pyetcd.net.urls import Url
 from pyetcd.peer import replies
+from pyetcd.peer._announcement import NOTHING, Announcement
 from pyetcd.peer.context import Link, Timeouts
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import Introduction, hex_id
@@ -41,7 +42,10 @@ _log = logs.get("peer")
 
 
 class Transport:
-    """`advertised` holds our peer URLs, which requests carry. Every method is called from the loop."""
+    """`advertised` holds our peer URLs, which requests carry. Every method is called from the loop.
+
+    `on_refused` is called when a peer refuses a connection, so that it may now be gone.
+    """
 
     def __init__(
         self,
@@ -52,6 +56,8 @@ class Transport:
         raft: RaftReceiver,
         loop: asyncio.AbstractEventLoop,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
+        announcement: Announcement = NOTHING,
+        on_refused: Callable[[], None] = lambda: None,
     ) -> None:
         self.identity = Introduction(local_id, cluster_id, tuple(advertised))
         self.counters: dict[int, Counters] = {}  # by member ID, including removed members
@@ -60,6 +66,8 @@ class Transport:
         self._raft = raft
         self._loop = loop
         self._timeouts = timeouts
+        self._announcement = announcement
+        self._on_refused = on_refused
         self.outbox = Outbox(wire.server, loop)
         self._peers: dict[int, Peer] = {}
         self._remotes: dict[int, Remote] = {}
@@ -67,7 +75,7 @@ class Transport:
         self._stopped = False
         self._receiver = SnapshotReceiver(local_id, wire, raft, loop)
         self._messages = MessageReceiver(wire, loop)
-        self._served = Served(self, wire, raft, self._receiver, self._messages)
+        self._served = Served(self, wire, raft, self._receiver, self._messages, announcement)
 
     def add_peer(self, id: int, urls: Sequence[Url]) -> None:
         """Start communicating with another member. Adding an existing peer does nothing."""
@@ -77,7 +85,7 @@ class Transport:
         remote = self._remotes.pop(id, None)
         if remote is not None:
             remote.stop()
-        self._peers[id] = Peer(self._link(id, urls), urls, self.outbox)
+        self._peers[id] = Peer(self._link(id, urls), urls, self.outbox, self._announcement, self._on_refused)
         _log.info("added remote peer", self._fields(id, urls=[url.text for url in urls]))
 
     def update_peer(self, id: int, urls: Sequence[Url]) -> None:
@@ -127,6 +135,18 @@ class Transport:
         peer = self._peers.get(id)
         return None if peer is None else peer.link.status.since
 
+    def announcement(self, id: int) -> Announcement:
+        """Return what a member, which may be this one, has last announced."""
+        if id == self.identity.local_id:
+            return self._announcement
+        peer = self._peers.get(id)
+        return NOTHING if peer is None else peer.link.status.announcement
+
+    def is_gone(self, id: int) -> bool:
+        """Return whether a peer's process seems to have ended. A rejecting firewall looks the same."""
+        peer = self._peers.get(id)
+        return peer is not None and peer.is_gone
+
     def send(self, messages: Sequence[Message]) -> None:
         """Queue messages; they go out with `flush`."""
         for message in messages:
@@ -172,9 +192,9 @@ class Transport:
             return True
         return self._served.handle(call, request)
 
-    def attach(self, id: int, call: int, kind: StreamKind) -> None:
+    def attach(self, id: int, call: int, kind: StreamKind, announcement: Announcement = NOTHING) -> None:
         """Attach a peer's accepted request to its outgoing stream."""
-        self._peers[id].attach(call, kind)
+        self._peers[id].attach(call, kind, announcement)
 
     def counters_of(self, id: int) -> Counters:
         """Return the counters of a peer or remote, or `unknown` for any other sender."""

@@ -46,7 +46,8 @@ REQUEST_BYTES: Final = 64 << 10  # non-raft requests are small, and anyone can s
 TARGETS_CACHED: Final = 64
 RAFT_PATH: Final = "/raft"
 SNAPSHOT_PATH: Final = "/raft/snapshot"
-STREAMED_PATHS: Final = (RAFT_PATH, SNAPSHOT_PATH)  # their request bodies are streamed
+BOUND_PATH: Final = "/raft/bound"  # for proposals with a term; a program that would ignore it answers 404
+STREAMED_PATHS: Final = (RAFT_PATH, BOUND_PATH, SNAPSHOT_PATH)  # their request bodies are streamed
 SHUTDOWN_GRACE_SECONDS: Final = 0.0
 
 _log = logs.get("peer")

@@ -89,6 +89,14 @@ class Node:
             entries = [Entry(0, 0, EntryType.EntryNormal, data) for data in payloads]
             step(raft, Message(MessageType.MsgProp, from_=raft.id, entries=entries))
 
+    def propose_bound(self, payloads: list[bytes]) -> None:
+        """Like `propose`, but a forwarded MsgProp carries the present term. Its receiver must drop it unless
+        it leads in that term. etcd-raft has no such message."""
+        raft = self._raft
+        self.propose(payloads)
+        if payloads and raft.role is not Role.StateLeader:
+            raft.messages[-1].term = raft.term
+
     def propose_conf_change(self, change: AnyConfChange | None) -> None:
         """Propose a membership change; None leaves a joint configuration. Raises ProposalDropped.
 
@@ -133,6 +141,11 @@ class Node:
     def campaign(self) -> None:
         """Stand for election now."""
         step(self._raft, Message(MessageType.MsgHup))
+
+    def end_pre_vote(self) -> None:
+        """Stop counting pre-votes, if this member has asked for any. The election timer runs on."""
+        if self._raft.role is Role.StatePreCandidate:
+            self._raft.role = Role.StateFollower
 
     def transfer_leader(self, to: int) -> None:
         """Ask the leader to hand over to `to`. Proposals are dropped during the transfer."""
@@ -325,6 +338,10 @@ class Node:
     @property
     def last_index(self) -> int:
         return self._raft.log.last_index()
+
+    @property
+    def last_term(self) -> int:
+        return self._raft.log.last_term()
 
     def entries_after(self, index: int) -> list[Entry]:
         """The rest of the log, durable or not. `index` must not lie beyond its end. Raises Compacted."""

@@ -305,6 +305,11 @@ class Message:
         self.context = context
         self.responses = responses
 
+    @property
+    def is_bound_proposal(self) -> bool:
+        """Whether it comes from `Node.propose_bound`."""
+        return self.type is MessageType.MsgProp and self.term != 0
+
     def __repr__(self) -> str:
         shown = (f"{name}={value!r}" for name in _MESSAGE_FIELDS if (value := getattr(self, name)))
         return f"Message({', '.join(shown)})"

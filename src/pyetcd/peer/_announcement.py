@@ -1,0 +1,46 @@
+"""What a member's running process tells its peers about itself, beyond etcd's protocol.
+
+It travels in the headers of each stream's request and response. So it is never stored, and a member that
+restarts with another program or other flags replaces it. Go etcd and pyetcd before 0.4.0 ignore these
+headers, and announce `NOTHING`.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from pyetcd.peer.headers import Headers, header
+
+BOUND_PROPOSALS: Final = "x-pyetcd-bound-proposals"
+EARLY_ELECTION: Final = "x-pyetcd-early-election"
+DIGITS_MAX: Final = 18
+
+
+class Announcement(NamedTuple):
+    """A field that is not announced has its default."""
+
+    takes_bound_proposals: bool = False  # a MsgProp with a term enters its log in that term or never
+    early_election_timeout_ms: int = 0  # its election timeout, if it takes part in early elections
+
+    def headers(self) -> Headers:
+        numbers = {
+            BOUND_PROPOSALS: int(self.takes_bound_proposals),
+            EARLY_ELECTION: self.early_election_timeout_ms,
+        }
+        return [(name, str(number)) for name, number in numbers.items() if number]
+
+
+NOTHING: Final = Announcement()
+
+
+def parse_announcement(headers: Headers) -> Announcement:
+    """Read an announcement. A malformed header counts as absent."""
+    return Announcement(
+        takes_bound_proposals=_number(headers, BOUND_PROPOSALS) == 1,
+        early_election_timeout_ms=_number(headers, EARLY_ELECTION),
+    )
+
+
+def _number(headers: Headers, name: str) -> int:
+    text = header(headers, name)
+    return int(text) if text.isdecimal() and len(text) <= DIGITS_MAX else 0
