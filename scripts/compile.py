@@ -42,7 +42,7 @@ HOT = (
     "member/applying/{alarms,apply,position,state}.py",
     "member/replication/{amnesia,consensus,fair_queue,pacing,pause_guard,peers,proposals}.py",
     "member/replication/{retention,slow_disks,thinning,ticker,window}.py",
-    "member/client_requests/{identity,quota,reads,requests,token_waits,writes}.py",
+    "member/client_requests/{_lost_writes,identity,quota,reads,requests,token_waits,writes}.py",
     "member/leasing/{leases,renewals}.py",
     "member/{_load,member,response_budget,turn}.py",
     "member/telemetry/{flow_reasons,phases,request_samples,request_times}.py",

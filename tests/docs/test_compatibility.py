@@ -151,7 +151,9 @@ def test_a_flag_that_changes_nothing_is_listed_so_and_named_at_the_start() -> No
 def test_every_feature_gate_is_listed_and_those_that_change_nothing_are_named_at_the_start() -> None:
     rows = table("Feature gates")
     assert set(rows) == set(FEATURES)
-    assert {name for name, row in rows.items() if row.state != "works"} == set(no_effect.GATES)
+    assert {name for name, row in rows.items() if row.state not in ("works", "beyond etcd")} == set(
+        no_effect.GATES
+    )
 
 
 def test_every_metric_family_of_etcd_is_listed_with_its_type_and_there(member: Etcd) -> None:

@@ -11,7 +11,7 @@ from tests.interface.records import HERE, RELEASES, ROOT, read, surfaces_of
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 GONE = [line for line in (HERE / "gone.txt").read_text().splitlines() if line and not line.startswith("#")]
-GONE_COUNT = 154  # lower it when a name comes back, and never raise it
+GONE_COUNT = 153  # lower it when a name comes back, and never raise it
 EXCUSED = ("0.1.0-559b078", "0.1.0-1eedfd3", "0.2.0-1afb54e")  # no later release may lose anything
 
 

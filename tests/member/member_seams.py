@@ -29,6 +29,7 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module
+from pyetcd.peer._announcement import Announcement
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.seams import PeerRefusal, SnapshotSource
@@ -239,9 +240,10 @@ class Network:
 
 
 class Line:
-    """Replaces a member's `peer.transport.Transport`."""
+    """Replaces a member's `peer.transport.Transport`. All members announce the same."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: Network, announcement: Announcement, **_: object) -> None:
+        self._announcement = announcement
         self._network = network
         self.peers: set[int] = set()
         self.outbox = Outbox(mock.Mock(), mock.Mock())  # stays empty
@@ -262,6 +264,12 @@ class Line:
 
     def active_since(self, id: int) -> float | None:
         return 0.0
+
+    def announcement(self, id: int) -> Announcement:
+        return self._announcement
+
+    def is_gone(self, id: int) -> bool:
+        return False
 
     def begin_turn(self) -> None: ...
 

@@ -119,7 +119,7 @@ async def running(
     on_failure = (unexpected if failures is None else failures).append
     data = opened(config, files, appender=appender, **parts)
     loop, wire = asyncio.get_running_loop(), silent_wire()
-    with mock.patch.object(member_module, "Transport", return_value=Line(network)):
+    with mock.patch.object(member_module, "Transport", lambda **arguments: Line(network, **arguments)):
         member = Member(config, data, loop, 1_700_000_000_000, wire, on_failure, lambda: None)
     if isinstance(appender, LaterAppender):
         appender.on_done = member.turn.run

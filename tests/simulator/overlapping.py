@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from itertools import permutations
 
+from pyetcd.config.features import FeatureGates
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import MoveLeaderRequest, MoveLeaderResponse
 from pyetcd.raft import Message, MessageType
@@ -80,15 +81,24 @@ async def read_indexes_lost_and_reordered(stage: Stage) -> None:
 
 
 async def read_rounds_across_a_change_of_leader(stage: Stage) -> None:
-    """Only the oldest round fails, as in etcd. The others get their index from the new leader."""
+    """Without SeamlessFailover the oldest round fails, as in etcd. The others ask the new leader."""
+    values = await _reads_across_a_transfer(stage)
+    assert values == [errors.LEADER_CHANGED().message, b"new", b"new", b"new"], values
+
+
+async def all_read_rounds_follow_the_new_leader(stage: Stage) -> None:
+    values = await _reads_across_a_transfer(stage)
+    assert values == [b"new"] * 4, values
+
+
+async def _reads_across_a_transfer(stage: Stage) -> list[object]:
     leader = await stage.leader()
     follower, successor = stage.others(leader)
     withheld, reads = await _rounds_around_a_write(stage, leader, follower)
     move = MoveLeaderRequest(targetID=successor.member.id)
     await stage.ask(leader, "/etcdserverpb.Maintenance/MoveLeader", move, MoveLeaderResponse)
     await withheld.deliver(1)
-    values = await asyncio.gather(*reads)
-    assert values == [errors.LEADER_CHANGED().message, b"new", b"new", b"new"], values
+    return await asyncio.gather(*reads)
 
 
 async def calls_that_wait_for_no_other(stage: Stage) -> None:
@@ -154,7 +164,11 @@ async def reads_beside_a_follower_that_catches_up(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(reads_beside_a_follower_that_catches_up),
     Schedule(read_indexes_lost_and_reordered),
-    Schedule(read_rounds_across_a_change_of_leader),
+    Schedule(
+        read_rounds_across_a_change_of_leader,
+        settings={"features": FeatureGates({"SeamlessFailover": False})},
+    ),
+    Schedule(all_read_rounds_follow_the_new_leader),
     Schedule(calls_that_wait_for_no_other),
     Schedule(more_reads_than_rounds),
 )

@@ -1,4 +1,4 @@
-"""Feature gates: named switches for optional behaviour, with etcd's names.
+"""Feature gates: named switches for optional behaviour, etcd's and our own.
 
 `--feature-gates=CompactHashCheck=true,AllBeta=false` sets single gates; `AllAlpha` and `AllBeta` set all
 gates of a stage that are not set by name. Refusals are worded as etcd's (pkg/featuregate).
@@ -34,6 +34,7 @@ FEATURES: Final[Mapping[str, Feature]] = MappingProxyType(
         "LeaseCheckpoint": Feature(False, ALPHA),
         "LeaseCheckpointPersist": Feature(False, ALPHA),
         "PriorityRequest": Feature(False, ALPHA),
+        "SeamlessFailover": Feature(True, BETA),
         "SetMemberLocalAddr": Feature(False, ALPHA),
         "StopGRPCServiceOnDefrag": Feature(False, ALPHA),
         "TxnModeWriteWithSharedBuffer": Feature(True, BETA),

@@ -57,6 +57,10 @@ class Turns(Generic[Item]):
         """Each item after its sender, in no order."""
         return [(sender, item) for _, _, sender, item in self._heap]
 
+    def in_order_of_arrival(self) -> list[tuple[int, Item]]:
+        """Each item after its sender."""
+        return [(sender, item) for _, _, sender, item in sorted(self._heap, key=lambda queued: queued[1])]
+
     def add(self, sender: int, cost: int, item: Item) -> None:
         end = self._ends[sender] = max(self._ends.get(sender, 0), self._clock) + cost
         self._largest = max(self._largest, cost)

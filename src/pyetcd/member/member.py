@@ -44,6 +44,7 @@ from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.chores import chores
+from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.client_requests.quota import Admit, Quota
@@ -58,6 +59,7 @@ from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import configuration
+from pyetcd.member.replication._early_election import EarlyElection
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pacing import Pacing
@@ -77,6 +79,7 @@ from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.member.turn import Outbox, Turn
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.watch.hub import WatchHub
+from pyetcd.peer._announcement import Announcement
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.context import Timeouts
 from pyetcd.peer.transport import Transport
@@ -95,6 +98,15 @@ MAX_INT64: Final = (1 << 63) - 1
 
 _log = logs.get("member")
 _HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
+
+
+def _announcement(config: ServerConfig) -> Announcement:
+    is_seamless = config.feature("SeamlessFailover")
+    timeout_ms = config.election_ticks * config.heartbeat_interval_ms
+    return Announcement(
+        takes_bound_proposals=is_seamless,
+        early_election_timeout_ms=timeout_ms if is_seamless and config.pre_vote else 0,
+    )
 
 
 class Member:
@@ -211,6 +223,7 @@ class Member:
             amnesia=opened.amnesia,
             ask_seconds=config.peer_answer_seconds,
             token=config.initial_cluster_token,
+            on_pre_vote=lambda request: self._early_election.on_pre_vote(request),
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(
@@ -221,6 +234,8 @@ class Member:
             raft=self.peers,
             loop=loop,
             timeouts=timeouts,
+            announcement=_announcement(config),
+            on_refused=lambda: self._early_election.check(),
         )
         self._outgoing = SnapshotSender(
             local_id=self.id,
@@ -252,6 +267,7 @@ class Member:
         )
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
+        self.lost_writes = LostWrites(opened.node, self._waiters, self.transport.announcement)
         self._applier = Applier(
             state=self.state,
             waiters=self._waiters,
@@ -293,6 +309,7 @@ class Member:
             loop=loop,
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
+            lost_writes=self.lost_writes,
         )
         self.retention = Retention(
             config=config,
@@ -326,7 +343,11 @@ class Member:
         self.ticker = Ticker(
             config=config, opened=opened, reads=self.reads, turn=turn, on_tick=self._tick, loop=loop
         )
-        self.pause_guard = PauseGuard(loop, config.heartbeat_interval_ms / 1000, turn.run)
+        tick_seconds = config.heartbeat_interval_ms / 1000
+        self.pause_guard = PauseGuard(loop, tick_seconds, turn.run)
+        self._early_election: EarlyElection = EarlyElection(
+            opened.node, self.transport, loop, tick_seconds, turn.run
+        )
         self.token_waits = TokenWaits(
             identity=self.identity,
             applied_index=self._applied_index,
@@ -620,6 +641,7 @@ class Member:
         now = self._loop.time()
         self.pause_guard.ticked()
         self.writes.expire()
+        self._early_election.check()
         self.consensus.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
             self.retention.tick()
@@ -671,6 +693,10 @@ class Member:
     def _applied(self) -> None:
         """Notify the parts that wait for the applied index to advance."""
         self._has_applied.set()
+        lost = self.lost_writes.take(self.consensus.applied_term)
+        if lost:
+            self.consensus.propose_again(lost)
+            self._leader_found()
         self._immediate_reads.applied()
         self.reads.applied()
         self.leases.applied()
@@ -729,11 +755,15 @@ class Member:
         is_new = leader != NONE and leader != self._last_leader
         self._last_leader = leader
         if is_new:
-            self.leader_changes += 1
+            if not self._early_election.was_mistaken:
+                self.leader_changes += 1
             if leader == self.id:
                 self.writes.leads_since = self._loop.time()
                 self.ticker.elected()
-            if self.leader_changes > 1:  # the first leader is not a change
+            if self.config.feature("SeamlessFailover"):
+                self.reads.follow_leader()
+                self.ask_leader.follow_leader()
+            elif self.leader_changes > 1:  # the first leader is not a change
                 self.reads.leader_changed()
         self.ask_leader.changed()
         self.transfer.wake()
@@ -816,6 +846,7 @@ class Member:
         """Stop proposing, applying and reading, and fail all waiting requests."""
         self.consensus.stop()
         self.pause_guard.stop()
+        self._early_election.stop()
         self.reads.stop()
         self.leases.cease()
         self.reconfiguration.stop()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from pyetcd.cluster.members import Member
@@ -32,6 +33,7 @@ class Leader:
         self._timeout_seconds = timeout_seconds
         self._changed = asyncio.Event()
         self._room = asyncio.Semaphore(ASKED_AT_ONCE)
+        self._repeatable: dict[asyncio.Timeout, int] = {}  # requests under way, and whom each has asked
         self._known: Member | None = None  # the leader whose URLs were parsed last; members are immutable
         self._known_urls: list[Url] = []
 
@@ -39,21 +41,36 @@ class Leader:
         """Wake the requests that wait for a leader."""
         self._changed.set()
 
-    async def ask(self, question: Callable[[Url], Awaitable[T]]) -> T:
+    def follow_leader(self) -> None:
+        """Abort the repeatable requests to former leaders, so that they go to the present one."""
+        for attempt, asked in self._repeatable.items():
+            if asked != self._node.lead and not attempt.expired():
+                attempt.reschedule(0)
+
+    async def ask(self, question: Callable[[Url], Awaitable[T]], is_repeatable: bool = False) -> T:
         """Call `question` with the leader's URLs until it succeeds.
 
         CallFailed causes a retry, so `question` may raise it only if a retry is safe. Its other errors
-        propagate. Raises WeLead, or NO_LEADER or TIMEOUT when the time is up.
+        propagate. If it `is_repeatable`, it may also be cancelled at any moment and called again. Raises
+        WeLead, or NO_LEADER or TIMEOUT when the time is up.
         """
         try:
             async with asyncio.timeout(self._timeout_seconds), self._room:
                 while True:
-                    for url in await self._urls():
-                        try:
-                            return await question(url)
-                        except CallFailed:
-                            continue
-                    await asyncio.sleep(RETRY_SECONDS)
+                    urls = await self._urls()
+                    attempt = asyncio.timeout(None)
+                    try:
+                        async with attempt:
+                            if is_repeatable:
+                                self._repeatable[attempt] = self._node.lead
+                            for url in urls:
+                                with suppress(CallFailed):
+                                    return await question(url)
+                            await asyncio.sleep(RETRY_SECONDS)
+                    except TimeoutError:
+                        continue  # `follow_leader` has aborted it
+                    finally:
+                        self._repeatable.pop(attempt, None)
         except TimeoutError:
             raise (errors.TIMEOUT if self._node.lead else errors.NO_LEADER) from None
 

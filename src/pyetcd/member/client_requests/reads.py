@@ -16,8 +16,8 @@ Rules that hold here:
 * At most `_UNCONFIRMED_MAX` rounds wait for their index. Further reads share the next round.
 * A request is repeated after half a second without a response. It is also repeated at a leader's first
   commit, because the leader may have dropped it until then.
-* When the leader changes, the oldest unconfirmed round fails with "leader changed", as etcd's only round does
-  (server/etcdserver/read). The later reads ask the new leader.
+* When the leader changes, the unconfirmed rounds ask the new one. Without the gate SeamlessFailover, the
+  oldest fails with "leader changed", as etcd's only round does (server/etcdserver/read).
 * A read fails at its own deadline with "request timed out", and ends with its call. Its round continues.
 """
 
@@ -189,6 +189,11 @@ class Reads:
         """Repeat the request, which a leader may have dropped before its first commit."""
         if self._unconfirmed:
             _log.info("first commit in current term: resending ReadIndex request")
+            self._repeat_request()
+
+    def follow_leader(self) -> None:
+        """Repeat the request, because a leader has just become known."""
+        if self._unconfirmed:
             self._repeat_request()
 
     def leader_changed(self) -> None:

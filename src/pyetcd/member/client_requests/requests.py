@@ -30,6 +30,8 @@ Done = Callable[[Token, Answer | None, Exception | None], None]
 MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
 LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
+QUEUED: Final = 0  # as a waiter's term: it waits in the queue, and no other copy of it can commit
+UNBOUND: Final = -1  # as a waiter's term: it is proposed, and may enter the log in any term
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
 _ID_TAG: Final = b"\x08"  # field 1 of RequestHeader, varint
@@ -73,7 +75,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "lasts", "meta", "moved", "since", "token")
+    __slots__ = ("done", "lasts", "meta", "moved", "sender", "since", "term", "token")
 
     def __init__(
         self,
@@ -85,6 +87,7 @@ class Waiter(LoggedRequest, Generic[Token]):
         since: float,
         caller: Caller | None,
         meta: Meta | None,
+        sender: int = 0,
     ) -> None:
         super().__init__(kind, request, data)
         self.is_awaited = True
@@ -94,6 +97,8 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.moved = since  # the request timeout counts from here
         self.caller = caller
         self.meta = meta  # of the client's call
+        self.sender = sender  # in the queue of proposals
+        self.term = QUEUED  # or UNBOUND, or the only term in which it can enter the log
         self.lasts = False
 
     def is_too_late(self, waited_seconds: float) -> bool:
@@ -132,6 +137,7 @@ class Waiters:
         now: float,
         caller: Caller | None = None,
         meta: Meta | None = None,
+        sender: int = 0,
     ) -> bytes:
         """Register a request and return the entry's data. `tag` is the encoded tag of its field."""
         header = _ID_TAG + self._ids.next_varint()
@@ -145,9 +151,20 @@ class Waiters:
             varint(len(payload)),
             payload,
         )
-        self._by_header[header] = Waiter(kind, request, data, done, token, now, caller, meta)
+        self._by_header[header] = Waiter(kind, request, data, done, token, now, caller, meta, sender)
         self.bytes += len(data)
         return data
+
+    def note_proposed(self, batch: list[bytes], term: int) -> None:
+        """Give `term` to the waiters of proposals that leave the queue. Followers' proposals have none."""
+        for data in batch:
+            waiter = self.find(data)
+            if waiter is not None and waiter.data is data:
+                waiter.term = term
+
+    def with_term(self, term: int) -> list[Waiter[Any]]:
+        """Return the waiters that have this term, the oldest first. This scans all waiters."""
+        return [waiter for waiter in self._by_header.values() if waiter.term == term]
 
     def keep_after_failure(self, data: bytes) -> None:
         """Deliver this entry's answer even after its waiter has failed, for embedding programs."""

@@ -165,7 +165,7 @@ class Writes:
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
-        data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
+        data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta, sender)
         self._consensus.propose(data, sender)
         return data
 

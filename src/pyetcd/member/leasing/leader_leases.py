@@ -134,7 +134,9 @@ class LeaderLeases:
     async def _forward_batch(self, renewals: Sequence[_Renewal]) -> None:
         leases = [renewal.lease_id for renewal in renewals]
         try:
-            ttls = await self._leader.ask(lambda url: self._calls.renew_many(url, leases, self._ask_seconds))
+            ttls = await self._leader.ask(
+                lambda url: self._calls.renew_many(url, leases, self._ask_seconds), is_repeatable=True
+            )
         except WeLead:
             for renewal in renewals:
                 self._leases.when_primary(renewal.again, renewal.fail)
@@ -162,7 +164,7 @@ class LeaderLeases:
         fail: Fail,
     ) -> None:
         try:
-            answer = await self._leader.ask(question)
+            answer = await self._leader.ask(question, is_repeatable=True)
         except WeLead:
             self._leases.when_primary(again, fail)
         except FAILURES as error:  # a caller is waiting, so every error must reach it

@@ -28,6 +28,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final, Protocol
 
 from pyetcd.containers.turns import connection_of
+from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.slow_disks import SlowDisks
@@ -107,7 +108,7 @@ class Consensus:
     * `on_dropped` gets the proposals that raft has refused, and `on_failure` a fatal error.
 
     `is_full` tells whether proposals must wait. `is_behind` tells whether the database commits more slowly
-    than it is written to.
+    than it is written to. Without `lost_writes`, no proposal is bound to a term.
     """
 
     def __init__(
@@ -130,6 +131,7 @@ class Consensus:
         loop: Loop,
         is_behind: Callable[[], bool] = lambda: False,
         look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
+        lost_writes: LostWrites | None = None,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -144,6 +146,7 @@ class Consensus:
         self._send = send
         self._is_full = is_full
         self._is_behind = is_behind
+        self._lost_writes = lost_writes
         self._snapshots = snapshots
         self._phases = phases
         self._pacing = pacing
@@ -167,6 +170,7 @@ class Consensus:
         self._ended = False
         self.begun_anew_at = 0  # index of the last leader's snapshot that is marked in the log
         self.applied_index = node.applied_index
+        self.applied_term = 0  # from the log, because a restored database has another cluster's term
 
     @property
     def waiting_bytes(self) -> int:
@@ -200,17 +204,26 @@ class Consensus:
         """Queue an entry; it goes out with `flush`, or waits for a leader."""
         self._queue.add(connection, data)
 
+    def propose_again(self, lost: list[tuple[int, bytes]]) -> None:
+        """Queue the result of `LostWrites.take` ahead of the waiting proposals."""
+        self._queue.put_back(lost)
+
     def forward(self, message: Message) -> None:
         """Queue another member's validated MsgProp. Raise ProposalDropped if raft refuses it or the queue is
         full."""
         entries = message.entries
-        if not self._proposals.takes_forwarded or not entries or any(entry.type for entry in entries):
+        is_queued = message.is_bound_proposal or self._proposals.takes_forwarded
+        if not is_queued or not entries or any(entry.type for entry in entries):
             self.node.step(message)  # raft forwards or refuses it, and checks each membership change
             return
         is_long = self.waiting_bytes >= WAITING_BYTES_MAX
         if is_long and self._queue.backlog_bytes(follower(message.from_)) > WAITING_BYTES_MAX:
             raise ProposalDropped
-        self._proposals.add_forwarded(message.from_, [entry.data for entry in entries])
+        payloads = [entry.data for entry in entries]
+        if message.is_bound_proposal:
+            self._proposals.add_bound(message.from_, message.term, payloads)
+        else:
+            self._proposals.add_forwarded(message.from_, payloads)
 
     def propose_as_leader(self, term: int, data: bytes) -> None:
         """Queue an entry that is dropped unless this member still leads in `term` when it goes out."""
@@ -257,7 +270,7 @@ class Consensus:
             self.on_leader_found()
         for_successor = self._proposals.settle()
         if for_successor:
-            self._propose(for_successor)
+            self._propose(for_successor, is_bound=False)
 
     def _campaign_if_alone(self) -> None:
         if not self.node.lead and not self._appending and self._is_alone():
@@ -289,12 +302,15 @@ class Consensus:
         batch = self._window.take(self._queue, self._is_behind())
         if batch:
             self._phases.proposed()
-            self._propose(batch)
+            self._propose(batch, self._lost_writes is not None and self._lost_writes.bind(batch))
         return bool(batch)
 
-    def _propose(self, proposals: list[bytes]) -> None:
+    def _propose(self, proposals: list[bytes], is_bound: bool) -> None:
         try:
-            self.node.propose(proposals)
+            if is_bound:
+                self.node.propose_bound(proposals)
+            else:
+                self.node.propose(proposals)
         except ProposalDropped:
             self._on_dropped(proposals)
 
@@ -306,6 +322,7 @@ class Consensus:
             and bool(node.lead)
             and not node.transferee
             and not self._is_full()
+            and not (self._lost_writes is not None and self._lost_writes.are_undecided())
         )
 
     def _is_batch_due(self) -> bool:
@@ -519,6 +536,7 @@ class Consensus:
         self._on_applied()
 
     def _apply_entry(self, entry: Entry) -> None:
+        self.applied_term = entry.term
         self._window.applied(entry.data)
         is_done = self._apply(entry)
         self._busy = not is_done

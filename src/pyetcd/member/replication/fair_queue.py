@@ -42,6 +42,15 @@ class FairQueue:
         self._senders.append(sender)
         self.size_bytes += len(data)
 
+    def put_back(self, earlier: list[tuple[int, bytes]]) -> None:
+        """Queue proposals, each given after its sender, as if they had arrived before all others."""
+        self._schedule()
+        later = self._scheduled.in_order_of_arrival()
+        self._scheduled = turns.Turns()
+        self.size_bytes = 0
+        for sender, data in earlier + later:
+            self.add(sender, data)
+
     def backlog_bytes(self, sender: int) -> int:
         """Return how much of each other sender, in cost, may go before a new proposal of this one."""
         self._schedule()

@@ -6,7 +6,8 @@ withdrawn because its caller has gone.
 A proposal forwarded by a follower waits only while this member leads. The follower cannot withdraw it. By the
 time another member leads, the client may have timed out and written a newer value, which the stale proposal
 must not overwrite. The exception is a leadership transfer, which takes only a moment: the successor gets the
-forwarded proposals, including those that arrive during its election.
+forwarded proposals, including those that arrive during its election. It never gets those that are bound to a
+term, because their follower proposes them again itself.
 
 The senders that take turns in `queue` are the clients' connections, the followers, and this member itself.
 """
@@ -36,6 +37,7 @@ class Proposals:
         self.queue = FairQueue()
         self._withdrawn: set[bytes] = set()  # still to be removed from the queue
         self._has_forwarded = False  # the queue may hold forwarded proposals
+        self._binding: set[int] = set()  # the senders that have bound any of them to a term
         self._term = 0  # the term in which those reached us as leader
         self._successor = NONE  # the target of a leadership transfer
         self._leaderless_ticks = 0  # since this member stopped leading
@@ -56,6 +58,12 @@ class Proposals:
         self._has_forwarded = True
         for data in payloads:
             self.queue.add(follower(member_id), data)
+
+    def add_bound(self, member_id: int, term: int, payloads: Sequence[bytes]) -> None:
+        """Queue a follower's proposals if this member leads in `term`, and otherwise drop them."""
+        if self._node.is_leader and self._node.term == term:
+            self.add_forwarded(member_id, payloads)
+            self._binding.add(follower(member_id))
 
     def withdraw(self, proposals: Collection[bytes]) -> None:
         """Mark proposals whose callers have gone. One pass per turn removes them all."""
@@ -95,8 +103,10 @@ class Proposals:
         return []
 
     def _drop_forwarded(self) -> list[bytes]:
-        """Remove the followers' proposals from the queue, and return them."""
+        """Remove the followers' proposals from the queue, and return those that a successor may get."""
         self._has_forwarded = False
+        self.queue.remove(lambda sender, data: sender in self._binding)
+        self._binding.clear()
         return self.queue.remove(lambda sender, data: sender < 0)
 
     def _drop_withdrawn(self) -> None:

@@ -21,6 +21,7 @@ _HASH: Final = exponential(0.01, 2, 15)
 _SNAPSHOT: Final = exponential(0.01, 2, 17)
 
 _COUNTERS: Final = {
+    "pyetcd_proposals_repeated_total": "Writes proposed again, because a change of leader had lost them.",
     "etcd_debugging_lease_granted_total": "Leases granted.",
     "etcd_debugging_lease_renewed_total": "Lease renewals answered by this member as leader.",
     "etcd_debugging_lease_revoked_total": "Leases revoked.",
