@@ -44,7 +44,7 @@ HOT = (
     "member/replication/{retention,slow_disks,thinning,ticker,window}.py",
     "member/client_requests/{_lost_writes,identity,quota,reads,requests,token_waits,writes}.py",
     "member/leasing/{leases,renewals}.py",
-    "member/{_load,member,response_budget,turn}.py",
+    "member/{_load,_stranding,member,response_budget,turn}.py",
     "member/telemetry/{flow_reasons,phases,request_samples,request_times}.py",
     "metrics/histogram.py",
     "api/dispatch.py",

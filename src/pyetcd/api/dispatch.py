@@ -70,6 +70,10 @@ Defer = Callable[[Meta, Callable[[], None], Callable[[Exception], None]], bool]
 """`(meta, run, fail)`: returns whether a call must wait. If so, it later calls `run`, or `fail` with an
 error."""
 
+Divert = Callable[[int, str, bytes, Meta], bool]
+"""`(call, method, payload, meta)`: returns whether it takes a new call over, so that no handler sees it. A
+stream has no payload. It may also raise EtcdError."""
+
 Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | None]
 """`(kind, call, method, payload, meta)`, as the wire hands it over."""
 
@@ -250,9 +254,12 @@ class Dispatcher:
         admission: Callable[[], Admit | None],
         on_ended: Callable[[Collection[int]], None],
         deferring: Callable[[], Defer | None] = lambda: None,
+        diverting: Callable[[], Divert | None] = lambda: None,
     ) -> None:
         """Once a turn, `admission` returns the check for unary calls and `deferring` the check that may make
-        a call wait; None means no check. `on_ended` receives the unary calls whose clients have left."""
+        a call wait. That of `diverting` comes before both. None means no check. `on_ended` receives the unary
+        calls whose clients have left."""
+        self._diverting = diverting
         self._deferring = deferring
         self._server = server
         self._outbox = outbox
@@ -278,9 +285,12 @@ class Dispatcher:
         replies = self._outbox.replies
         admit = self._admission() if events else None  # most turns after an fsync have none
         defer = self._deferring() if events else None
+        divert = self._diverting() if events else None
         for kind, call, method, payload, meta in events:
             try:
                 if kind == UNARY:
+                    if divert is not None and divert(call, self._names[method], payload, meta):  # type: ignore[arg-type]
+                        continue
                     if defer is not None and self._defers(defer, call, method, payload, meta):  # type: ignore[arg-type]
                         continue
                     if admit is not None:
@@ -421,6 +431,9 @@ class Dispatcher:
             opener = self._open[method]
             assert opener is not None, "the wire opens only methods announced as streams"
             assert meta is not None
+            divert = self._diverting()
+            if divert is not None and divert(call, self._names[method], b"", meta):
+                return
             defer = self._deferring()
             if defer is None or not self._defers_stream(defer, call, method, meta, opener):
                 self._streams[call] = opener(call, meta)

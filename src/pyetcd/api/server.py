@@ -20,6 +20,7 @@ from pyetcd.api.entrances import Entrances, log_serving
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
+from pyetcd.api.interceptors._turning_away import TurningAway
 from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.api.interceptors.leadership import Leadership
 from pyetcd.api.interceptors.permissions import PermissionInterceptor
@@ -59,6 +60,7 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.net.listen import Entrance
+from pyetcd.proto import errors
 
 if TYPE_CHECKING:
     from pyetcd.api.plain_http.metrics_port import MetricsPort
@@ -117,7 +119,9 @@ class ClientServer:
             self._server, loop, observers.slow_seconds, observers.unary_ended, observers.stream_ended
         )
         self._health = Health(outbox)
-        self._leadership = Leadership(member)
+        is_seamless = config.feature("SeamlessFailover")
+        self._leadership = Leadership(member, lambda: is_seamless and member.stranding.expects_leader)
+        self._turning_away = TurningAway(member, outbox, self._leadership, self._health, loop)
         self._leadership_seconds = config.election_ticks * config.heartbeat_interval_ms / 1000
         self.hub = WatchHub(
             member.store,
@@ -131,7 +135,9 @@ class ClientServer:
         )
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
         named = None if observers.audit is None else observers.audit.names.note
-        member.connect_client_port(self._server, self.hub, outbox, lambda: self._dispatcher.has_more, named)
+        member.connect_client_port(
+            self._server, self.hub, outbox, lambda: self._dispatcher.has_more, named, self._tick
+        )
         self._metrics_port: MetricsPort | None = None
         self._memory = MemoryParts(member, self._server.held_bytes)
         self._memory.export(registry)
@@ -225,6 +231,7 @@ class ClientServer:
             admission=admission,
             on_ended=self._calls_ended,
             deferring=lambda: member.token_waits.defer if member.auth.enabled else None,
+            diverting=self._turning_away.diverting,
         )
 
     def _calls_ended(self, calls: Collection[int]) -> None:
@@ -321,6 +328,14 @@ class ClientServer:
             _log.info("starting with client TLS", fields)
         log_serving(self._entrances)
 
+    def _tick(self) -> None:
+        if not self._serving:
+            return
+        overdue = self._leadership.take_overdue()
+        if overdue:
+            self._member.refuse_waiting(lambda call, meta: meta in overdue, errors.NO_LEADER())
+        self._turning_away.tick()
+
     def _check_leadership(self) -> None:
         self._leadership.check()
         self._leadership_timer = self._loop.call_later(self._leadership_seconds, self._check_leadership)
@@ -347,6 +362,7 @@ class ClientServer:
         """Stop accepting, cancel the open calls, and shut the wire down."""
         self._server.stop_accepting()
         self._serving = False
+        self._turning_away.close()
         self._refusals.close()
         self._connections.close()
         if self._leadership_timer is not None:

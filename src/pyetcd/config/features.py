@@ -37,6 +37,7 @@ FEATURES: Final[Mapping[str, Feature]] = MappingProxyType(
         "SeamlessFailover": Feature(True, BETA),
         "SetMemberLocalAddr": Feature(False, ALPHA),
         "StopGRPCServiceOnDefrag": Feature(False, ALPHA),
+        "TurnAwayWhenStranded": Feature(True, BETA),
         "TxnModeWriteWithSharedBuffer": Feature(True, BETA),
     }
 )

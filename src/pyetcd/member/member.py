@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._native import Meta
 from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
@@ -21,6 +22,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import GaveWay, condemn_database
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member._stranding import Stranding
 from pyetcd.member.admin.auto_promote import finish_healing
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.admin.reconfigure import Reconfiguration
@@ -134,6 +136,7 @@ class Member:
         self.leader_changes = 0
         self.archive: Archive | None = None  # set before `start`
         self._last_leader = 0
+        self._tick_client_port: Callable[[], None] = lambda: None
         self._exit_reason = ""  # set if the member ends because its data must not be used again
         self._opened = opened
         self._loop = loop
@@ -348,6 +351,7 @@ class Member:
         self._early_election: EarlyElection = EarlyElection(
             opened.node, self.transport, loop, tick_seconds, turn.run
         )
+        self.stranding = Stranding(self.consensus, self.transport, config.feature("TurnAwayWhenStranded"))
         self.token_waits = TokenWaits(
             identity=self.identity,
             applied_index=self._applied_index,
@@ -460,6 +464,7 @@ class Member:
         answers: Outbox,
         has_backlog: Callable[[], bool],
         on_named: Callable[[str, str], None] | None,
+        on_tick: Callable[[], None] = lambda: None,
     ) -> None:
         """Set the hooks by which the parts call `api/server.py`. `on_named` is the audit log's."""
         self.store.watch(watches.on_change, watches.on_bulk, watches.restored)
@@ -468,6 +473,7 @@ class Member:
         self.turn.answers = answers
         self.pause_guard.has_backlog = has_backlog
         self.identity.on_named = on_named
+        self._tick_client_port = on_tick
 
     def disconnect_client_port(self) -> None:
         """Stop sending events and responses at the end of each turn, because the wire is shutting down."""
@@ -571,11 +577,20 @@ class Member:
         return self.reads.are_current
 
     def when_current(
-        self, run: Callable[[], None], fail: Callable[[Exception], None], call: int | None = None
+        self,
+        run: Callable[[], None],
+        fail: Callable[[Exception], None],
+        call: int | None = None,
+        meta: Meta | None = None,
     ) -> None:
         """Call `run` once everything acknowledged before now is applied here, or `fail` when that takes too
         long or the client of `call` has gone."""
-        self.reads.add(run, fail, call)
+        self.reads.add(run, fail, call, meta)
+
+    def refuse_waiting(self, applies: Callable[[int, Meta], bool], error: EtcdError) -> None:
+        """Fail the waiting reads and the queued writes for whose call `applies` is true."""
+        self.reads.refuse(applies, error)
+        self.writes.refuse_queued(applies, error)
 
     async def read_barrier(self, call: int | None = None) -> None:
         """Wait until every write acknowledged before now is applied here."""
@@ -647,6 +662,8 @@ class Member:
             self.retention.tick()
         self.leases.tick(now)
         self.reads.tick(now)
+        self.stranding.tick()
+        self._tick_client_port()
         self.transfer.wake()
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
@@ -765,6 +782,7 @@ class Member:
                 self.ask_leader.follow_leader()
             elif self.leader_changes > 1:  # the first leader is not a change
                 self.reads.leader_changed()
+        self.stranding.decide()
         self.ask_leader.changed()
         self.transfer.wake()
         self._immediate_reads.decide()

@@ -1,10 +1,11 @@
 """The retry rules of etcd's clientv3, shared by the typed client, etcdctl, the gRPC proxy and discovery.
 
-**A write is sent again only if it had no effect.** A client knows that in three cases:
+**A write is sent again only if it had no effect.** A client knows that in four cases:
 
 * The request never left the process (`never_sent`). Only the wire's `unsent` flag proves this. The status
   text does not, because a proxy that loses a write forwards the text of its own connection error.
 * A learner refused the request (`may_resend`).
+* A stranded member turned it away (`TURNED_AWAY`).
 * The server refused the caller's credentials as out of date (`credentials_are_stale`).
 
 A read is also sent again after any other Unavailable status.
@@ -28,6 +29,7 @@ DEADLINE_EXCEEDED = 4
 INTERNAL = 13
 UNAVAILABLE = 14
 
+TURNED_AWAY = "there is no connection available"  # clientv3 repeats even a write on this text
 AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled"
 _LEARNER = "etcdserver: rpc not supported for learner"
 _STALE = ("etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
@@ -47,7 +49,7 @@ def may_resend(code: int, message: str, *, reads: bool, unsent: bool, skip_learn
     """
     if never_sent(code, unsent) or (skip_learners and message == _LEARNER):
         return True
-    return reads and code == UNAVAILABLE
+    return code == UNAVAILABLE and (reads or message == TURNED_AWAY)
 
 
 def credentials_are_stale(message: str, *, can_log_in: bool = False) -> bool:

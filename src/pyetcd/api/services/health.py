@@ -1,5 +1,6 @@
 """The grpc.health.v1 service. The whole server is one service, named "". It is SERVING while the member
-serves, except during a defragmentation if the feature gate StopGRPCServiceOnDefrag is on."""
+serves, except while it is stranded, and during a defragmentation if the feature gate StopGRPCServiceOnDefrag
+is on."""
 
 from __future__ import annotations
 
@@ -42,7 +43,9 @@ class Health:
 
     def __init__(self, outbox: Outbox) -> None:
         self._outbox = outbox
-        self._serving = True
+        self._serving = True  # what is reported
+        self._wanted = (True, "")  # the last arguments of `set_serving`
+        self._stranded_reason = ""
         self._watching: set[int] = set()
         self.unary: Mapping[str, Unary] = {
             "/grpc.health.v1.Health/Check": self.check,
@@ -51,7 +54,18 @@ class Health:
         self.streams: Mapping[str, OpenStream] = {"/grpc.health.v1.Health/Watch": self.watch}
 
     def set_serving(self, serving: bool, reason: str = "") -> None:
-        """Set the status, log it, and notify watchers if it has changed."""
+        """Set the status that holds unless the member is stranded."""
+        self._wanted = (serving, reason)
+        self._report()
+
+    def set_stranded(self, reason: str) -> None:
+        """Report NOT_SERVING, until this is called with an empty reason."""
+        self._stranded_reason = reason
+        self._report()
+
+    def _report(self) -> None:
+        """Log the status, and notify watchers if it has changed."""
+        serving, reason = (False, self._stranded_reason) if self._stranded_reason else self._wanted
         fields = {"service": "", "status": "SERVING" if serving else "NOT_SERVING"}
         if serving:
             _log.info("grpc service status changed", fields)

@@ -86,12 +86,12 @@ class KeepAlive:
         "_is_open",
         "_leadership",
         "_member",
-        "_meta",
         "_outbox",
         "_renewals",
         "_waiting",
         "call",
         "is_full",
+        "meta",
     )
 
     def __init__(
@@ -104,7 +104,7 @@ class KeepAlive:
         meta: Meta,
     ) -> None:
         self.call = call
-        self._meta = meta
+        self.meta = meta
         self.is_full = False  # the client does not read
         self._member = member
         self._renewals: Renewals = member.renewals
@@ -184,7 +184,7 @@ class KeepAlive:
         member = self._member
         if self._is_open and member.auth.enabled:
             try:
-                caller = member.identity.caller(self._meta)
+                caller = member.identity.caller(self.meta)
                 if caller is None:
                     raise errors.USER_EMPTY
                 member.checks.write_lease(caller, lease_id)

@@ -71,7 +71,7 @@ class Read:
             self._begun = self._asked
             self._read_in_turn()
         else:
-            self._member.when_current(self._after_wait, self._fail, self._call)
+            self._member.when_current(self._after_wait, self._fail, self._call, self._meta)
 
     def _after_wait(self) -> None:
         self._has_waited = True

@@ -30,6 +30,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._native import Meta
 from pyetcd.logs.gotext import duration
 from pyetcd.member._load import Load
 from pyetcd.member.applying.state import ReplicatedState
@@ -55,9 +56,12 @@ Fail = Callable[[Exception], object]
 class WaitingRead:
     """A read that waits; `deadline` is loop time."""
 
-    __slots__ = ("call", "deadline", "fail", "run")
+    __slots__ = ("call", "deadline", "fail", "meta", "run")
 
-    def __init__(self, run: Run, fail: Fail, deadline: float, call: int | None = None) -> None:
+    def __init__(
+        self, run: Run, fail: Fail, deadline: float, call: int | None = None, meta: Meta | None = None
+    ) -> None:
+        self.meta = meta
         self.call = call
         self.run = run
         self.fail = fail
@@ -116,24 +120,36 @@ class Reads:
     def __len__(self) -> int:
         return len(self._gathering) + sum(len(round.reads) for round in self._rounds())
 
-    def add(self, run: Run, fail: Fail, call: int | None = None) -> None:
+    def add(self, run: Run, fail: Fail, call: int | None = None, meta: Meta | None = None) -> None:
         """Call `run` once everything acknowledged before now is applied here, or `fail`."""
         if self._stopped:
             fail(errors.STOPPED())
         elif self.are_current:
             run()
         else:
-            self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds, call))
+            self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds, call, meta))
 
     def abandon(self, calls: Collection[int]) -> None:
         """End the reads of calls whose clients have gone, with CANCELED."""
-        abandoned: list[WaitingRead] = []
-        for round in self._rounds():
-            abandoned += _take_of_calls(round.reads, calls)
-        abandoned += _take_of_calls(self._gathering, calls)
-        self._confirmed = deque(round for round in self._confirmed if round.reads)
-        for read in abandoned:
+        for read in self._take_of(calls):
             read.fail(errors.CANCELED())
+
+    def refuse(self, applies: Callable[[int, Meta], bool], error: Exception) -> None:
+        """Fail the clients' reads for whose call `applies` is true."""
+        calls: set[int] = set()
+        for read in self._all():
+            if read.call is not None and read.meta is not None and applies(read.call, read.meta):
+                calls.add(read.call)
+        for read in self._take_of(calls):
+            read.fail(error)
+
+    def _take_of(self, calls: Collection[int]) -> list[WaitingRead]:
+        taken: list[WaitingRead] = []
+        for round in self._rounds():
+            taken += _take_of_calls(round.reads, calls)
+        taken += _take_of_calls(self._gathering, calls)
+        self._confirmed = deque(round for round in self._confirmed if round.reads)
+        return taken
 
     def set_current(self, current: bool) -> None:
         """Set whether reads may skip the wait. If so, run all that are waiting."""
@@ -231,8 +247,11 @@ class Reads:
     def _rounds(self) -> list[_Round]:
         return [*self._confirmed, *self._unconfirmed]
 
+    def _all(self) -> list[WaitingRead]:
+        return [read for round in self._rounds() for read in round.reads] + self._gathering
+
     def _take_all(self) -> list[WaitingRead]:
-        reads = [read for round in self._rounds() for read in round.reads] + self._gathering
+        reads = self._all()
         self._confirmed.clear()
         self._unconfirmed.clear()
         self._gathering = []

@@ -26,7 +26,7 @@ from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.quota import Quota
-from pyetcd.member.client_requests.requests import MAX_WAITING, Done, Token, Waiter, Waiters
+from pyetcd.member.client_requests.requests import MAX_WAITING, QUEUED, Done, Token, Waiter, Waiters
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
@@ -187,6 +187,19 @@ class Writes:
     def ended(self, calls: Collection[int]) -> None:
         """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
         self._give_up(self._waiters.entries_of(calls))
+
+    def refuse_queued(self, applies: Callable[[int, Meta], bool], error: EtcdError) -> None:
+        """Withdraw and fail the queued writes for whose call `applies` is true. They have had no effect."""
+        entries = [
+            waiter.data
+            for waiter in self._waiters.with_term(QUEUED)
+            if isinstance(waiter.token, int)
+            and waiter.meta is not None
+            and applies(waiter.token, waiter.meta)
+        ]
+        self._consensus.withdraw(entries)
+        for data in entries:
+            self._waiters.drop(data, error)
 
     def _give_up(self, entries: Set[bytes]) -> None:
         """Cancel these entries' waiters, and withdraw the entries that are still queued."""

@@ -198,6 +198,15 @@ class Consensus:
     def held_back(self) -> list[bytes]:
         return self._queue.held_back()
 
+    def overtaken_write(self) -> int:
+        """Return the sequence number of the oldest unfinished write if the other members have committed
+        entries that wait for it, and otherwise 0."""
+        for append in self._appending:
+            if append.ready.entries:
+                is_overtaken = append.ready.entries[0].index <= self.node.committed_index
+                return self._oldest_append() if is_overtaken else 0
+        return 0
+
     # Inputs
 
     def propose(self, data: bytes, connection: int = THIS_MEMBER) -> None:
