@@ -15,6 +15,8 @@ UNKNOWN: Final = 2
 DEADLINE_EXCEEDED: Final = 4
 UNAVAILABLE: Final = 14
 UNAUTHENTICATED: Final = 16
+GO_CLIENT: Final = (("user-agent", "grpc-go/1.80.0"), ("client-api-version", "3.7"))
+REQUIRE_LEADER: Final = (("hasleader", "true"),)
 
 Answer = TypeVar("Answer", bound=Message)
 
@@ -49,7 +51,7 @@ class Stream:
         self._loop = around.loop
         self._inbox = _Inbox(request is None)
         payload = None if request is None else request.SerializeToString()
-        metadata = metadata or around.metadata
+        metadata = [*(metadata or around.metadata), *around.agent]
         self._call = GrpcCall(around, address, method, self._inbox.told, metadata, timeout_seconds, payload)
 
     @property

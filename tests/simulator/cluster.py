@@ -21,6 +21,7 @@ from tests.simulator.machine import Machine
 from tests.simulator.network import Network
 from tests.simulator.pin_rules import watch_pins
 from tests.simulator.raft_rules import RaftRules
+from tests.simulator.request_rules import RequestRules
 from tests.simulator.world import World
 
 MACHINES = 5
@@ -34,13 +35,17 @@ PILOTED_LOSSES_MAX = 2  # of one machine; the autopilot gives it only three new 
 class Watched(Machine):
     """A machine of a `Cluster`. Its members are checked at every step."""
 
-    def __init__(self, world: World, network: Network, name: str, root: Path, rules: RaftRules) -> None:
+    def __init__(
+        self, world: World, network: Network, name: str, root: Path, rules: RaftRules, requests: RequestRules
+    ) -> None:
         super().__init__(world, network, name, root)
         self._rules = rules
+        self._requests = requests
 
     def watch(self, member: Running) -> None:
         if self._rules.has_one_history:
             self._rules.watch(member, self.has_lost_data, self._fail)
+        self._requests.watch(member, self._fail)
         watch_pins(member, self._fail)
 
     def _fail(self, what: str) -> None:
@@ -67,8 +72,9 @@ class Cluster:
         self.archive = SimulatedStore()
         self.journal = Journal(world, self._was_removed)
         self.rules = RaftRules()
+        requests = RequestRules()
         self.pool: list[Machine] = [
-            Watched(world, self.network, f"10.0.0.{at}", root / f"machine-{at}", self.rules)
+            Watched(world, self.network, f"10.0.0.{at}", root / f"machine-{at}", self.rules, requests)
             for at in range(1, MACHINES + 1)
         ]
         self.machines = self.pool[:size]

@@ -744,4 +744,41 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
     ),
 )
 
-DEFECTS = ONCE_THERE + IMAGINED + OF_HEALING
+OF_FAILOVER = (
+    _defect(
+        "failover: a leader takes a proposal that is bound to an earlier term",
+        ("member/replication/proposals.py", " and self._node.term == term:", ":"),
+        schedule="a_late_proposal_meets_the_same_leader_in_a_later_term",
+    ),
+    _defect(
+        "failover: a leader passes bound proposals on to its successor",
+        ("member/replication/proposals.py", "self._binding.add(follower(member_id))", "pass"),
+    ),
+    _defect(
+        "failover: writes are repeated before an entry of the new term is applied",
+        ("member/member.py", "take(self.consensus.applied_term)", "take(self.consensus.node.term)"),
+    ),
+    _defect(
+        "failover: a write is repeated although its leader has announced no support",
+        ("member/client_requests/_lost_writes.py", "        if is_bound:\n", "        if batch:\n"),
+        ("member/client_requests/_lost_writes.py", " if is_bound else UNBOUND", ""),
+        schedule="a_leader_without_support_is_waited_for",
+    ),
+    _defect(
+        "failover: a bound proposal goes to a leader that has been rolled back",
+        ("peer/peer.py", " and not self._reader.takes_bound_proposals:", " and False:"),
+        schedule="a_late_proposal_never_reaches_a_leader_that_was_rolled_back",
+    ),
+    _defect(
+        "failover: a stranded member turns away writes that it has proposed",
+        ("member/client_requests/writes.py", "with_term(QUEUED)", "_by_header.values()"),
+        schedule="a_member_that_is_cut_off_turns_calls_away",
+    ),
+    _defect(
+        "failover: a write that is turned away stays in the queue",
+        ("member/client_requests/writes.py", "]\n        self._consensus.withdraw(entries)\n", "]\n"),
+        schedule="a_member_that_is_cut_off_turns_calls_away",
+    ),
+)
+
+DEFECTS = ONCE_THERE + IMAGINED + OF_FAILOVER + OF_HEALING

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 
+from pyetcd.config.features import FeatureGates
 from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
 from pyetcd.raft import Message, MessageType
 from tests.simulator.client import Stream
@@ -37,11 +38,12 @@ TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would
     ("disk emptied", "disk rolled back", "SIGTERM"),
     ("cut off", "power lost in a write"),
 )
-LOST_READS = 0.2  # the share of the jumbled messages that never arrive
+LOST_SHARE = 0.2  # the share of the jumbled messages that never arrive
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
 SLOW_TURN_SECONDS = 1e-3
 GARBAGE = b"garbage!" * 1024  # covers both meta pages of a database
+MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 LEADER = -1  # among a fault's machines
 
 
@@ -138,6 +140,14 @@ class Faults:
 
     def terminate(self, fault: Fault) -> None:
         self._down(fault, Machine.stop)
+
+    def switch_release(self, fault: Fault) -> None:
+        """A member comes back without support for bound proposals and early elections, or with it again."""
+        machine = self._victim(fault)
+        gates = (self._cluster.settings | machine.own_settings).get("features", FeatureGates())
+        is_on = not gates.enabled("SeamlessFailover")
+        machine.own_settings["features"] = gates.with_text(f"SeamlessFailover={is_on}")
+        self.kill(fault)
 
     def lose_power(self, fault: Fault) -> None:
         self._down(fault, Machine.lose_power)
@@ -267,6 +277,18 @@ class Faults:
         self._cluster.is_lulled = self._is_quiet = False
         self._clients.resume()
 
+    def move_leader(self, fault: Fault) -> None:
+        """A script moves the leadership several times in a row."""
+        for at in range(1 + int(8 * fault.amount)):
+            self._after(at * fault.seconds / 4, self._move_once)
+
+    def _move_once(self) -> None:
+        cluster = self._cluster
+        leader = cluster.leader()
+        if leader is not None and not self._is_quiet and not cluster.is_spared:
+            request = MoveLeaderRequest(targetID=cluster.world.random.choice(cluster.machines).member_id)
+            Stream(self._operator, leader.client_address, MOVE_LEADER, (), request)
+
     def move_in_vain(self, fault: Fault) -> None:
         """A script keeps asking the leader to hand over to a member that stands still, and then dies."""
         self._move_in_vain(fault, fault.seconds, fault.seconds + 2 * self._cluster.election_seconds)
@@ -280,9 +302,11 @@ class Faults:
             return
         target.around.suspend()
         self._after(still_seconds, target.around.resume)
-        request, path = MoveLeaderRequest(targetID=target.member_id), "/etcdserverpb.Maintenance/MoveLeader"
+        request = MoveLeaderRequest(targetID=target.member_id)
         for at in range(1 + int(asking_seconds / 0.3)):
-            self._after(0.3 * at, partial(Stream, self._operator, leader.client_address, path, (), request))
+            self._after(
+                0.3 * at, partial(Stream, self._operator, leader.client_address, MOVE_LEADER, (), request)
+            )
 
     # The network
 
@@ -316,16 +340,38 @@ class Faults:
 
     def jumble_reads(self, fault: Fault) -> None:
         """The ReadIndex requests and responses of all members are lost, or overtake each other."""
+        self._jumble_all(fault, (MessageType.MsgReadIndex, MessageType.MsgReadIndexResp), fault.amount)
+
+    def jumble_proposals(self, fault: Fault) -> None:
+        """The same for forwarded proposals, which may come several terms late."""
+        self._jumble_all(fault, (MessageType.MsgProp,), 5 * fault.amount)
+
+    def _jumble_all(self, fault: Fault, types: Sequence[MessageType], seconds: float) -> None:
         for machine in self._machines(fault):
-            machine.intercept(partial(self._jumble, machine, fault.amount))
+            machine.intercept(partial(self._jumble, machine, types, seconds))
             self._undo(fault, partial(machine.intercept, None))
 
-    def _jumble(self, machine: Machine, seconds: float, message: Message, send: Callable[[], None]) -> None:
+    def _jumble(
+        self,
+        machine: Machine,
+        types: Sequence[MessageType],
+        seconds: float,
+        message: Message,
+        send: Callable[[], None],
+    ) -> None:
         chance = self._cluster.world.random
-        if message.type not in (MessageType.MsgReadIndex, MessageType.MsgReadIndexResp):
+        if message.type not in types:
             send()
-        elif chance.random() >= LOST_READS and machine.around is not None:
+        elif chance.random() >= LOST_SHARE and machine.around is not None:
             machine.around.loop.call_later(seconds * chance.random() ** 3, send)
+
+    def reject(self, fault: Fault) -> None:
+        """A firewall makes a living member look dead to some or all of the others."""
+        (victim, *others), network = self._names(fault), self._cluster.network
+        misled = others[: 1 + int(fault.amount * len(others))]
+        links = [link for other in misled for link in ((victim, other), (other, victim))]
+        network.reject(links)
+        self._undo(fault, lambda: network.rejected.difference_update(links))
 
     def reset(self, fault: Fault) -> None:
         """All connections between two machines break."""
@@ -412,6 +458,10 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "disk rolled back": (3, Faults.roll_disk_back),
     "disk damaged": (0, Faults.damage_disk),  # only `plan` adds it, for the autopilot
     "small disk": (0, Faults.small_disk),  # likewise
+    "release switched": (0, Faults.switch_release),  # `plan` adds these four, for changes of the leader
+    "leader moved": (0, Faults.move_leader),
+    "proposals jumbled": (0, Faults.jumble_proposals),
+    "ports refuse": (0, Faults.reject),
     "stutters": (4, Faults.stutter),
     "starved": (8, Faults.starve),
     "applying stalls": (6, Faults.stall),

@@ -14,6 +14,7 @@ from functools import cache, lru_cache, partial
 from mypy_extensions import mypyc_attr
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
+from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -46,7 +47,8 @@ SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
 @mypyc_attr(native_class=False)
 @dataclass(slots=True)
 class Operation(history.Operation):
-    """`never_left` marks a request abandoned at a member that had no leader until it learned of that."""
+    """`never_left` marks a request that was turned away, or was abandoned at a member that had no leader
+    until it learned of that."""
 
     never_left: bool = False
 
@@ -104,7 +106,8 @@ class Client:
             await ask(self._around, member.client_address, operation, timeout)
         except CallFailed as error:
             operation.error = str(error)
-            if not may_have_happened(error):
+            operation.never_left = error.message == TURNED_AWAY
+            if operation.never_left or not may_have_happened(error):
                 operation.returned = now.now
                 operation.outcome = Outcome.FAILED
             elif alone is not None and error.call is None:
@@ -131,7 +134,7 @@ def _without_leader(machine: Machine) -> object:
     member = machine.member
     if member is None or member.leader:
         return None
-    return id(member), member.leader_changes
+    return id(member), machine.leaders_found
 
 
 def _states(kvs: Iterable[KeyValue]) -> tuple[KeyState, ...]:

@@ -47,6 +47,7 @@ class Machine:
         self.uptime = world.random.random() * 1e6
         self.around: Surroundings | None = None
         self.member: Member | None = None  # for checks
+        self.leaders_found = 0  # how often its members have gone from no leader to one
         self.is_ready = False
         self.waits: list[str] = []  # stacks at which a serving loop blocked on the disk
         self.member_id = 0  # of the member that it is meant to run

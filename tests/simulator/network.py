@@ -41,6 +41,7 @@ class Network:
         self.listeners: dict[str, Any] = {}  # by address, `host:port`
         self._links: dict[tuple[str, str], Link] = {}
         self.frail: dict[tuple[str, str], float] = {}  # probability of a reset at each delivery
+        self.rejected: set[tuple[str, str]] = set()  # the first machine's dials to the second are refused
         self.connections: dict[Connection, None] = {}  # those that are open, in order
         self.delivered = 0
 
@@ -52,9 +53,9 @@ class Network:
 
     @property
     def is_sound(self) -> bool:
-        """No link is cut, slow or frail."""
+        """No link is cut, slow, frail or rejected."""
         is_harmed = any(link.cuts or link.seconds != link.normal_seconds for link in self._links.values())
-        return not is_harmed and not self.frail
+        return not is_harmed and not self.frail and not self.rejected
 
     def cut(self, links: Iterable[tuple[str, str]]) -> None:
         for source, target in links:
@@ -71,9 +72,16 @@ class Network:
                 for flow in held:
                     world.schedule(world.now + world.random.random() * RETRANSMISSION_SECONDS, flow)
 
+    def reject(self, links: Iterable[tuple[str, str]]) -> None:
+        """Reset the connections, and refuse new ones, as a firewall can."""
+        for link in links:
+            self.rejected.add(link)
+            self.reset(*link)
+
     def heal(self) -> None:
         """Repair all links."""
         self.frail.clear()
+        self.rejected.clear()
         for link in self._links.values():
             link.seconds = link.normal_seconds
             self.mend([link.ends] * link.cuts)

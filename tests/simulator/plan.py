@@ -42,6 +42,7 @@ SHORT_LOG = {
     "member.replication.retention.COMPACT_EVERY_ENTRIES": 2,
     "member.replication.snapshot_out.HOLD_SECONDS": 0.5,
 }
+OF_LEADERS = ("kill -9", "leader moved", "leader moved", "ports refuse", "release switched", "suspended")
 GATES = (
     "CompactHashCheck",
     "FastLeaseKeepAlive",
@@ -121,7 +122,25 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _throttled(plan, choice, seconds)
     if "model" in plan.loads and choice.random() < 0.3:
         plan = _with_late_watchers(plan)
-    return _piloted(plan, choice, seconds) if is_piloted else plan
+    if is_piloted:
+        plan = _piloted(plan, choice, seconds)
+    elif plan.size >= 3 and choice.random() < 0.4:
+        plan = _failing_over(plan, choice, seconds)
+    return replace(plan, loads=plan.loads | {"Go's client"}) if choice.random() < 0.6 else plan
+
+
+def _failing_over(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world with fewer other faults, in which leaders change in bursts while writes are late."""
+    added = []
+    for _ in range(5):
+        at = choice.random() * seconds
+        delay = choice.choice(("proposals jumbled", "proposals jumbled", "applying stalls", "falls behind"))
+        added.append(faults.Fault(at, delay, _order(choice), 2.0, choice.random()))
+        for kind in choice.choices(OF_LEADERS, k=3):
+            at += choice.random()
+            places = (faults.LEADER, *_order(choice))
+            added.append(faults.Fault(at, kind, places, 2.5 * choice.random() ** 2, choice.random()))
+    return replace(plan, loads=plan.loads | {"clients"}, schedule=[*plan.schedule[::2], *added])
 
 
 def _overtaken(plan: Plan, choice: random.Random, seconds: float) -> Plan:

@@ -19,6 +19,7 @@ from tests.clusters.history import Violation
 from tests.simulator import limits, plan
 from tests.simulator.availability import Availability
 from tests.simulator.base_requests import BaseRequests
+from tests.simulator.client import GO_CLIENT
 from tests.simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from tests.simulator.disaster import Disaster
 from tests.simulator.echo import Echo
@@ -81,6 +82,7 @@ class Run:
             machine.own_settings, machine.turn_seconds = dict(own), turn
             machine.segment_bytes = drawn.segment_bytes
         self.around = self._outside(CLIENTS, "clients")
+        self.around.agent = GO_CLIENT if "Go's client" in drawn.loads else ()
         self._prober = self._outside("10.0.1.2", "prober")
         self._flooder = self._outside("10.0.1.7", "flooder")
         self._misconfigured = Machine(self.world, cluster.network, "10.0.0.9", self._root / "mistakes")

@@ -19,6 +19,8 @@ MODULES = (
     "past_etcd",
     "promises",
     "overlapping",
+    "failing_over",
+    "turning_away",
     "archiving",
     "piloting",
     "belonging",

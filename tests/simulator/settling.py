@@ -227,7 +227,7 @@ class Settling:
         return (await unary(self._around, address, path, request, RangeResponse, LEADER_SECONDS)).count
 
     def _check_given_up(self, operations: Sequence[Operation]) -> None:
-        """Check that no write abandoned at a leaderless member was applied later."""
+        """Check that no write was applied that was turned away, or abandoned at a leaderless member."""
         seen = [changes for watcher in self._run.watchers for _, changes in watcher.seen]
         written = {value for changes in seen for value in changes.values()}
         for operation in operations:

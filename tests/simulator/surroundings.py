@@ -63,6 +63,7 @@ class Surroundings(Process):
         self.on_line = on_line
         self.logs_aside = False
         self.metadata: Sequence[tuple[str, str]] = ()  # a client's credentials, sent with each call
+        self.agent: Sequence[tuple[str, str]] = ()  # the headers by which its library is known
         self._descriptors = 0
         self._depth = 0  # of `enter`, since a process can be killed in its own turn
         self._interrupted: Surroundings | None = None

@@ -412,7 +412,7 @@ class Exchange(Connection):
     def _accepted(self) -> None:
         request = self._request
         server = self.network.listeners.get(self._address)
-        if server is None or server.is_closed:
+        if server is None or server.is_closed or (self.source, self.target) in self.network.rejected:
             self.to_client(0, "failed", f"dial tcp {self._address}: connect: connection refused")
             return
         self._server = server

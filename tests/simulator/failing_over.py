@@ -1,0 +1,242 @@
+"""Schedules in which the leader fails, and the clients of the other members must not notice."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from pyetcd.config.features import FeatureGates
+from pyetcd.proto import errors
+from pyetcd.proto.rpc_pb2 import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
+)
+from pyetcd.raft import Message, MessageType
+from tests.simulator.client import REQUIRE_LEADER, Stream
+from tests.simulator.machine import Machine
+from tests.simulator.stage import Schedule, Stage, failure_of
+
+KEY = b"key"
+LEASE = "/etcdserverpb.Lease/"
+AS_ETCD = {"features": FeatureGates({"SeamlessFailover": False})}
+EARLY_SECONDS = 0.3
+TIMEOUT_SECONDS = 0.85  # an ordinary election begins no sooner after the leader's end
+
+
+async def _settled_leader(stage: Stage) -> Machine:
+    await stage.serves()
+    await asyncio.sleep(2.0)
+    return await stage.leader()
+
+
+async def _calls_through(stage: Stage, machines: Sequence[Machine], fault: Callable[[], object]) -> float:
+    """Put and get at each machine, from just before a fault. Return how long the slowest call took."""
+    stage.around.metadata = REQUIRE_LEADER
+    before = await stage.revision(machines[0])
+    slowest = 0.0
+
+    async def call(machine: Machine, delay: float) -> int:
+        nonlocal slowest
+        await asyncio.sleep(delay)
+        began = stage.world.now
+        revision, _ = await asyncio.gather(stage.put(machine, KEY), stage.get(machine, KEY))
+        slowest = max(slowest, stage.world.now - began)
+        return revision
+
+    delays = [0.002 * step**1.7 for step in range(70)]
+    stage.world.after(delays[2] + 0.001, fault)
+    revisions = await asyncio.gather(
+        *(asyncio.gather(*(call(each, at) for at in delays)) for each in machines)
+    )
+    assert all(own == sorted(own) for own in revisions), f"writes have changed their order: {revisions}"
+    assert await stage.revision(machines[0]) == before + len(machines) * len(delays)
+    return slowest
+
+
+async def _election_seconds(stage: Stage, leader: Machine) -> float:
+    """Kill the leader, and return how long it takes until a majority follows another."""
+    leader.kill()
+    began = stage.world.now
+    await stage.leader()
+    return stage.world.now - began
+
+
+async def _move(stage: Stage, leader: Machine, successor: Machine) -> None:
+    move = MoveLeaderRequest(targetID=successor.member.id)
+    await stage.ask(leader, "/etcdserverpb.Maintenance/MoveLeader", move, MoveLeaderResponse)
+
+
+def _withhold_proposals(follower: Machine) -> list[Callable[[], None]]:
+    """Return a list that collects a function to send each proposal that the follower makes in this term."""
+    withheld: list[Callable[[], None]] = []
+    term = follower.member.consensus.node.term
+
+    def route(message: Message, send: Callable[[], None]) -> None:
+        if message.type is MessageType.MsgProp and follower.member.consensus.node.term == term:
+            withheld.append(send)
+        else:
+            send()
+
+    follower.intercept(route)
+    return withheld
+
+
+async def a_killed_leader_is_replaced_at_once(stage: Stage) -> None:
+    for _ in range(3):
+        leader = await _settled_leader(stage)
+        assert await _calls_through(stage, stage.others(leader), leader.kill) < EARLY_SECONDS
+        stage.start_again(leader)
+
+
+async def a_frozen_leader_fails_no_call(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    await _calls_through(stage, stage.others(leader), leader.around.suspend)
+    revision = await stage.revision(stage.others(leader)[0])
+    leader.around.resume()
+    await asyncio.sleep(2.0)
+    assert await stage.revision(leader) == revision, "it has passed on what waited in its sockets"
+
+
+async def a_deposed_leader_repeats_its_own_writes(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    links = stage.cut_off(leader)
+    put = asyncio.create_task(stage.put(leader, KEY))
+    assert await failure_of(stage.put(leader, b"given up", seconds=0.5))
+    await stage.leader(*stage.others(leader))
+    stage.heal(leader, links)
+    assert await put == await stage.revision(leader) == 2
+    assert leader.member.lost_writes.repeated == 1
+
+
+async def a_late_proposal_meets_the_same_leader_in_a_later_term(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    follower, successor = stage.others(leader)
+    withheld = _withhold_proposals(follower)
+    put = asyncio.create_task(stage.put(follower, KEY))
+    await asyncio.sleep(0.1)
+    await _move(stage, leader, successor)
+    revision = await put
+    await _move(stage, successor, leader)
+    withheld.pop()()
+    await asyncio.sleep(0.5)
+    assert await stage.revision(leader) == revision
+
+
+async def a_late_proposal_never_reaches_a_leader_that_was_rolled_back(stage: Stage) -> None:
+    """`request_rules` would notice."""
+    leader = await _settled_leader(stage)
+    follower = stage.others(leader)[0]
+    withheld = _withhold_proposals(follower)
+    put = asyncio.create_task(stage.put(follower, KEY))
+    await asyncio.sleep(0.1)
+    leader.kill()
+    leader.own_settings |= AS_ETCD
+    stage.start_again(leader)
+    revision = await put
+    await _move(stage, await _settled_leader(stage), leader)
+    withheld.pop()()
+    await asyncio.sleep(0.5)
+    assert await stage.put(follower, KEY) == revision + 1
+
+
+async def a_leader_that_cannot_dial_a_follower_gets_its_writes(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    follower = stage.others(leader)[0]
+    stage.cluster.network.reject([(leader.name, follower.name)])
+    await asyncio.sleep(0.5)
+    assert await stage.put(follower, KEY, bytes(100_000)) == 2
+
+
+async def a_leader_without_support_is_waited_for(stage: Stage) -> None:
+    old = stage.others(await _settled_leader(stage))[0]
+    old.kill()
+    old.own_settings |= AS_ETCD
+    stage.start_again(old)
+    await _move(stage, await _settled_leader(stage), old)
+    follower = stage.others(await _settled_leader(stage))[0]
+    put = asyncio.create_task(failure_of(stage.put(follower, KEY)))
+    assert await _election_seconds(stage, old) > TIMEOUT_SECONDS
+    assert "request timed out" in await put
+    assert await stage.get(follower, KEY) is None
+
+
+async def a_leader_with_a_longer_timeout_is_waited_for(stage: Stage) -> None:
+    """It could renew leases for longer than its successor extends them."""
+    slow = stage.others(await _settled_leader(stage))[0]
+    slow.kill()
+    slow.own_settings["election_timeout_ms"] = 2000
+    stage.start_again(slow)
+    await _move(stage, await _settled_leader(stage), slow)
+    assert await _election_seconds(stage, await _settled_leader(stage)) > TIMEOUT_SECONDS
+
+
+async def one_rejected_follower_deposes_nobody(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    follower, network = stage.others(leader)[0], stage.cluster.network
+    before = leader.member.consensus.node.term, follower.member.leader_changes
+    network.reject([(leader.name, follower.name), (follower.name, leader.name)])
+    await stage.until(lambda: not follower.member.leader, "it does not notice", EARLY_SECONDS)
+    await asyncio.sleep(3.0)
+    network.heal()
+    await stage.put(follower, KEY)
+    assert (leader.member.consensus.node.term, follower.member.leader_changes) == before
+
+
+async def distant_survivors_split_no_vote(stage: Stage) -> None:
+    for one in stage.machines:
+        for other in stage.others(one):
+            stage.cluster.network.slow_down((one.name, other.name), 0.06)
+    for _ in range(12):
+        leader = await _settled_leader(stage)
+        term = leader.member.consensus.node.term
+        await _election_seconds(stage, leader)
+        assert (await stage.leader()).member.consensus.node.term == term + 1
+        stage.start_again(leader)
+
+
+async def a_renewal_follows_the_new_leader(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    await stage.ask(leader, LEASE + "LeaseGrant", LeaseGrantRequest(ID=7, TTL=60), LeaseGrantResponse)
+    leader.around.suspend()
+    await asyncio.sleep(TIMEOUT_SECONDS)
+    streams = [
+        Stream(stage.around, each.client_address, LEASE + "LeaseKeepAlive") for each in stage.others(leader)
+    ]
+    for stream in streams:
+        stream.send(LeaseKeepAliveRequest(ID=7))
+    await stage.leader(*stage.others(leader))
+    for stream in streams:
+        assert LeaseKeepAliveResponse.FromString(await stream.receive(0.2)).TTL == 60
+
+
+async def a_call_that_requires_a_leader_waits_one_timeout_at_most(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    follower = stage.others(leader)[0]
+    links = stage.cut_off(follower)
+    await stage.until(lambda: not follower.member.leader, "it keeps its leader")
+    stage.around.metadata = REQUIRE_LEADER
+    assert await failure_of(stage.put(follower, KEY, seconds=1.3)) == errors.NO_LEADER.message
+    assert await failure_of(stage.put(follower, KEY, seconds=0.01)) == errors.NO_LEADER.message
+    stage.heal(follower, links)
+    await asyncio.sleep(1.0)
+    assert await stage.get(follower, KEY) is None
+
+
+SCHEDULES = (
+    Schedule(a_killed_leader_is_replaced_at_once, size=5),
+    Schedule(a_frozen_leader_fails_no_call),
+    Schedule(a_deposed_leader_repeats_its_own_writes),
+    Schedule(a_late_proposal_meets_the_same_leader_in_a_later_term),
+    Schedule(a_late_proposal_never_reaches_a_leader_that_was_rolled_back),
+    Schedule(a_leader_that_cannot_dial_a_follower_gets_its_writes),
+    Schedule(a_leader_without_support_is_waited_for),
+    Schedule(a_leader_with_a_longer_timeout_is_waited_for),
+    Schedule(one_rejected_follower_deposes_nobody),
+    Schedule(distant_survivors_split_no_vote),
+    Schedule(a_renewal_follows_the_new_leader),
+    Schedule(a_call_that_requires_a_leader_waits_one_timeout_at_most),
+)
