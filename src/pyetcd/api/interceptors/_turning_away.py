@@ -48,6 +48,12 @@ def moves_on(call: int, meta: Meta) -> bool:
     return "grpc-go/" in agent or (agent.startswith(OWN_AGENT) and not agent.startswith(OWN_AGENTS_THAT_STAY))
 
 
+def _ends_without_leader(method: str, meta: Meta) -> bool:
+    """Return whether a call is a stream that requires a leader. A single renewal counts as a unary call."""
+    is_single_renewal = method == KEEP_ALIVE and meta.timeout_seconds is not None
+    return method in STREAMS and requires_leader(meta) and not is_single_renewal
+
+
 def _is_served(method: str, payload: bytes, cause: Cause | None) -> bool:
     """Return whether a member that is stranded for `cause` handles this call as usual."""
     if method in FORWARDED:
@@ -105,10 +111,10 @@ class TurningAway:
         if cause is Cause.HUNG_LOG:
             self._leadership.end_streams(spared=renewing)
             return
-        self._leadership.end_streams()
         for call, stream in renewing.items():
-            if moves_on(call, stream.meta):
+            if moves_on(call, stream.meta) and not _ends_without_leader(KEEP_ALIVE, stream.meta):
                 stream.end(EtcdError(UNAVAILABLE, TURNED_AWAY))
+        self._leadership.end_streams()
 
     def close(self) -> None:
         """Send the delayed refusals now, because a closed connection would leave their outcome unknown."""
@@ -117,7 +123,7 @@ class TurningAway:
 
     def _divert(self, call: int, method: str, payload: bytes, meta: Meta) -> bool:
         cause = self._member.stranding.cause
-        if method in STREAMS and requires_leader(meta):
+        if _ends_without_leader(method, meta):
             if cause is Cause.HUNG_LOG and method in (KEEP_ALIVE, SNAPSHOT):
                 return False
             raise errors.NO_LEADER
