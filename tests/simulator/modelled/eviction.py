@@ -13,7 +13,9 @@ async def evict(machines: Sequence[Machine], choice: random.Random) -> None:
     """Evict all pages of one member. That works once it has mapped its database anew, as it does to grow."""
     for machine in machines:
         machine.disk.map_type = ColdMap
-    member = choice.choice(machines).member
-    if member is not None and isinstance(map := member.backend.database.pages.map, ColdMap):
+    machine = choice.choice(machines)
+    if machine.member is None or machine.is_closing:  # a closed database has no map
+        return
+    if isinstance(map := machine.member.backend.database.pages.map, ColdMap):
         map.touched.clear()
         map.chill()
