@@ -13,12 +13,16 @@ from typing import TYPE_CHECKING
 from pyetcd import former_names
 
 if TYPE_CHECKING:
+    from pyetcd.client._mirrored import MirrorSnapshot as MirrorSnapshot
     from pyetcd.client.admin_results import Alarm as Alarm
     from pyetcd.client.admin_results import KvHash as KvHash
     from pyetcd.client.admin_results import LeaseInfo as LeaseInfo
     from pyetcd.client.admin_results import Member as Member
     from pyetcd.client.admin_results import Permission as Permission
     from pyetcd.client.admin_results import Status as Status
+    from pyetcd.client.aio._mirror import AsyncMirror as AsyncMirror
+    from pyetcd.client.aio._registration import AsyncRegistration as AsyncRegistration
+    from pyetcd.client.aio._replica import AsyncChanges as AsyncChanges
     from pyetcd.client.aio.client import AsyncClient as AsyncClient
     from pyetcd.client.aio.client import connect_async as connect_async
     from pyetcd.client.aio.leases import AsyncLease as AsyncLease
@@ -26,6 +30,9 @@ if TYPE_CHECKING:
     from pyetcd.client.aio.locks import AsyncLock as AsyncLock
     from pyetcd.client.aio.transaction import AsyncTransaction as AsyncTransaction
     from pyetcd.client.aio.watch import AsyncWatch as AsyncWatch
+    from pyetcd.client.blocking._mirror import Mirror as Mirror
+    from pyetcd.client.blocking._registration import Registration as Registration
+    from pyetcd.client.blocking._replica import Changes as Changes
     from pyetcd.client.blocking.client import Client as Client
     from pyetcd.client.blocking.client import connect as connect
     from pyetcd.client.blocking.leases import Lease as Lease
@@ -51,6 +58,7 @@ if TYPE_CHECKING:
     from pyetcd.client.errors import OutcomeUnknown as OutcomeUnknown
     from pyetcd.client.errors import PermissionDenied as PermissionDenied
     from pyetcd.client.errors import Unavailable as Unavailable
+    from pyetcd.client.results import Change as Change
     from pyetcd.client.results import DeleteResult as DeleteResult
     from pyetcd.client.results import Event as Event
     from pyetcd.client.results import KeyValue as KeyValue
@@ -63,12 +71,19 @@ if TYPE_CHECKING:
 
 # The same names, by their module in `pyetcd.client`.
 _EXPORTS = {
+    "_mirrored": ("MirrorSnapshot",),
     "admin_results": ("Alarm", "KvHash", "LeaseInfo", "Member", "Permission", "Status"),
+    "aio._mirror": ("AsyncMirror",),
+    "aio._registration": ("AsyncRegistration",),
+    "aio._replica": ("AsyncChanges",),
     "aio.client": ("AsyncClient", "connect_async"),
     "aio.leases": ("AsyncLease",),
     "aio.locks": ("AsyncElection", "AsyncLock"),
     "aio.transaction": ("AsyncTransaction",),
     "aio.watch": ("AsyncWatch",),
+    "blocking._mirror": ("Mirror",),
+    "blocking._registration": ("Registration",),
+    "blocking._replica": ("Changes",),
     "blocking.client": ("Client", "connect"),
     "blocking.leases": ("Lease",),
     "blocking.locks": ("Election", "Lock"),
@@ -94,7 +109,7 @@ _EXPORTS = {
         "PermissionDenied",
         "Unavailable",
     ),
-    "results": ("DeleteResult", "Event", "KeyValue", "PutResult", "RangeResult"),
+    "results": ("Change", "DeleteResult", "Event", "KeyValue", "PutResult", "RangeResult"),
     "txn": ("Txn", "TxnResult"),
 }
 

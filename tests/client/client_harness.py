@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import shutil
 import threading
 from contextlib import contextmanager
 
@@ -142,3 +143,17 @@ def prefer(client, url):
     """Replace the client's random choice of its first endpoint."""
     balancer = client._connection.balancer
     balancer.current = next(endpoint for endpoint in balancer.endpoints if endpoint.url == url)
+
+
+def backed_up(server, directory):
+    """Copy a server's data into `directory`. Return a function that takes the server back to that state."""
+
+    def copy(source, target):
+        server.stop()  # without fsync, etcd 3.5 loses writes if it is killed
+        shutil.rmtree(target, ignore_errors=True)
+        shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.tmp"))
+        server.start()
+
+    data, backup = server.directory / "data", directory / "backup"
+    copy(data, backup)
+    return lambda: copy(backup, data)

@@ -71,6 +71,24 @@ def a_child_uses_the_client_but_not_its_parents_lock(endpoint):
     client.delete("k")
 
 
+def a_child_has_a_current_mirror_but_not_its_parents_registration(endpoint):
+    client, parent = pyetcd.connect(endpoint, timeout=60), os.getpid()
+    mirror = client.mirror(on_change=lambda _: os.getpid() == parent or os._exit(1))  # empty at the fork
+
+    def child():
+        client.put("k", "v")
+        assert mirror.get_text("k") == "v"
+        assert mirror.wait_revision(client.delete("k").revision)
+        assert "k" not in mirror
+
+    in_child(child)
+    with client.register("me", "v", ttl=LONG) as registration:
+        item = client.get("me")
+        in_child(lambda: registration.registered and os._exit(1))
+        assert client.get("me") == item
+    client.register("until the exit", "v", ttl=LONG)
+
+
 def a_fork_from_c_is_noticed_by_whatever_is_used_first(endpoint):
     client, looped = pyetcd.connect(endpoint, timeout=60), pyetcd.connect_async(endpoint, timeout=60)
     asyncio.run(looped.get("k"))

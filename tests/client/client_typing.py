@@ -25,6 +25,11 @@ def blocking(client: pyetcd.Client) -> None:
     assert_type(pyetcd.__version__, str)
     with closing(client.election("e").observe()) as leaders, closing(client.scan()):
         assert_type(next(leaders), pyetcd.KeyValue | None)
+    with client.mirror("k") as mirror:
+        assert_type(mirror["k"], pyetcd.KeyValue)
+        assert_type(mirror.snapshot().get("k"), pyetcd.KeyValue | None)
+        assert_type(next(mirror.changes()), pyetcd.Change)
+        mirror["k"] = mirror["l"]  # type: ignore[index]
     when(version("k") == "1")  # type: ignore[arg-type]
     client.put("k", 1)  # type: ignore[arg-type]
     client.list("k", key_only=True)  # type: ignore[call-arg]

@@ -14,6 +14,7 @@ from pyetcd.net import dns
 from tests.client.client_harness import PATIENCE, only_pyetcd, until_unavailable_says
 from tests.interop.servers import Etcd
 from tests.support.certificates import Form, issue
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -65,6 +66,25 @@ def test_calls_and_watches_renew_their_token(root, connect, relay):
     app.put("app/k", "2")
     with app.lock("app/lock", ttl=600):
         assert app.get("app/k").version == 2
+
+
+def test_mirrors_and_registrations_outlast_a_lost_permission(root, connect, relay, caplog, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}._feed.REFUSED_PAUSE_SECONDS", 0.05)
+    app = connect(relay.url, user="app:pw")
+    for start in (app.mirror, lambda key: app.register(key, "v")):
+        with pytest.raises(pyetcd.PermissionDenied):
+            start("secret")
+    with app.mirror("app/") as mirror, app.register("app/k", "v", ttl=600):
+        root.auth.revoke_role("app", "app")
+        relay.cut()
+        until(lambda: caplog.text.count("keeps trying: etcdserver: permission denied") == 2)
+        assert not mirror.connected
+        revision = root.delete("app/k").revision
+        root.auth.grant_role("app", "app")
+        assert mirror.wait_revision(revision + 1, PATIENCE)
+        assert mirror.get_text("app/k") == "v"
+        assert mirror.wait_revision(root.put("secret", "v").revision, PATIENCE)
 
 
 def test_a_password_function_is_asked_at_each_login_and_may_fail(root, connect, relay):

@@ -63,7 +63,10 @@ class NoSpace(EtcdError):
 
 
 class Conflict(EtcdError):
-    """Other writers kept changing the keys of a read-modify-write until it timed out. Nothing was written."""
+    """Until the timeout, others kept changing the keys of a read-modify-write, or had a registration's key.
+
+    Nothing was written.
+    """
 
 
 class LeaseNotFound(EtcdError):

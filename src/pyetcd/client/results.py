@@ -98,3 +98,15 @@ class Event(NamedTuple):
     def json(self) -> Any:
         """Parse the value as JSON. A deletion has no value, and gives None."""
         return None if self.type == "delete" else self.kv.json()
+
+
+class Change(NamedTuple):
+    """A step of a mirror to `revision`. Each event has the key's `previous` state, or None if it is new.
+
+    It is one transaction, unless it is `merged`. Then it is the difference between two states, and omits
+    the values in between.
+    """
+
+    revision: int
+    events: tuple[Event, ...]
+    merged: bool

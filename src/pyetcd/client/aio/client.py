@@ -1,4 +1,4 @@
-"""The client object. It imports leases, locks and administration on first use."""
+"""The client object. It imports leases, locks, mirrors and administration on first use."""
 
 from __future__ import annotations
 
@@ -29,6 +29,8 @@ from pyetcd.client.txn import Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
+    from pyetcd.client.aio._mirror import AsyncMirror, OnChange
+    from pyetcd.client.aio._registration import AsyncRegistration
     from pyetcd.client.aio.admin import AsyncAuth, AsyncCluster, AsyncMaintenance
     from pyetcd.client.aio.leases import AsyncLease, AsyncLeases, OnLost
     from pyetcd.client.aio.locks import AsyncElection, AsyncLock
@@ -359,6 +361,37 @@ class AsyncClient(runtime.Startable):
         from pyetcd.client.aio.locks import AsyncElection
 
         return AsyncElection(self, name, value, ttl, timeout, on_lost)
+
+    # Mirrors and registrations
+
+    def mirror(
+        self,
+        prefix: Data = "",
+        *,
+        on_change: OnChange | None = None,
+        page_size: int = PAGE_SIZE,
+        timeout: float | None = None,
+    ) -> AsyncMirror:
+        """Load the keys that start with `prefix` into a read-only mapping, and keep that current.
+
+        `on_change` is called in the background with each of its `changes`. `timeout` limits the wait for the
+        cluster at the start, and for each page of the first load. Later outages may last for any time.
+        """
+        from pyetcd.client.aio._mirror import AsyncMirror
+
+        return AsyncMirror(self, prefix, on_change, page_size, timeout)
+
+    def register(
+        self, key: Data, value: Data, *, ttl: int = LOCK_TTL, timeout: float | None = None
+    ) -> AsyncRegistration:
+        """Put a key, and put it back whenever it is missing. It outlives a crash by `ttl` seconds.
+
+        `timeout` limits the wait at the start: for the cluster, or for a key that exists already, which then
+        raises Conflict. The default is the client's timeout plus `ttl`, to outlast a crashed predecessor.
+        """
+        from pyetcd.client.aio._registration import AsyncRegistration
+
+        return AsyncRegistration(self, key, value, ttl, timeout)
 
     # Administration
 

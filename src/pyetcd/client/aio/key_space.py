@@ -1,7 +1,8 @@
-"""The part of the client on which locks and transactions are built."""
+"""The part of the client on which locks, transactions, registrations and mirrors are built."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
 from typing import Literal, Protocol, Unpack
 
 from pyetcd.client.aio.connection import Connection
@@ -30,3 +31,9 @@ class AsyncKeySpace(Protocol):
     ) -> AsyncWatch: ...
 
     async def list_and_watch(self, prefix: Data = "") -> tuple[list[KeyValue], AsyncWatch]: ...
+
+
+class _PagedKeySpace(AsyncKeySpace, Protocol):
+    def pages(
+        self, prefix: Data, *, page_size: int, revision: int, timeout: float | None
+    ) -> AsyncGenerator[RangeResult]: ...

@@ -43,7 +43,7 @@ _OUTAGE_SECONDS = 10.0  # how long after that the cluster still counts as down
 
 
 class Resource(Protocol):
-    """A watch, a lease or a wait for a lock, which ends with its client."""
+    """Something that ends with its client, such as a watch, a lease or a wait for a lock."""
 
     def _abandon(self) -> None: ...
     def _shut_down(self, deadline: Deadline) -> None: ...
@@ -130,7 +130,8 @@ class Connection:
 
     def _adopted(self) -> list[Resource]:
         # Unlike iteration, `valuerefs` is safe while other threads add resources.
-        return [resource for reference in self._resources.valuerefs() if (resource := reference())]
+        resources = [reference() for reference in self._resources.valuerefs()]
+        return [resource for resource in resources if resource is not None]
 
     def call(self, rpc: Rpc, request: bytes, deadline: Deadline) -> bytes:
         """Return the encoded response, or raise EtcdError."""

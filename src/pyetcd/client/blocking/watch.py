@@ -136,13 +136,16 @@ class Watch(runtime.Startable):
         if self._cluster_revision or self._closed:
             return self
         self._connection.adopt(self)
-        deadline = self._connection.deadline()
+        deadline = self._start_deadline()
         while not (self._cluster_revision or self._closed):
             if deadline.passed():
                 self._unsubscribe()
                 raise errors.Unavailable(f"etcd is unavailable: {self._problem}", UNAVAILABLE)
             self._advance(deadline)
         return self
+
+    def _start_deadline(self) -> Deadline:
+        return self._connection.deadline()
 
     def _take(self, timeout: float | None, count: int | None) -> list[Event]:
         forks.notice()

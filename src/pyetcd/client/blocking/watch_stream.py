@@ -197,6 +197,15 @@ class WatchStream:
         self._wants_progress = True
         self._stream.interrupt()
 
+    def _hasten_progress(self, subscription: Subscription) -> bool:
+        """Request progress if that is safe, or else have the pump find out. Return False if none can come."""
+        if self._progress_is_safe:
+            subscription.request_progress()
+        else:
+            subscription.heard_at = self._refreshed_at = NEVER
+            self._stream.interrupt()
+        return self._may_report_progress
+
     @property
     def _may_report_progress(self) -> bool:
         """The gRPC proxies, which choose their own IDs, ignore requests for progress."""

@@ -1,0 +1,157 @@
+"""Keeps a mirror's replica current.
+
+The watch starts before the keys are loaded, so no compaction or restore can slip in between the two.
+
+A restored cluster may keep its ID, and may have passed the replica's revision again when the watch returns.
+The watch then resumes in another history, and no response shows that. So after each reconnection, the replica
+is compared with the store at its revision, before any further event is applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import suppress
+from itertools import groupby
+
+from pyetcd.client import errors
+from pyetcd.client.aio._feed import Feed, repeat
+from pyetcd.client.aio._replica import Replica
+from pyetcd.client.aio.key_space import _PagedKeySpace
+from pyetcd.client.aio.watch import WAIT_SECONDS
+from pyetcd.client.arguments import to_span
+from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.net.dialing import Deadline
+from pyetcd.proto.errors import CANCELED_CODE, OUT_OF_RANGE
+
+PROGRESS_SECONDS = 0.1  # between requests for progress, while somebody waits for a revision
+SILENCE_SECONDS = 1.0  # how long events get to bring that revision, if the server reports no progress
+
+
+class Follower:
+    """Loads a prefix into `replica`, and applies its changes."""
+
+    def __init__(self, client: _PagedKeySpace, prefix: bytes, page_size: int) -> None:
+        self.replica = Replica()
+        self._client = client
+        self._prefix = prefix
+        self._span = to_span(prefix, True, None)
+        self._page_size = page_size
+        self._feed: Feed | None = None
+        self._checked_link: object = None
+        self._awaited_revisions: list[int] = []
+        self._next_request = self._silence = Deadline(0)
+
+    @property
+    def connected(self) -> bool:
+        link = self._feed and self._feed.link
+        return link is not None and link == self._checked_link
+
+    async def start(self, timeout: float | None) -> None:
+        """Open the watch, and load the keys for the first time."""
+        try:
+            while not self.replica.revision:
+                with suppress(errors.Compacted, errors.FutureRevision):  # between two pages
+                    await self._open(timeout)
+        except BaseException:
+            await self._close_feed()
+            raise
+
+    async def stop(self) -> None:
+        self.replica.ended.set()
+        self.replica.wake_readers()
+        await self._close_feed()
+
+    async def wait_revision(self, revision: int, deadline: Deadline) -> bool:
+        replica = self.replica
+        if not self._awaited_revisions:
+            self._silence = Deadline(SILENCE_SECONDS)
+        self._awaited_revisions.append(revision)
+        try:
+            if feed := self._feed:
+                feed.wake()
+            await replica.wait_until(lambda: replica.revision >= revision, deadline)
+        finally:
+            self._awaited_revisions.remove(revision)
+        return replica.revision >= revision
+
+    async def _open(self, timeout: float | None = None) -> Feed:
+        await self._close_feed()
+        feed = self._feed = await Feed(self._client._connection, self._span, timeout)
+        link = feed.link
+        await self._load(timeout)
+        self._checked_link = link
+        return feed
+
+    async def _close_feed(self) -> None:
+        feed, self._feed, self._checked_link = self._feed, None, None
+        if feed is not None:
+            await feed.close()
+
+    async def run(self) -> None:
+        """Apply changes until the mirror is closed."""
+        try:
+            await repeat(self._follow, self.replica.ended, f"the mirror of {self._prefix!r}")
+        finally:
+            await self.stop()
+
+    async def _follow(self) -> None:
+        try:
+            feed = self._feed or await self._open()
+            while not (feed.closed or self.replica.ended.is_set()):
+                await self._step(feed)
+        finally:
+            await self._close_feed()
+
+    async def _step(self, feed: Feed) -> None:
+        passed_revision = max(feed.revision, self.replica.revision)
+        events = await feed.step(PROGRESS_SECONDS if self._awaited_revisions else WAIT_SECONDS)
+        link = feed.link
+        if link is None:
+            return
+        if link != self._checked_link:
+            await self._compare(passed_revision)
+            self._checked_link = link
+        for revision, transaction in groupby(events, lambda event: event.revision):
+            self.replica.apply(revision, list(transaction))
+        self.replica.apply(feed.revision, [])
+        if events:
+            self._silence = Deadline(SILENCE_SECONDS)
+        else:
+            await self._pursue_awaited_revision(feed)
+
+    async def _pursue_awaited_revision(self, feed: Feed) -> None:
+        """Get to a revision that no event may announce, because it has changed only other keys."""
+        ahead = [revision for revision in self._awaited_revisions.copy() if revision > self.replica.revision]
+        if not (ahead and self._next_request.passed()):
+            return
+        self._next_request = Deadline(PROGRESS_SECONDS)
+        if not feed.hasten_progress() and self._silence.passed():
+            if (await self._client.range(self._span[0], count_only=True)).revision >= min(ahead):
+                await self._load()
+            self._silence = Deadline(SILENCE_SECONDS)
+
+    async def _load(self, timeout: float | None = None) -> None:
+        items: dict[bytes, KeyValue] = {}
+        async for page in self._pages(0, timeout):
+            items.update((item.key, item) for item in page.items)
+        self.replica.replace(page.revision, items)
+
+    async def _compare(self, revision: int) -> None:
+        """Raise unless the store has the replica's state at `revision`."""
+        items = self.replica.items
+        stored = equal = 0
+        async for page in self._pages(revision, None):
+            stored += len(page.items)
+            equal += sum(items.get(item.key) == item for item in page.items)
+        if not stored == equal == len(items):
+            cause = f"the cluster now has other keys at revision {revision}: it was restored or replaced"
+            raise errors.ClusterChanged(cause, OUT_OF_RANGE)
+
+    async def _pages(self, revision: int, timeout: float | None) -> AsyncGenerator[RangeResult]:
+        size = self._page_size
+        async for page in self._client.pages(
+            self._prefix, page_size=size, revision=revision, timeout=timeout
+        ):
+            if self.replica.ended.is_set():
+                raise errors.ClientClosed("the mirror is closed", CANCELED_CODE)
+            yield page

@@ -1,0 +1,129 @@
+"""A registration keeps its key, and never touches one that another process has taken."""
+
+from concurrent.futures import ThreadPoolExecutor, wait
+
+import pytest
+
+import pyetcd
+from pyetcd.client.aio import leases as aio_leases
+from pyetcd.client.blocking import leases as blocking_leases
+from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd
+from tests.support.waiting import until
+
+LONG = 600
+
+
+def lose_only_in_the_client(lease):
+    """Do what an outage does that lasts for a TTL."""
+    aio_leases.report_expiry([lease])
+    blocking_leases.report_expiry([lease])
+
+
+def test_the_key_comes_back_with_its_latest_value_until_the_block_ends(client, other):
+    with client.register("k", "first", ttl=LONG) as registration:
+        assert registration.registered
+        assert other.get_text("k") == "first"
+        assert registration.update("second")
+        other.leases.revoke(other.get("k").lease)
+        assert until(lambda: other.get_text("k")) == "second"
+        other.delete("k")
+        assert until(lambda: other.get_text("k")) == "second"
+    assert not registration.registered
+    assert not other.exists("k")
+    with pytest.raises(RuntimeError, match="is closed"):
+        registration.update("late")
+    client.register("k", "v", ttl=LONG)
+    client.close()
+    assert not other.exists("k")
+
+
+def test_a_taken_key_is_left_alone_until_it_is_free(client, other, caplog):
+    with client.register("k", "ours", ttl=LONG) as registration:
+        other.put("k", "theirs", ttl=LONG)
+        until(lambda: not registration.registered)
+        assert not registration.update("newer")
+        assert "belongs to someone else" in caplog.text
+        assert other.delete("k", previous=True).previous[0].text == "theirs"
+        assert until(lambda: other.get_text("k")) == "newer"
+        other.put("k", "theirs again")
+    assert other.get_text("k") == "theirs again"
+
+
+@only_pyetcd
+def test_a_write_that_arrives_late_does_not_replace_a_rival(other, monkeypatch):
+    def after_a_rival(*arguments, **options):
+        monkeypatch.undo()
+        other.put("k", "theirs")
+        return other.txn(*arguments, **options)
+
+    with other.register("k", "ours", ttl=LONG) as registration:
+        monkeypatch.setattr(other, "txn", after_a_rival)
+        assert not registration.update("late")
+    assert other.get_text("k") == "theirs"
+
+
+@only_pyetcd
+def test_the_key_moves_without_a_gap_from_a_lease_that_the_server_still_has(client, other):
+    with client.register("k", "v", ttl=LONG), other.watch("k") as watch:
+        lease = other.get("k").lease
+        lose_only_in_the_client(lease)
+        event = watch.next(PATIENCE)
+        assert event.type == "put"
+        assert event.kv.lease not in (0, lease)
+    assert not other.exists("k")
+
+
+@only_pyetcd
+def test_a_first_write_without_an_answer_is_recognized(connect, relay, other):
+    relay.mute_after = b"unconfirmed"
+    with ThreadPoolExecutor() as pool:
+        starting = pool.submit(connect(relay.url).register, "k", "unconfirmed", ttl=LONG, timeout=PATIENCE)
+        until(lambda: other.exists("k"))
+        relay.cut()
+        starting.result().close()
+    assert not other.exists("k")
+
+
+@only_pyetcd
+def test_an_update_outlasts_an_outage_but_not_a_refusal(connect, relay, other):
+    with connect(relay.url).register("k", "first", ttl=LONG) as registration:
+        relay.cut(down=True)
+        assert not registration.update("second", timeout=0.05)
+        relay.down = False
+        until(lambda: other.get_text("k") == "second")
+        with pytest.raises(pyetcd.InvalidRequest, match="too large"):
+            registration.update(bytes(1600_000))
+        other.delete("k")
+        assert until(lambda: other.get_text("k")) == "second"
+
+
+@only_pyetcd
+def test_an_update_that_a_restore_has_undone_is_repeated(connect, relay, other, server, tmp_path):
+    with connect(relay.url).register("k", "first", ttl=LONG) as registration:
+        restore = backed_up(server, tmp_path)
+        until(lambda: registration.update("second"))
+        relay.cut(down=True)
+        restore()
+        for _ in range(5):
+            server.put(b"other", b"v")
+        assert other.get_text("k") == "first"
+        relay.down = False
+        until(lambda: other.get_text("k") == "second")
+
+
+@only_pyetcd
+def test_the_start_waits_for_the_cluster_and_a_predecessor_as_long_as_it_is_told(connect, relay, other):
+    other.put("k", "predecessor", ttl=LONG)
+    relay.down = True
+    with pytest.raises(pyetcd.Unavailable):
+        connect(relay.url, timeout=100 * PATIENCE).register("k", "v", timeout=0)
+    with ThreadPoolExecutor() as pool:
+        starting = pool.submit(connect(relay.url, timeout=0.1).register, "k", "v", ttl=LONG, timeout=PATIENCE)
+        assert not wait([starting], 1.2).done  # longer than one attempt
+        relay.down = False
+        until(
+            lambda: isinstance(pool.submit(other.register, "k", "v", timeout=0).exception(), pyetcd.Conflict)
+        )
+        assert other.delete("k", previous=True).previous[0].text == "predecessor"
+        assert starting.result().registered
+        assert other.get_text("k") == "v"
