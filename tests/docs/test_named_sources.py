@@ -11,7 +11,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "src" / "pyetcd"
-FOLDERS = ("src", "native/src", "tests", "scripts", "bench", "docs", "packaging", ".ci")
+FOLDERS = ("src", "native/src", "tests", "scripts", "bench", "docs", "examples", "packaging", ".ci")
 PAGES = sorted([*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))])
 SUFFIXES = (".py", ".pyi", ".rs", ".go", ".proto", ".md", ".toml", ".yml", ".sh", "/")
 # A relative path in backticks. A line number or a name may follow after a colon.
