@@ -12,7 +12,7 @@ import pyetcd
 from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
 from tests.client.client_harness import PATIENCE, only_pyetcd, until_unavailable_says
-from tests.interop.servers import Etcd
+from tests.interop.servers import Etcd, RealEtcd
 from tests.support.certificates import Form, issue
 from tests.support.waiting import until
 
@@ -142,6 +142,49 @@ class SecureEtcd(Etcd):
     @property
     def client_url(self):
         return f"https://127.0.0.1:{self.port}"
+
+
+class SecureRealEtcd(SecureEtcd, RealEtcd):
+    pass
+
+
+def test_a_client_with_a_certificate_acts_as_its_user_once_authentication_is_on(server, connect, tmp_path):
+    def client_of(name, **options):
+        issued = issue(Form(name), ca)
+        return connect(secure.client_url, cacert=ca.pem, cert=issued.pem, key=issued.key_pem, **options)
+
+    ca = issue(Form("ca", authority=True))
+    own = issue(Form(hosts=["127.0.0.1"]), ca)
+    flags = {"client_cert_auth": "true", **server.flags}
+    for flag, pem in {"cert_file": own.pem, "key_file": own.key_pem, "trusted_ca_file": ca.pem}.items():
+        flags[flag] = tmp_path / flag
+        flags[flag].write_bytes(pem)
+    if isinstance(server, RealEtcd):
+        secure = SecureRealEtcd(server.executable, tmp_path, **flags)
+    else:
+        secure = SecureEtcd(tmp_path, **flags)
+    with closing(secure):
+        root, weak, strong = (
+            client_of("root"),
+            client_of("nobody", user="app:pw"),
+            client_of("root", user="app:pw"),
+        )
+        for client in (weak, strong):
+            with client.lock("job", ttl=600), client.watch("k") as watch:
+                assert client.put("k", "v").revision == next(watch).revision
+            assert (client.auth.token(), client.auth.enabled()) == ("", False)
+            assert b"".join(client.maintenance.snapshot())
+        for name in ("root", "app"):
+            root.auth.add_user(name, "pw")
+            root.auth.add_role(name)
+            root.auth.grant_role(name, name)
+        root.auth.grant_permission("app", "readwrite", "app/", prefix=True)
+        root.auth.enable()
+        weak.put("app/k", "v")
+        takes_no_early_token = root.maintenance.status().version.startswith(("3.4.", "3.5."))
+        for client in [weak] if takes_no_early_token else [weak, strong]:
+            with pytest.raises(pyetcd.PermissionDenied, match="user 'app' lacks"):
+                client.put("secret", "v")
 
 
 def test_certificates_are_verified_and_read_again(connect, tmp_path):

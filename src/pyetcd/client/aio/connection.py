@@ -23,7 +23,9 @@ from pyetcd.proto import retries
 from pyetcd.proto.errors import (
     CANCELED_CODE,
     DEADLINE_EXCEEDED_CODE,
+    INVALID_AUTH_TOKEN,
     LEADER_CHANGED,
+    PERMISSION_DENIED,
     UNAUTHENTICATED,
     UNAVAILABLE,
     UNIMPLEMENTED,
@@ -39,6 +41,7 @@ END_SECONDS = 0.1
 ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
 _CLEANUP_SECONDS = 2.0  # how long all cleanups together wait for a cluster that does not answer
 _OUTAGE_SECONDS = 10.0  # how long after that the cluster still counts as down
+_NO_LOGIN = "none"  # a token that is never valid
 
 
 class Resource(Protocol):
@@ -263,11 +266,23 @@ class Connection:
             response = await self.ask(AUTHENTICATE, "Authenticate", deadline, name=user, password=password)
         except errors.EtcdError as error:
             if error.message == retries.AUTH_NOT_ENABLED:
-                return ""
+                return await self._token_without_login(deadline)
             if isinstance(error, errors.AuthenticationFailed) and password.endswith(("\r", "\n")):
                 error.explain("the password ends with a line break")
             raise
         return response.text("token")
+
+    async def _token_without_login(self, deadline: Deadline) -> str:
+        """Return the token to send while authentication is off.
+
+        Once it is on, a call without a token would act as the name in the client's certificate. An invalid
+        token is refused then, which makes the client log in. Older servers refuse it at once, and get none.
+        """
+        if not self.config.options.get("cert"):
+            return ""
+        rpc, request = Rpc(policy.HAS_QUORUM.path, repeatable=True), policy.HAS_QUORUM.request
+        reply = await self.send(self.balancer.current, rpc, request, _NO_LOGIN, deadline)
+        return "" if reply[3] == INVALID_AUTH_TOKEN.message else _NO_LOGIN
 
     async def _password(self) -> str:
         """Return the current password. A failure counts as an outage, which watches and leases outlast."""
@@ -290,7 +305,12 @@ class Connection:
 
     def refresh_credentials(self, token: str, refusal: str) -> bool:
         """If `refusal` is due to outdated credentials that can be renewed, arrange that and return True."""
-        if self.config.token or not retries.credentials_are_stale(refusal, can_log_in=bool(self.config.user)):
+        can_log_in = bool(self.config.user)
+        if refusal == PERMISSION_DENIED.message:  # the call may have acted as the certificate's name
+            is_stale = can_log_in and not token and bool(self.config.options.get("cert"))
+        else:
+            is_stale = retries.credentials_are_stale(refusal, can_log_in=can_log_in)
+        if self.config.token or not is_stale:
             return False
         self.discard_token(token)
         return True
