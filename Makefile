@@ -63,8 +63,8 @@ test-all: simulator  ## run all tests on the full-speed build, also beside Go et
 	@$(PYTEST) $(ARGS)
 
 lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
-	.venv/bin/ruff check src tests bench scripts packaging
-	.venv/bin/ruff format --check src tests bench scripts packaging
+	.venv/bin/ruff check src tests bench examples scripts packaging
+	.venv/bin/ruff format --check src tests bench examples scripts packaging
 	.venv/bin/mypy
 	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
 	.venv/bin/mypy packaging/helm/pyetcd/files/steward
@@ -151,6 +151,7 @@ bench: setup  ## compare speed and memory with Go etcd, and write bench/results 
 	$(if $(ARGS),,$(PY) -m bench.per_core)
 	$(if $(ARGS),,$(PY) -m bench.large_values)
 	$(if $(ARGS),,$(PY) -m bench.clients)
+	$(if $(ARGS),,$(PY) -m bench.mirror)
 	$(if $(ARGS),,$(PY) -m bench.stalls)
 	$(if $(ARGS),,$(PY) -m bench.waits)
 	$(if $(ARGS),,$(PY) -m bench.waits --megabytes 8192 --rounds 1 --out bench/results/waits-8gib.md)
