@@ -73,6 +73,7 @@ nav:
   - Python:
       - python/index.md
       - Installing: python/install.md
+      - Mirrors, registrations: python/mirrors.md
       - Leases, locks, elections: python/locks.md
       - Connections: python/connections.md
       - Administration: python/administration.md
