@@ -72,7 +72,7 @@ def test_a_mirror_equals_the_store_under_random_writes_cuts_and_compactions(conn
     changes, revision, compacted = mirror.changes(), mirror.revision, mirror.revision
     history = {revision: {}}  # as the store has answered, since a compaction removes its own
     for step in range(STEPS):
-        (action,) = draw.choices(["write", "cut", "outage", "compact", "catch up"], [80, 4, 3, 7, 6])
+        (action,) = draw.choices(["write", "cut", "outage", "compact", "catch up"], [75, 3, 8, 10, 4])
         if action == "write":
             chosen = sorted(set(draw.sample(keys, draw.randint(1, 5))))
             writes = [put(key, str(step)) if draw.random() < 0.7 else delete(key) for key in chosen]
@@ -81,7 +81,7 @@ def test_a_mirror_equals_the_store_under_random_writes_cuts_and_compactions(conn
         elif action in ("cut", "outage"):
             relay.cut(down=action == "outage")
         elif action == "compact" and compacted < revision:
-            compacted = draw.randint(compacted + 1, revision)
+            compacted = draw.choice([revision, draw.randint(compacted + 1, revision)])
             other.compact(compacted)
         elif action == "catch up":
             relay.down = False
