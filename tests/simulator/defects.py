@@ -458,6 +458,16 @@ ONCE_THERE = (  # faults that pyetcd has had
 
 IMAGINED = (
     _defect(
+        "a member that keeps crashing gets the leadership each time",
+        ("member/replication/_succession.py", "self.note_setback(former)", "pass"),
+        schedule="a_member_that_keeps_crashing_stops_getting_the_leadership",
+    ),
+    _defect(
+        "priority brings the leadership back to a slow disk",
+        ("member/peer_service.py", "if sync_seconds >= _SLOW_SYNC_SECONDS:", "if False:"),
+        schedule="a_slow_disk_outranks_priority",
+    ),
+    _defect(
         "acknowledged entries are not synced",
         (
             "member/replication/consensus.py",

@@ -106,6 +106,7 @@ TINY: Sequence[Limits] = (
         for name, tiny in limits.items()
     ),
 )
+SHORT_PROBATION = _of("member.replication._succession", PROBATION_SECONDS=1.0)
 
 
 def tiny(*names: str) -> Limits:
@@ -126,7 +127,7 @@ def of_small_disks(segment_bytes: int) -> Limits:
 @cache
 def real() -> Limits:
     """The values that ship. The first call must come before any `apply`."""
-    names = (name.rpartition(".") for group in (*TINY, of_small_disks(0)) for name in group)
+    names = (name.rpartition(".") for group in (*TINY, SHORT_PROBATION, of_small_disks(0)) for name in group)
     return {f"{module}.{name}": getattr(import_module(f"pyetcd.{module}"), name) for module, _, name in names}
 
 

@@ -44,11 +44,16 @@ async def spoiled(stage: Stage, /) -> tuple[Machine, Machine, Machine, int]:
     """Write a key, and stop a follower with unusable data. Return it, the leader, the third and its ID."""
     leader = await settled(stage)
     victim, third = stage.others(leader)
+    return victim, leader, third, spoil(stage, victim)
+
+
+def spoil(stage: Stage, victim: Machine) -> int:
+    """Stop a member with unusable data, and return its ID."""
     stage.cluster.look()
     victim.kill()
     place = DataDir(victim.data_dir)
     note(OsFiles(), place, place.forgotten, "spoiled")
-    return victim, leader, third, victim.member_id
+    return victim.member_id
 
 
 async def healed(stage: Stage, victim: Machine, old_id: int) -> None:

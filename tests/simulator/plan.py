@@ -33,6 +33,7 @@ LOADS = {  # with the share of the runs that have each
     "troubled founding": 0.25,
 }
 PILOTED_EVERY = 8  # the seeds that are its multiples run with `--autopilot`
+PRIORITIES_EVERY = 5  # and those with `--leader-priority`
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
@@ -122,6 +123,8 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _throttled(plan, choice, seconds)
     if "model" in plan.loads and choice.random() < 0.3:
         plan = _with_late_watchers(plan)
+    if seed % PRIORITIES_EVERY == 0:
+        plan = _with_priorities(plan, choice)
     if is_piloted:
         plan = _piloted(plan, choice, seconds)
     elif plan.size >= 3 and choice.random() < 0.4:
@@ -198,6 +201,15 @@ def _with_late_watchers(plan: Plan) -> Plan:
         loads=plan.loads | {"late watchers"},
         own_settings=[{**own, "memory_budget_bytes": MEMORY_BUDGET_BYTES_MIN} for own in plan.own_settings],
         turns_seconds=[max(seconds, 2e-4) for seconds in plan.turns_seconds],
+    )
+
+
+def _with_priorities(plan: Plan, choice: random.Random) -> Plan:
+    """The same world, in which leaders soon hand over to members of higher priority."""
+    return replace(
+        plan,
+        limits={**plan.limits, **limits.SHORT_PROBATION},
+        own_settings=[{**own, "leader_priority": choice.randrange(3)} for own in plan.own_settings],
     )
 
 

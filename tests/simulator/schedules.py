@@ -26,6 +26,7 @@ MODULES = (
     "belonging",
     "yielding",
     "flowing",
+    "priorities",
     "disk_space",
 )
 

@@ -35,6 +35,7 @@ JOINING_SECONDS = 30.0  # if the quorum needs a new member, its question about a
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
+PRIORITY_SECONDS = 150.0  # twice the longest probation, because slow syncs of the past may fail the first
 NOTICE_SECONDS = 8.0  # eight of the archive's intervals
 ROOM_SECONDS = 120.0  # with tiny slices, a slow machine compacts and defragments for half a minute
 CATCH_UP_SECONDS = 120.0  # and it needs 40 s for 40 watchers that are behind, if no two may share a round
@@ -96,6 +97,7 @@ class Settling:
             self._ask(run.operator.expect_room, "a write after the autopilot's care", ROOM_SECONDS)
             cluster.let_compact(lambda: 0)
         self._ask(run.operator.make_room, "making room", ROOM_SECONDS)
+        self._check_priorities()
         self._check_leases_end()
         last = max(self._revision(machine) for machine in cluster.machines)
         for watcher in run.watchers:
@@ -178,6 +180,14 @@ class Settling:
                 raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
             if not self._until(lambda: self._has_leader() or self._awaits_voter(), LEADER_SECONDS):
                 raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
+
+    def _check_priorities(self) -> None:
+        """Check that the leadership comes to a voter of the highest priority."""
+        cluster = self.cluster
+        voters = filter(cluster.is_voter, cluster.machines)
+        highest = max(map(_priority, voters), default=0)
+        if highest and not self._until(lambda: _priority(cluster.leader()) >= highest, PRIORITY_SECONDS):
+            raise Violation(f"no voter of priority {highest} leads though all is sound")
 
     def _awaits_voter(self) -> bool:
         cluster = self.cluster
@@ -306,6 +316,10 @@ class Settling:
             return answer.hash
 
         return self._ask(ask, f"the hash of {machine.name}")
+
+
+def _priority(machine: Machine | None) -> int:
+    return machine.member.config.leader_priority if machine and machine.member else 0
 
 
 def _held(machine: Machine) -> dict[str, object]:

@@ -33,6 +33,7 @@ from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
 from pyetcd.cluster.members import Member
+from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.peer.calls import ClusterInfo
 
 # Space. A level is a share of the quota.
@@ -296,14 +297,14 @@ class Probe(NamedTuple):
     others_seconds: Mapping[int, float]
 
 
-def choose_transferee(probes: Sequence[Probe]) -> int | None:
-    """Return the voter that has been much quicker than the leader in most probes, and in the last one."""
+def choose_transferee(probes: Sequence[Probe], choose: Choose = without_priorities) -> int | None:
+    """Return a voter that has been much quicker than the leader in most probes, and in the last one."""
     if len(probes) < PROBES:
         return None
     winners = [_much_faster_voters(probe) for probe in probes]
     wins = Counter(id for voters in winners for id in voters)
     candidates = [id for id in sorted(winners[-1]) if wins[id] >= SLOW_PROBES]
-    return max(candidates, key=lambda id: wins[id], default=None)
+    return choose(sorted(candidates, key=lambda id: -wins[id])) or None
 
 
 def _much_faster_voters(probe: Probe) -> set[int]:

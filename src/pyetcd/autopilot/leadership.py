@@ -40,7 +40,7 @@ async def leave_slow_disks(member: Member, logbook: Logbook) -> None:
         if probe is None:
             continue
         probes.append(probe)
-        transferee = choose_transferee(probes)
+        transferee = choose_transferee(probes, member.succession.choose)
         if transferee is None:
             continue
         sync_seconds = median(each.own_seconds for each in probes)

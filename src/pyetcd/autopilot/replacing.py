@@ -29,6 +29,7 @@ from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
 from pyetcd.member.member import Member
+from pyetcd.member.replication._succession import Candidate, choose_successor
 from pyetcd.peer.calls import AUTOPILOT, CallFailed, Requests
 from pyetcd.peer.port import Response
 from pyetcd.proto import errors
@@ -91,7 +92,7 @@ class Replacing:
         return pleas.text(pleas.OK, why or self._last_outcome)
 
     async def _lead_if_needed(self) -> bool:
-        """Return whether the leader cannot heal, as Go's or a damaged one. If so, take the leadership."""
+        """Return whether the leader cannot heal, as Go's or a damaged one. If so, move the leadership."""
         member = self._member
         node = self._node
         leader = self._cluster.members.get(node.lead)
@@ -101,11 +102,37 @@ class Replacing:
         is_needed = status in pleas.WITHOUT_AUTOPILOT and node.lead == leader.id
         if is_needed and self._clock() >= self._may_lead_at:
             self._may_lead_at = self._clock() + LEADING_SECONDS
-            node.transfer_leader(member.id)
+            healer = await self._choose_healer()
+            if node.lead != leader.id:
+                return False
+            node.transfer_leader(healer)
             member.turn.soon()
-            sentence = f"asked {leader.hex_id} for the leadership, because it cannot heal a member"
+            wish = "for the leadership" if healer == member.id else f"to hand the leadership to {healer:x}"
+            sentence = f"asked {leader.hex_id} {wish}, because it cannot heal a member"
             self._logbook.note(Action.MOVE_LEADER, sentence)
         return is_needed
+
+    async def _choose_healer(self) -> int:
+        """Return this member's ID, or that of a follower of higher priority which can heal too."""
+        priority_of = self._member.succession.priority_of
+        own = Candidate(self._node.id, priority_of(self._node.id))
+        followers = self._connected() - {self._node.lead}
+        higher = [
+            voter
+            for voter in self._cluster.voters()
+            if voter.id in followers and priority_of(voter.id) > own.priority
+        ]
+        others = await asyncio.gather(*map(self._as_healer, higher))
+        return choose_successor([own, *others])
+
+    async def _as_healer(self, voter: Listed) -> Candidate:
+        """Describe a voter. It counts as healthy if it is fit to lead, and runs the autopilot."""
+        seconds = pleas.ANSWER_SECONDS / 4  # the claimant is waiting
+        can_heal = False
+        if voter.peer_urls and not await self._member.calls.why_unfit_to_lead(voter, seconds):
+            status, _ = await pleas.ask(self._requests, voter.peer_urls[0], "GET", AUTOPILOT, seconds=seconds)
+            can_heal = status == pleas.OK
+        return Candidate(voter.id, self._member.succession.priority_of(voter.id), can_heal)
 
     # Observations
 

@@ -381,6 +381,13 @@ _CLUSTERING_FLAGS: Final = (
         "Hold a pre-vote before an election, so that a returning member does not depose the leader.",
     ),
     (
+        "leader-priority",
+        ValueKind.UINT32,
+        "leader_priority",
+        "0",
+        "A leader hands over to a healthy voter whose number is higher than its own. Not in etcd.",
+    ),
+    (
         "auto-compaction-retention",
         _S,
         "auto_compaction_retention",

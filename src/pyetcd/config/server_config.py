@@ -225,6 +225,7 @@ class ServerConfig:
     # names of the settings that were given, by flag, environment or file
     explicit: frozenset[str] = frozenset()
     shadow: bool = False
+    leader_priority: int = 0
 
     @property
     def member_dir(self) -> str:

@@ -23,6 +23,7 @@ from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import GaveWay, condemn_database
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member._stranding import Stranding
+from pyetcd.member.admin._leader_priority import LeaderPriority
 from pyetcd.member.admin.auto_promote import finish_healing
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.admin.reconfigure import Reconfiguration
@@ -62,6 +63,7 @@ from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import configuration
 from pyetcd.member.replication._early_election import EarlyElection
+from pyetcd.member.replication._succession import Succession
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pacing import Pacing
@@ -108,6 +110,7 @@ def _announcement(config: ServerConfig) -> Announcement:
     return Announcement(
         takes_bound_proposals=is_seamless,
         early_election_timeout_ms=timeout_ms if is_seamless and config.pre_vote else 0,
+        leader_priority=config.leader_priority,
     )
 
 
@@ -257,8 +260,8 @@ class Member:
         loop = self._loop
         on_failure = self._on_failure
         timeout = config.request_timeout_seconds
-        phases = Phases(loop.time)
-        self.slow_requests = SlowRequests(loop.time, phases)
+        self.phases = Phases(loop.time)
+        self.slow_requests = SlowRequests(loop.time, self.phases)
         self.times = RequestTimes(loop.time, config.warning_apply_duration_seconds, self.slow_requests)
         self.reads = Reads(
             clock=loop.time,
@@ -294,6 +297,12 @@ class Member:
             adopt=self._adopt_snapshot,
             on_failure=on_failure,
         )
+        self.succession = Succession(
+            node=opened.node,
+            priority_of=lambda id: self.transport.announcement(id).leader_priority,
+            active_since=self.transport.active_since,
+            clock=loop.time,
+        )
         self.consensus = Consensus(
             opened.node,
             opened.storage,
@@ -307,12 +316,13 @@ class Member:
             send=self.peers.send,
             is_full=self._defers_proposals,
             snapshots=self.installer,
-            phases=phases,
+            phases=self.phases,
             pacing=Pacing(loop.time),
             loop=loop,
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
             lost_writes=self.lost_writes,
+            choose_successor=self.succession.choose,
         )
         self.retention = Retention(
             config=config,
@@ -397,7 +407,22 @@ class Member:
 
     def _build_administration(self, config: ServerConfig, opened: Opened) -> None:
         """Build the parts that change members, leaders and versions, and that check for corruption."""
-        self.transfer = Transfer(self.cluster, self.consensus, self.transport, config.request_timeout_seconds)
+        self.transfer = Transfer(
+            self.cluster,
+            self.consensus,
+            self.transport,
+            config.request_timeout_seconds,
+            self.succession.choose,
+        )
+        self._leader_priority = LeaderPriority(
+            node=opened.node,
+            cluster=self.cluster,
+            succession=self.succession,
+            transfer=self.transfer,
+            calls=self.calls,
+            spawn=self.background.spawn,
+            ask_seconds=config.peer_answer_seconds,
+        )
         self.reconfiguration = Reconfiguration(
             config=config,
             cluster=self.cluster,
@@ -657,6 +682,7 @@ class Member:
         self.pause_guard.ticked()
         self.writes.expire()
         self._early_election.check()
+        self.succession.tick()
         self.consensus.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
             self.retention.tick()
@@ -665,6 +691,7 @@ class Member:
         self.stranding.tick()
         self._tick_client_port()
         self.transfer.wake()
+        self._leader_priority.tick()
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()

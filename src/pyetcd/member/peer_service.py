@@ -15,8 +15,12 @@ from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
+from pyetcd.proto.rpc_pb2 import CORRUPT
 from pyetcd.runtime._outcome import Outcome
 from pyetcd.runtime.version import SERVER_VERSION
+
+_SLOW_SYNC_SECONDS = 0.1  # from here on, the autopilot may move the leadership away again
+_RECENT_SECONDS = 30.0
 
 
 class PeerService:
@@ -111,6 +115,21 @@ class PeerService:
 
     def chooses_compaction(self) -> bool:
         return self._member.config.chooses_compaction
+
+    async def why_unfit_to_lead(self) -> str:
+        member = self._member
+        if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
+            return "it has the alarm CORRUPT"
+        if member.backend.full:
+            return "its database is waiting for its disk"
+        sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)
+        if sync_seconds >= _SLOW_SYNC_SECONDS:
+            return f"writes to its log take {1000 * sync_seconds:.0f} ms"
+        try:
+            await member.read_barrier()  # the asker gives up if much is left to apply
+        except errors.EtcdError as error:
+            return error.message
+        return ""
 
 
 class _Renewal:

@@ -13,6 +13,7 @@ from pyetcd.peer.headers import Headers, header
 
 BOUND_PROPOSALS: Final = "x-pyetcd-bound-proposals"
 EARLY_ELECTION: Final = "x-pyetcd-early-election"
+LEADER_PRIORITY: Final = "x-pyetcd-leader-priority"
 DIGITS_MAX: Final = 18
 
 
@@ -21,11 +22,13 @@ class Announcement(NamedTuple):
 
     takes_bound_proposals: bool = False  # a MsgProp with a term enters its log in that term or never
     early_election_timeout_ms: int = 0  # its election timeout, if it takes part in early elections
+    leader_priority: int = 0
 
     def headers(self) -> Headers:
         numbers = {
             BOUND_PROPOSALS: int(self.takes_bound_proposals),
             EARLY_ELECTION: self.early_election_timeout_ms,
+            LEADER_PRIORITY: self.leader_priority,
         }
         return [(name, str(number)) for name, number in numbers.items() if number]
 
@@ -38,6 +41,7 @@ def parse_announcement(headers: Headers) -> Announcement:
     return Announcement(
         takes_bound_proposals=_number(headers, BOUND_PROPOSALS) == 1,
         early_election_timeout_ms=_number(headers, EARLY_ELECTION),
+        leader_priority=_number(headers, LEADER_PRIORITY),
     )
 
 

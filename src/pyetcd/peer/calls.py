@@ -53,6 +53,7 @@ DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
 AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
 COMPACTION: Final = "/pyetcd/compaction"
 COMPARE: Final = "/pyetcd/compare"
+FITNESS: Final = "/pyetcd/fitness"
 OUTVOTED: Final = b"outvoted"  # a body for COMPARE
 UNDECIDED: Final = b"undecided"  # a response to it
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
@@ -437,6 +438,20 @@ class Calls:
         """Whether a member says that no flag sets its compaction. Go etcd cannot. Raises CallFailed."""
         response = await self._ask(url, "GET", COMPACTION, timeout_seconds=timeout_seconds)
         return (response.status, response.body) == (200, b"unset")
+
+    async def why_unfit_to_lead(self, member: Member, timeout_seconds: float) -> str:
+        """Ask a member why it should not lead now. Return an empty string if it sees no reason."""
+
+        async def ask(url: Url) -> Response:
+            return await self._ask(url, "GET", FITNESS, timeout_seconds=timeout_seconds)
+
+        try:
+            response = await self._anywhere(member, FITNESS, ask)
+        except CallFailed as error:
+            return str(error)
+        if response.status == 200:
+            return ""
+        return _shown(response.body).strip() or f"it answers with the status {response.status}"
 
     async def ask_to_compare(self, member: Member, timeout_seconds: float, *, is_outvoted: bool) -> bool:
         """Ask a member to compare its data with the others'. A Go member does not.

@@ -28,6 +28,7 @@ from pyetcd.peer.calls import (
     COMPACTION,
     COMPARE,
     DOWNGRADE_ENABLED,
+    FITNESS,
     HASH_KV,
     ID_NOT_FOUND,
     LEASE_BEHIND,
@@ -139,6 +140,9 @@ class Serving(Protocol):
     def chooses_compaction(self) -> bool:
         """Return whether a flag sets this member's automatic compaction, or turns it off."""
 
+    async def why_unfit_to_lead(self) -> str:
+        """Return why this member should not get the leadership now, or an empty string."""
+
 
 class PeerHandlers:
     """Answers requests of other members for a `Serving`. `about` gives more headers for the member list."""
@@ -164,6 +168,7 @@ class PeerHandlers:
             DEFRAG_STATE: self.defrag_state,
             COMPACTION: self.compaction,
             COMPARE: self.compare,
+            FITNESS: self.fitness,
         }
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
@@ -207,6 +212,12 @@ class PeerHandlers:
         if request.method != "GET":
             return _not_allowed("GET")
         return 200, _TEXT, b"set" if self._serving.chooses_compaction() else b"unset"
+
+    async def fitness(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "GET":
+            return _not_allowed("GET")
+        reason = await self._serving.why_unfit_to_lead()
+        return _error(503, reason) if reason else (200, _TEXT, b"fit")
 
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":

@@ -8,6 +8,7 @@ from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs import duration
 from pyetcd.member.admin.reconfigure import PeerActivity
+from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.proto import errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
@@ -21,12 +22,18 @@ class Transfer:
     """Runs leadership transfers. Use it only on the loop."""
 
     def __init__(
-        self, cluster: Membership, consensus: Consensus, connections: PeerActivity, timeout_seconds: float
+        self,
+        cluster: Membership,
+        consensus: Consensus,
+        connections: PeerActivity,
+        timeout_seconds: float,
+        choose: Choose = without_priorities,
     ) -> None:
         self._cluster = cluster
         self._consensus = consensus
         self._connections = connections
         self._timeout_seconds = timeout_seconds
+        self._choose = choose
         self._changed = asyncio.Event()
 
     def wake(self) -> None:
@@ -73,7 +80,7 @@ class Transfer:
         )
 
     async def before_stop(self) -> None:
-        """If this member leads, hand over to the voter that has been connected the longest."""
+        """If this member leads, hand over. Among equals, the voter that has been connected longest wins."""
         lead, local_id = self._consensus.node.lead, self._cluster.local_id
         fields = {"local-member-id": f"{local_id:x}", "current-leader-member-id": f"{lead:x}"}
         if lead != local_id:
@@ -88,7 +95,7 @@ class Transfer:
         try:
             if not connected:
                 raise errors.UNHEALTHY
-            await self.move(min(connected)[1])
+            await self.move(self._choose([id for _, id in sorted(connected)]))
         except EtcdError as error:
             fields = {"local-member-id": f"{local_id:x}", "error": error.message}
             _log.warn("leadership transfer failed", fields)

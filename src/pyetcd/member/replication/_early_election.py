@@ -66,7 +66,7 @@ class EarlyElection:
         _log.warn("the leader refuses connections; starting an election early", fields)
         node.forget_leader()
         self._term = node.term
-        self._candidates = sorted(candidates)
+        self._candidates = sorted(candidates, key=self._rank)
         self._ends_at = self._loop.time() + node.election_ticks * self._tick_seconds
         self._campaign_after(NOTICE_TICKS + TURN_TICKS * self._candidates.index(node.id))
 
@@ -84,6 +84,10 @@ class EarlyElection:
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
+
+    def _rank(self, id: int) -> tuple[int, int]:
+        """Return a key by which all voters put the turns in the same order, the highest priority first."""
+        return -self._transport.announcement(id).leader_priority, id
 
     def _takes_part(self, id: int) -> bool:
         own_ms = self._transport.announcement(self._node.id).early_election_timeout_ms

@@ -29,6 +29,7 @@ from typing import Final, Protocol
 
 from pyetcd.containers.turns import connection_of
 from pyetcd.member.client_requests._lost_writes import LostWrites
+from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.slow_disks import SlowDisks
@@ -132,6 +133,7 @@ class Consensus:
         is_behind: Callable[[], bool] = lambda: False,
         look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
         lost_writes: LostWrites | None = None,
+        choose_successor: Choose = without_priorities,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -151,7 +153,7 @@ class Consensus:
         self._phases = phases
         self._pacing = pacing
         self._loop = loop
-        self._disks = SlowDisks(node)
+        self._disks = SlowDisks(node, choose_successor)
         self._proposals = Proposals(node)
         self._queue = self._proposals.queue
         self._window = Window(node)

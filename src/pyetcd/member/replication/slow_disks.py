@@ -4,7 +4,7 @@ In etcd one loop writes the log and sends heartbeats, so a stuck write leads to 
 continue during a write, so this module tracks the age of the oldest one.
 
 * If the write takes longer than an election timeout, and a quorum of the others has committed past it, the
-  leader hands over to the voter with the longest log.
+  leader hands over.
 * If the others have not, their disks may be just as slow, and an election needs them. The leader then waits
   longer, but not indefinitely, because only it can do things such as sending a snapshot.
 * It waits equally long for a database that accepts no more writes, which blocks the proposals of all members.
@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
 
 PATIENCE_TIMEOUTS: Final = 5  # election timeouts; less than a request's timeout, so requests still succeed
@@ -28,8 +29,9 @@ _log = logs.get("member")
 class SlowDisks:
     """Tracks how long the log and the database have been waiting for their disks."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, choose: Choose = without_priorities) -> None:
         self._node = node
+        self._choose = choose
         self._write = 0  # sequence number of the oldest unfinished log write
         self._writing_ticks = 0  # the age of that write
         self._full_ticks = 0  # how long the database has accepted no writes
@@ -70,16 +72,13 @@ class SlowDisks:
         return own is not None and own.match < self._node.committed_index
 
     def _best_transferee(self) -> int:
-        """Return the other voter with the longest log, preferring active ones, or NONE if there is none."""
+        """Return another voter, or NONE. Among equals, an active one with the longest log wins."""
         candidates = [
             (progress.recent_active, progress.match, id)
             for id, progress in self._node.progress().items()
             if not progress.is_learner and id != self._node.id
         ]
-        if not candidates:
-            return NONE
-        _is_active, _match, best_id = max(candidates)
-        return best_id
+        return self._choose([id for _is_active, _match, id in sorted(candidates, reverse=True)])
 
     def _resign(self, reason: str) -> None:
         """Transfer the leadership, or step down if a transfer has already been tried."""

@@ -77,6 +77,12 @@ class Phases:
         """Record that all entries up to `last` are committed, and durable here."""
         self._committed.append((last, self._clock()))
 
+    def median_sync_seconds(self, within_seconds: float) -> float:
+        """Return how long the recent batches took to become durable, or 0.0 if there are none."""
+        since = max(self._clock() - within_seconds, 0.0)
+        times = sorted(batch.durable - batch.appended for batch in self._batches if batch.durable > since)
+        return times[len(times) // 2] if times else 0.0
+
     def of(self, index: int, since: float, ended: float) -> Spent | None:
         """Return the phases of an entry applied at `ended`, or None if its timestamps are gone. `since` is
         when its request arrived, or 0.0 if no local client made it.

@@ -1,0 +1,70 @@
+"""`--leader-priority`: a leader hands over to a voter of higher priority that has been healthy for a while.
+
+Raft shows the leader only that voter's log. So it first asks the voter whether it is fit to lead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+
+from pyetcd import logs
+from pyetcd.cluster.members import Member
+from pyetcd.cluster.membership import Membership
+from pyetcd.member.admin.transfer import Transfer
+from pyetcd.member.replication._succession import Succession
+from pyetcd.peer.calls import Calls
+from pyetcd.proto.errors import EtcdError
+from pyetcd.raft import Node
+
+_log = logs.get("member")
+
+
+class LeaderPriority:
+    """Runs one handover at a time. The voter has `ask_seconds` to say that it is fit."""
+
+    def __init__(
+        self,
+        node: Node,
+        cluster: Membership,
+        succession: Succession,
+        transfer: Transfer,
+        calls: Calls,
+        spawn: Callable[[Coroutine[None, None, None]], None],
+        ask_seconds: float,
+    ) -> None:
+        self._node = node
+        self._cluster = cluster
+        self._succession = succession
+        self._transfer = transfer
+        self._calls = calls
+        self._spawn = spawn
+        self._ask_seconds = ask_seconds
+        self._is_busy = False
+
+    def tick(self) -> None:
+        """Begin a handover if one is due."""
+        voter = self._due_voter()
+        if voter is not None and not self._is_busy:
+            self._is_busy = True
+            self._spawn(self._hand_over(voter))
+
+    def _due_voter(self) -> Member | None:
+        if not self._node.is_leader or self._node.transferee:
+            return None
+        return self._cluster.members.get(self._succession.preferred_voter())
+
+    async def _hand_over(self, voter: Member) -> None:
+        fields = {"local-member-id": f"{self._node.id:x}", "transferee-member-id": voter.hex_id}
+        try:
+            reason = await self._calls.why_unfit_to_lead(voter, self._ask_seconds)
+            if reason:
+                _log.warn("a member of higher priority is not fit to lead", {**fields, "reason": reason})
+                self._succession.restart_probation(voter.id)
+            elif self._due_voter() == voter:
+                _log.info("moving the leadership to a member of higher priority", fields)
+                await self._transfer.move(voter.id)
+        except EtcdError as error:
+            _log.warn("leadership transfer failed", {**fields, "error": error.message})
+            self._succession.note_setback(voter.id)
+        finally:
+            self._is_busy = False
