@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
@@ -103,3 +104,16 @@ def test_a_missing_database_is_refused_if_the_log_does_not_reach_back(tmp_path: 
     place = DataDir(str(tmp_path))
     with pytest.raises(DataDirError, match="of the backend is missing or empty; the log needs it from 16 on"):
         check_database(FILES, place, Found(True, False), 16, 0)
+
+
+@pytest.mark.parametrize("name", ["wal", "snap/db"])
+def test_a_file_that_cannot_be_examined_does_not_count_as_missing(name: str, tmp_path: Path) -> None:
+    class Unsure(OsFiles):
+        def file_size(self, path: str) -> int:
+            if path.endswith(name):
+                raise OSError(errno.EIO, "Input/output error")
+            return super().file_size(path)
+
+    with pytest.raises(DataDirError, match=f"{name}: input/output error") as refused:
+        prepare(Unsure(), DataDir(str(tmp_path), ""))
+    assert refused.type is DataDirError, "the autopilot would heal an Incomplete directory"

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
 from unittest import mock
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -363,6 +364,15 @@ def test_a_rotated_file_has_the_mode_that_the_old_one_was_given(tmp_path: Path) 
     sink.close()
     assert path.stat().st_size == 700 << 10
     assert path.stat().st_mode & 0o777 == 0o664
+
+
+def test_a_file_that_cannot_be_examined_is_rotated(tmp_path: Path) -> None:
+    sink = File(str(tmp_path / "etcd.log"), Rotation(max_megabytes=1))
+    with patch("os.fstat", side_effect=FileNotFoundError):
+        for _ in range(2):
+            sink.write(1, b"y" * (700 << 10))
+    sink.close()
+    assert [path.stat().st_size for path in tmp_path.iterdir()] == [700 << 10] * 2
 
 
 def test_old_backups_go_at_the_start(tmp_path: Path) -> None:

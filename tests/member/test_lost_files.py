@@ -7,6 +7,7 @@ import errno
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -110,6 +111,15 @@ def test_a_path_that_cannot_be_examined_stops_nobody(tmp_path: Path) -> None:
             raise OSError(errno.ETIMEDOUT, "the file server does not answer")
 
     assert not failures_after(tmp_path, lambda member: asyncio.sleep(5 * LOOK_SECONDS), Unsure())
+
+
+def test_an_open_file_that_cannot_be_examined_stops_nobody(tmp_path: Path) -> None:
+    async def act(member: Member) -> None:
+        with patch("os.fstat", side_effect=FileNotFoundError) as fstat:
+            await asyncio.sleep(5 * LOOK_SECONDS)
+        assert fstat.called
+
+    assert not failures_after(tmp_path, act)
 
 
 def test_cuts_purges_and_defragmentations_stop_nobody(tmp_path: Path) -> None:

@@ -80,6 +80,7 @@ class Disk:
         self.is_full = False
         self.hangs = False  # no sync ends
         self.is_broken = False  # every write fails
+        self.is_smb_share = False  # a rename onto an open file fails, and deletes that file
 
     def format(self) -> None:
         """Create its directories."""
@@ -385,6 +386,9 @@ class SimulatedFiles(OsFiles):
         above, old_name, new_name = os.path.dirname(new), os.path.basename(old), os.path.basename(new)
         if os.path.dirname(old) != above:
             raise NotImplementedError("nothing moves between directories")
+        if self._disk.is_smb_share and new in self._fds.values():
+            self.unlink(new)
+            raise OSError(errno.EACCES, os.strerror(errno.EACCES), old)
         self._step()
         disk = self._disk
         replaced = disk.discard(new) if os.path.lexists(new) else None

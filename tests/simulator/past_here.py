@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+from contextlib import suppress
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -12,6 +14,8 @@ from pyetcd.proto.rpc_pb2 import (
     AuthRoleRevokePermissionRequest,
     AuthRoleRevokePermissionResponse,
     Compare,
+    DefragmentRequest,
+    DefragmentResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
     LeaseGrantRequest,
@@ -29,6 +33,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from tests.simulator import limits
+from tests.simulator.client import CallFailed
 from tests.simulator.cluster import CLIENTS
 from tests.simulator.pages import ColdMap, watched_lookups
 from tests.simulator.stage import KV, LIMITS, MANY, MANY_END, Schedule, Stage, failure_of
@@ -420,7 +425,33 @@ async def database_that_is_not_in_memory(stage: Stage) -> None:
     assert map.cold < cold
 
 
+async def power_cuts_on_an_smb_share(stage: Stage) -> None:
+    """A member installs a snapshot there. Then its power fails at each step of a defragmentation."""
+    leader = await stage.leader()
+    victim = stage.others(leader)[0]
+    victim.kill()
+    victim.disk.is_smb_share = True
+    for number in range(60):
+        await stage.put(leader, b"%d" % number)
+    lacked_database = False
+    for cut_after in range(100):
+        stage.start_again(victim)
+        await stage.serves()
+        await stage.all_alike()
+        victim.disk.cut_after = cut_after
+        path = "/etcdserverpb.Maintenance/Defragment"
+        with suppress(CallFailed):
+            await stage.ask(victim, path, DefragmentRequest(), DefragmentResponse, 1.0)
+            break
+        lacked_database |= not os.path.exists(f"{victim.data_dir}/member/snap/db")
+    victim.disk.cut_after = -1
+    assert victim.is_up, "no defragmentation has succeeded"
+    assert lacked_database, "the power never failed between the two renames"
+    await stage.all_alike()
+
+
 SCHEDULES = (
+    Schedule(power_cuts_on_an_smb_share, settings={"snapshot_count": 20, "snapshot_catchup_entries": 5}),
     Schedule(end_of_a_lease_with_many_keys),
     Schedule(database_that_is_not_in_memory, size=1),
     Schedule(new_member_whose_disk_hangs),

@@ -25,6 +25,7 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
+from pyetcd.storage._replacing import put_back, remove_replaced, rename_over
 from pyetcd.storage.files import DIRECTORY_MODE, Files
 from pyetcd.storage.wal.segments import ASIDE, SEGMENT_BYTES
 
@@ -131,12 +132,14 @@ class Found(NamedTuple):
 def prepare(files: Files, place: DataDir) -> Found:
     """Create missing directories (0700), check that they are writable, and report which files exist.
 
-    Raise DataDirError if a directory is unusable or the database has no log.
+    Raise DataDirError if a directory is unusable or the database has no log, and DatabaseLocked while
+    another process replaces the database.
     """
     _touch(files, place.path, "data directory")
     _touch(files, place.member, "member directory")
     _touch(files, place.snap, "snapshot directory")
     log_directory = _log_directory(files, place)
+    put_back(files, place.database)
     found = find_files(files, place)
     if found.has_log:
         _touch(files, place.wal, "WAL directory")
@@ -146,15 +149,31 @@ def prepare(files: Files, place: DataDir) -> Found:
 
 
 def find_files(files: Files, place: DataDir) -> Found:
-    """Report which files exist. Raise Incomplete if the database has no log."""
-    has_database = files.exists(place.database) and files.file_size(place.database) > 0
-    found = Found(wal.exists(files, place.wal), has_database)
+    """Report which files exist. Raise Incomplete if the database has no log.
+
+    Raise DataDirError if the file system cannot tell, because a member would replace what seems missing.
+    """
+    has_log = _size(files, place.wal) is not None and wal.exists(files, place.wal)
+    found = Found(has_log, bool(_size(files, place.database)))
     if found.has_database and not found.has_log:
         raise Incomplete(
             f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
-            "refusing to start a new cluster with old data. Put the log back, or restore a snapshot elsewhere"
+            "refusing to start a new cluster with old data. Put the log back, or restore a snapshot "
+            "elsewhere. Without either, this recovers all but the latest writes: "
+            f"etcdutl snapshot restore {place.database} --skip-hash-check --data-dir NEW-DIRECTORY"
         )
     return found
+
+
+def _size(files: Files, path: str) -> int | None:
+    """Return the size of what is at `path`, or None if there is certainly nothing."""
+    try:
+        return files.file_size(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        why = f"cannot access data directory: {path}: {os_error(error)}"
+        raise DataDirError(f"{why}. Check its volume and its permissions") from None
 
 
 def check_reachable(files: Files, place: DataDir) -> list[str]:
@@ -320,11 +339,12 @@ def received_databases(files: Files, place: DataDir) -> list[int]:
 
 def place_received(files: Files, place: DataDir, received: str) -> None:
     """Durably replace the current database with a received one."""
-    files.rename(received, place.database)
+    rename_over(files, received, place.database)
     for sums in (received + ".sum", place.database + ".sum"):
         if files.exists(sums):
             files.unlink(sums)  # the checksums will be recomputed
     files.fsync_dir(place.snap)
+    remove_replaced(files, received, place.database)
 
 
 def discard_unused(files: Files, place: DataDir) -> None:

@@ -95,6 +95,9 @@ class File:
             self._gzip.wait()
 
     def _rotate(self, rotation: Rotation) -> None:
+        old = None
+        with suppress(OSError):  # some file systems cannot examine a file that was renamed or removed
+            old = os.fstat(self._fd)
         try:
             _make_folder(self._path)
             with suppress(FileNotFoundError):  # somebody has removed the file
@@ -102,7 +105,8 @@ class File:
             fd = _open(self._path, _FOR_ITS_OWNER)
         except OSError:
             return  # keep writing to the old file rather than losing lines
-        _inherit(fd, os.fstat(self._fd))
+        if old is not None:
+            _inherit(fd, old)
         os.close(self._fd)
         self._fd = fd
         self._size_bytes = 0

@@ -50,7 +50,10 @@ class DescriptorSink:
             return False
         if len(line) <= _PIPE_TAKES_BYTES or not found[0][1] & select.POLLOUT:  # a broken pipe never blocks
             return True
-        return stat.S_ISREG(os.fstat(self.fd).st_mode)
+        try:
+            return stat.S_ISREG(os.fstat(self.fd).st_mode)
+        except OSError:
+            return False
 
     def close(self) -> None:
         pass

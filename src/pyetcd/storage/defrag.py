@@ -8,7 +8,7 @@ anyway. So neither the list of changes nor the pinned space grows with the datab
 When everything is copied and few changes remain, commits are paused for the last step. Writes continue to
 collect in the buffer.
 
-The copy is durable before the atomic rename, so a crash leaves either the old or the new file intact. An
+The copy is durable before the rename (`_replacing`), so a crash leaves the old or the new file intact. An
 unfinished copy is named `db.tmp.…`, and the next start removes it. The checksum file is renamed after the
 database. After a crash between the two renames they do not match, and the next start recomputes the
 checksums.
@@ -24,10 +24,11 @@ from functools import partial
 
 from pyetcd import logs
 from pyetcd.logs.gotext import decimal_size
+from pyetcd.storage._replacing import remove_replaced, rename_over
 from pyetcd.storage.backend import Backend, Pinned
-from pyetcd.storage.bolt import Commit, Database
+from pyetcd.storage.bolt import Commit, Database, DatabaseLocked
 from pyetcd.storage.bolt.rewrite import APPEND_FILL
-from pyetcd.storage.files import Files
+from pyetcd.storage.files import Files, is_stale
 from pyetcd.storage.threads import in_thread
 from pyetcd.storage.write_buffer import KEY_BUCKET, WriteBuffer
 
@@ -155,6 +156,7 @@ class _Copy:
         self._copy: Database | None = None
         self._removed_bytes = 0  # from the part that was copied already, where they leave gaps
         self._took_the_place = False
+        self._is_usable = False  # under the database's name
         # The last descriptor of the old file. Closing it frees the file's pages, which takes a third of a
         # second per gigabyte, so a thread closes it.
         self.replaced: int | None = None
@@ -191,7 +193,7 @@ class _Copy:
         """Release the pin, and remove the copy unless it has replaced the database."""
         self._backend.on_committed = None
         self._pin.close()
-        if self._took_the_place:
+        if self._is_usable:
             return
         try:
             for path in (self._path, self._path + ".sum"):
@@ -282,27 +284,33 @@ class _Copy:
             begun = loop.time()
 
     async def _exchange(self, copy: Database) -> None:
-        """Switch to the complete, durable copy. The first rename is the point of no return."""
-        path = self._source.path
-
-        def rename() -> None:
-            self.replaced = self._files.open(path)
-            self._files.rename(self._path, path)
-            self._took_the_place = True
-            self._files.rename(self._path + ".sum", path + ".sum")
-            self._files.fsync_dir(path.rpartition("/")[0] or ".")
-
+        """Switch to the complete, durable copy. Its rename is the point of no return."""
         try:
-            await in_thread(self._executor, rename)
-        except OSError as error:
-            if self._took_the_place:  # a crash might bring back the old one, which is no longer written
+            await in_thread(self._executor, partial(self._rename, copy))
+        except (OSError, DatabaseLocked) as error:
+            if self._took_the_place:  # a crash might bring back the old one, so neither may be written
                 self._backend.fail(error)
             raise
         finally:
-            if self._took_the_place:
-                copy.renamed(path)
+            if self._is_usable:
                 copy.packed_bytes = max(copy.size_in_use_bytes - self._removed_bytes, copy.packed_bytes)
                 self._backend.exchange(copy)
+
+    def _rename(self, copy: Database) -> None:
+        """Durably give the copy and its checksums their final names. This blocks."""
+        files, path = self._files, self._source.path
+        self._source.close_checksums()
+        copy.close_checksums()
+        self.replaced = files.open(path)
+        rename_over(files, self._path, path)
+        self._took_the_place = True
+        copy.renamed(path)
+        if is_stale(files, copy.fd):
+            copy.reopen()
+        self._is_usable = True
+        files.rename(self._path + ".sum", path + ".sum")
+        files.fsync_dir(path.rpartition("/")[0] or ".")
+        remove_replaced(files, self._path, path)
 
 
 def defragment_now(
@@ -324,13 +332,14 @@ def defragment_now(
     try:
         after = _copy_now(files, pin, copy, reached)
         reached(before[0])
-        files.rename(copy, path)
+        rename_over(files, copy, path)
     except BaseException:
         _remove(files, copy)
         raise
     finally:
         pin.close()
     files.fsync_dir(directory)
+    remove_replaced(files, copy, path)
     _log_finished(path, before, after, took())
 
 

@@ -148,6 +148,18 @@ def named(error: OSError, path: str) -> OSError:
     return error
 
 
+def is_stale(files: Files, fd: int) -> bool:
+    """Whether a file that was renamed while open must be opened again before its size is read or changed.
+
+    A Windows folder under WSL 2 or Docker Desktop still looks for it under its old name. Writes still work.
+    """
+    try:
+        files.size(fd)
+    except FileNotFoundError:
+        return True
+    return False
+
+
 class OsFiles:
     """The operating system's `Files`. Without open file description locks, the WAL uses flock."""
 
@@ -284,8 +296,9 @@ class OsFiles:
 
     def is_at(self, fd: int, path: str) -> bool:
         # Both are asked now, because some file systems keep an inode's number only for a while.
+        opened = os.fstat(fd)  # its errors say nothing about the path; see `is_stale`
         try:
-            return os.path.samestat(os.stat(path), os.fstat(fd))
+            return os.path.samestat(os.stat(path), opened)
         except (FileNotFoundError, NotADirectoryError):
             return False
 

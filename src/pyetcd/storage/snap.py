@@ -159,10 +159,11 @@ class Snapshots:
     def tidy(self) -> None:
         """At start: remove what an interrupted write or defragmentation left behind."""
         for name in self._files.listdir(self._directory):
-            if name.startswith("db.tmp"):
+            if name.startswith("db.tmp") or name == "db.replaced":
                 path = f"{self._directory}/{name}"
                 _log.info("found orphaned defragmentation file; deleting", {"path": path})
-                self._files.unlink(path)
+                with suppress(FileNotFoundError):  # an SMB share lists a deleted file until it is closed
+                    self._files.unlink(path)
             elif name.startswith("tmp"):
                 self._files.unlink(f"{self._directory}/{name}")
 

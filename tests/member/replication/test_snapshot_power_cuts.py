@@ -8,6 +8,7 @@ import random
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -180,10 +181,12 @@ def test_whichever_operation_fails_the_member_says_so_and_the_next_start_goes_on
         async with leading(network, leaders(tmp_path / "1"), UnsyncedFiles()) as leader:
             beginning = await learner_of(leader)
             settings = config(tmp_path / "2")
+            # No segment fills up, because the log gets over a failure to prepare the next one.
+            start = partial(running, network, settings, beginning=beginning, segment_bytes=1 << 20)
             for at in range(1, 1000):
                 files, failures = FailingFiles(), list[BaseException]()
                 network.is_open, network.refused = True, []
-                async with running(network, settings, files, beginning=beginning, failures=failures) as other:
+                async with start(files, failures=failures) as other:
                     await level(leader, other)
                     await fall_behind(network, leader, other)
                     files.left = at
@@ -199,7 +202,7 @@ def test_whichever_operation_fails_the_member_says_so_and_the_next_start_goes_on
                     break
                 assert failures or network.refused or "unlink" in has_failed, has_failed
                 network.is_open = True
-                async with running(network, settings, UnsyncedFiles(), beginning=beginning) as other:
+                async with start(UnsyncedFiles()) as other:
                     await same(leader, other)
         assert at > 15
         assert not list((tmp_path / "2" / "member" / "snap").glob("tmp*"))

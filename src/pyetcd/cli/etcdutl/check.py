@@ -73,7 +73,10 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     if has_log:
         log = check_log(report, files, place.wal)
     else:
-        advice = "Put the log back (--wal-dir?), or restore a snapshot elsewhere."
+        advice = (
+            "Put the log back (--wal-dir?), or restore a snapshot elsewhere. "
+            "etcdutl snapshot restore --skip-hash-check also takes the database itself."
+        )
         report.damage(place.wal, "there is no log, and a member cannot start without it", advice)
     check_snap_files(report, files, place.snap)
     _leftovers(report, files, place)
@@ -134,6 +137,9 @@ def _leftovers(report: Report, files: Files, place: DataDir) -> None:
                 report.note(path, "a copy kept by a repair", "Remove it when you no longer need it.")
             elif directory == place.snap and name.startswith(("db.tmp", "tmp")):
                 report.note(path, "left by an interrupted operation", "The next start removes it.")
+            elif name == "db.replaced":
+                advice = "The next start puts it back if db is missing, and otherwise removes it."
+                report.note(path, "the database from before an interrupted replacement", advice)
 
 
 def as_text(report: Report) -> str:

@@ -226,6 +226,7 @@ class Installer:
 
     def _open(self, snapshot: Snapshot) -> Backend:
         """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
+        self._backend.database.close_checksums()
         place_received(self._files, self._data_dir, self._data_dir.received_database(snapshot.index))
         sync = not self._config.unsafe_no_fsync
         fresh = Backend.open(self._files, self._data_dir.database, None, sync=sync, rest=rest)

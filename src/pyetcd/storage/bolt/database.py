@@ -276,6 +276,25 @@ class Database:
         if self._sums is not None:
             self._sums.path = path + ".sum"
 
+    def reopen(self) -> None:
+        """Close, open and map a writable file that nobody reads. After an error it stays closed."""
+        self.close()
+        fd = self._files.open(self.path, write=True)
+        try:
+            if not self._files.flock(fd):
+                raise DatabaseLocked(self.path)
+            self.pages.map = self._files.mmap(fd, self._file_size)
+        except BaseException:
+            self._files.close(fd)
+            raise
+        self._fd = fd
+        self._is_closed = False
+
+    def close_checksums(self) -> None:
+        """Close the checksum file, so that it can be replaced. The next commit opens it again."""
+        if self._sums is not None:
+            self._sums.close()
+
     def close(self) -> None:
         """Close the file and release its lock. Open pins stay readable, and the last one unmaps it."""
         if self._is_closed:
@@ -283,8 +302,7 @@ class Database:
         self._is_closed = True
         self._files.funlock(self._fd)
         self._files.close(self._fd)
-        if self._sums is not None:
-            self._sums.close()
+        self.close_checksums()
         self._unmap_if_unused()
 
     def _unmap_if_unused(self) -> None:

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from pyetcd import logs
-from pyetcd.storage.files import Files, named
+from pyetcd.storage.files import Files, is_stale, named
 from pyetcd.storage.wal import segments as seg
 from pyetcd.storage.wal.errors import WalLocked
 from pyetcd.storage.wal.frames import (
@@ -408,6 +408,9 @@ class Wal:
         """Give the new segment its name. This runs in the executor, once its head is on disk."""
         files = self._files
         try:
+            if is_stale(files, cut.old.fd):
+                seg.close(files, cut.old)
+                seg.open_locked(files, cut.old)
             files.truncate(cut.old.fd, cut.old_end)  # frees the unused preallocated space
             files.fsync(cut.old.fd)
         except OSError as error:
