@@ -39,6 +39,8 @@ pub struct Map {
     address: Local<usize>,
     length: usize,
     exports: usize,
+    /// Found out when the file is opened, because that may take a fork, which is slow once the keys are loaded.
+    may_call_mincore: bool,
 }
 
 #[pymethods]
@@ -54,7 +56,8 @@ impl Map {
         let file = File::from(unsafe { OwnedFd::from_raw_fd(copy) });
         check_length(&file, length)?;
         let address = Local::new(system::map(&file, length).map_err(os_error)?);
-        Ok(Self { file: ManuallyDrop::new(file), address, length, exports: 0 })
+        let may_call_mincore = system::may_call_mincore();
+        Ok(Self { file: ManuallyDrop::new(file), address, length, exports: 0, may_call_mincore })
     }
 
     fn __len__(&self) -> usize {
@@ -198,7 +201,7 @@ impl Map {
 
     /// One byte for each system page of this range, 0 if it is not resident. Empty if the system cannot tell.
     fn residents(&self, offset: usize, length: usize) -> Vec<u8> {
-        let Some(address) = self.address.get() else { return Vec::new() };
+        let Some(address) = self.address.get().filter(|_| self.may_call_mincore) else { return Vec::new() };
         let unit = system_page_bytes();
         let begin = offset / unit * unit;
         let Some(length) = offset.saturating_add(length).min(self.length).checked_sub(begin) else { return Vec::new() };

@@ -10,7 +10,7 @@ use std::ptr::null_mut;
 
 use libc::{c_int, c_void};
 
-pub use calls::{read_ahead, remap, reserve, start_writing, sync_data};
+pub use calls::{may_call_mincore, read_ahead, remap, reserve, start_writing, sync_data};
 
 /// Map the first `length` bytes of a file for reading, and return their address.
 ///
@@ -32,7 +32,7 @@ fn mapped(address: *mut c_void) -> io::Result<usize> {
 }
 
 /// Repeat a system call while signals interrupt it.
-fn uninterrupted(call: impl Fn() -> c_int) -> io::Result<()> {
+fn uninterrupted(mut call: impl FnMut() -> c_int) -> io::Result<()> {
     while call() == -1 {
         let error = io::Error::last_os_error();
         if error.kind() != io::ErrorKind::Interrupted {
@@ -75,6 +75,30 @@ mod calls {
     pub unsafe fn keep_from_children(address: *mut c_void, length: usize) {
         libc::madvise(address, length, libc::MADV_DONTFORK);
     }
+
+    /// Whether this process survives `mincore`. systemd's `SystemCallFilter=@system-service` kills the caller.
+    /// A filter cannot be read, so a child tries the call, once.
+    pub fn may_call_mincore() -> bool {
+        static MAY: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+        // SAFETY: the call takes numbers alone.
+        *MAY.get_or_init(|| unsafe { libc::prctl(libc::PR_GET_SECCOMP) } <= 0 || child_survives_mincore())
+    }
+
+    fn child_survives_mincore() -> bool {
+        const NONE: libc::c_long = 0;
+        // SAFETY: the child has its own copy of the memory, and makes only system calls. `status` outlives the wait.
+        unsafe {
+            // Unlike `fork`, this runs no handlers and sends no SIGCHLD, so a program that embeds us notices nothing.
+            let child = libc::syscall(libc::SYS_clone, NONE, NONE, NONE, NONE, NONE) as libc::pid_t;
+            if child == 0 {
+                libc::prctl(libc::PR_SET_DUMPABLE, NONE); // no core file
+                libc::mincore(null_mut(), 0, null_mut());
+                libc::_exit(0);
+            }
+            let mut status = 0;
+            child > 0 && uninterrupted(|| libc::waitpid(child, &mut status, libc::__WALL)).is_ok() && status == 0
+        }
+    }
 }
 
 #[cfg(target_os = "macos")]
@@ -108,4 +132,8 @@ mod calls {
 
     /// Here a mapping does not hold the file's lock.
     pub unsafe fn keep_from_children(_: *mut c_void, _: usize) {}
+
+    pub fn may_call_mincore() -> bool {
+        true
+    }
 }
