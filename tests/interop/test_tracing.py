@@ -198,3 +198,15 @@ def test_a_start_that_wants_traces_without_the_packages_is_refused(tmp_path: Pat
     assert last["level"] == "fatal"
     assert "pip install opentelemetry-sdk" in last["error"]
     assert not (tmp_path / "data").exists()
+
+
+def test_variables_that_the_library_lacks_prevent_no_start(
+    tmp_path: Path, collector: Collector, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It reads some of them when it is imported, so this needs a new process."""
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_COMPRESSION", "none")
+    monkeypatch.setenv("OTEL_PROPAGATORS", "b3,xray")
+    monkeypatch.setenv("OTEL_TRACES_SAMPLER", "jaeger_remote")
+    monkeypatch.setenv("OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "-1")
+    with closing(Etcd(tmp_path, **flags(collector, ALL))) as server:
+        assert "etcdserverpb.KV/Put" in {span.name for span in spans_of(server, collector)}

@@ -40,7 +40,7 @@ class ConfigError(Exception):
 
 
 class TracingUnavailable(Exception):
-    """Tracing is enabled but its packages are not installed."""
+    """Tracing is enabled, but its packages are not installed or refuse their settings."""
 
 
 class UnsetAdvertiseClientUrls(ConfigError):

@@ -19,6 +19,7 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
+from pyetcd.api.telemetry._otel_variables import translated_environment
 from pyetcd.api.telemetry.span_attributes import Inner, inner_of_message, inner_of_unary
 from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
 from pyetcd.config.server_config import TracingConfig
@@ -73,6 +74,16 @@ class Tracing:
     """Creates and exports spans. `unix` returns seconds since 1970."""
 
     def __init__(self, config: TracingConfig, unix: Callable[[], float], soon: Soon) -> None:
+        try:
+            with translated_environment():
+                self._set_up(config, unix, soon)
+        except (ValueError, KeyError) as error:
+            raise TracingUnavailable(
+                f"OpenTelemetry refuses its settings ({error}): "
+                "correct --distributed-tracing-address or the OTEL_* variables"
+            ) from None
+
+    def _set_up(self, config: TracingConfig, unix: Callable[[], float], soon: Soon) -> None:
         try:
             from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
             from opentelemetry.sdk.resources import OTELResourceDetector, Resource

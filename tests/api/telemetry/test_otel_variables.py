@@ -1,0 +1,57 @@
+"""Tracing works with whatever OpenTelemetry's specification allows in its variables."""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import closing
+
+import pytest
+from opentelemetry.sdk import environment_variables
+
+from pyetcd.api.telemetry._otel_variables import translated
+from pyetcd.api.telemetry.tracing import RATE_MAX, Tracing, TracingUnavailable
+from pyetcd.config.server_config import TracingConfig
+from tests.interop.collector import Collector
+
+OTLP = "OTEL_EXPORTER_OTLP_"
+NAMES = [name for name in vars(environment_variables) if name.startswith("OTEL_") and "PYTHON" not in name]
+
+
+def tracing_to(address: str) -> Tracing:
+    config = TracingConfig(enabled=True, address=address, sampling_rate_per_million=RATE_MAX)
+    return Tracing(config, time.time, lambda log: log())
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        *(dict.fromkeys(NAMES, value) for value in ("", "0", "-1", "none", "GZIP", "2147483647", "10s")),
+        {"OTEL_BSP_MAX_QUEUE_SIZE": "100"},
+        {"OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "5000"},
+    ],
+)
+def test_a_span_arrives(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    before = dict(os.environ)
+    with closing(Collector()) as collector:
+        with closing(tracing_to(collector.address)) as tracing:
+            tracing.end(tracing.begin("/KV/Put", None, 0.0), 0, "")
+        assert [span.name for span in collector.seen()] == ["KV/Put"]
+    assert os.environ == before
+
+
+def test_the_variable_for_traces_wins_unless_it_is_empty() -> None:
+    general = {OTLP + "COMPRESSION": "gzip"}
+    assert translated(general | {OTLP + "TRACES_COMPRESSION": "none"}) == {}
+    assert translated(general | {OTLP + "TRACES_COMPRESSION": ""}) == general
+
+
+def test_a_timeout_is_given_in_milliseconds() -> None:
+    assert translated({OTLP + "TRACES_TIMEOUT": "2500"}) == {OTLP + "TIMEOUT": "2.5"}
+
+
+def test_a_malformed_address_is_refused_with_its_flag() -> None:
+    with pytest.raises(TracingUnavailable, match="--distributed-tracing-address"):
+        tracing_to("http://[::1")
