@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import errno
 import json
+import shutil
 import socket
 import subprocess
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
+import pyetcd
 from pyetcd.server.refusals import REFUSALS, heading
-from tests.interop.servers import ETCD, free_port
+from tests.interop.servers import ETCD, Etcd, free_port
 
 
 def refused(data: Path, client_url: str, *flags: str, before: Sequence[str] = ()) -> dict[str, object]:
@@ -47,7 +50,27 @@ def test_a_limit_of_descriptors_that_leaves_none_for_clients(tmp_path: Path) -> 
     assert (last["limit"], last["recommended-limit"]) == (150, 150)
 
 
+def test_a_limit_of_descriptors_that_leaves_none_for_the_loop(tmp_path: Path) -> None:
+    last = refused(tmp_path / "d", f"http://127.0.0.1:{free_port()}", before=["prlimit", "--nofile=8"])
+    assert "Too many open files" in str(last["error"])
+    assert "ulimit -n" in str(last["remedy"])
+
+
 def test_failures_of_our_own_are_not_called_discovery() -> None:
     assert heading(OSError(errno.ENOSPC, "full")) == "the data directory cannot be used"
     assert heading(OSError(errno.EPERM, "--memory-mlock")) == "failed to start"
     assert not issubclass(KeyError, REFUSALS), "a bug is logged as unforeseen, with its traceback"
+
+
+def test_the_command_that_a_database_without_a_log_is_refused_with_works(tmp_path: Path) -> None:
+    with closing(Etcd(tmp_path / "old")) as old:
+        with pyetcd.connect(old.client_url) as client:
+            client.put("key", "value")
+        old.stop()
+    shutil.rmtree(tmp_path / "old/data/member/wal")
+    forced = [*old.command(), "--force-new-cluster"]
+    ended = subprocess.run(forced, stderr=subprocess.PIPE, text=True, timeout=60, check=False)
+    advice = json.loads(ended.stderr.splitlines()[-1])["error"].partition("etcdutl ")[2]
+    subprocess.run([f"{ETCD}utl", *advice.replace("NEW-DIRECTORY", "data").split()], cwd=tmp_path, check=True)
+    with closing(Etcd(tmp_path)) as new, pyetcd.connect(new.client_url) as client:
+        assert client.get("key") is not None

@@ -6,6 +6,7 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Coroutine
+from contextlib import closing
 from contextvars import Context
 from typing import Any, TypeVar, TypeVarTuple
 
@@ -39,5 +40,5 @@ class Loop(uvloop.Loop):
 
 def run(main: Coroutine[Any, Any, T]) -> T:
     """Like `asyncio.run`, but on a `Loop`."""
-    with asyncio.Runner(loop_factory=Loop) as runner:
+    with closing(main), asyncio.Runner(loop_factory=Loop) as runner:
         return runner.run(main)

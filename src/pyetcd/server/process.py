@@ -38,6 +38,7 @@ _DEPRECATED = {
     "v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. "
     "The default value is enforced, ignoring user input.",
 }
+_CHECK_HOST = "Check the limit on open files (ulimit -n), and any filter of system calls."
 
 _log = logs.get("etcdmain")
 
@@ -145,6 +146,7 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
     from pyetcd.server.default_host import default_host
     from pyetcd.server.host import OwnProcess
+    from pyetcd.server.refusals import UNFORESEEN, lacks_threads, log_fields
     from pyetcd.server.run import run
     from pyetcd.storage.files import OsFiles
 
@@ -161,6 +163,14 @@ def _run(config: ServerConfig, process: Host | None) -> int:
         return 1
     except ConfigError as error:
         _log.fatal("discovery failed", {"error": error})
+        return 1
+    except OSError as error:  # `run` reports its own, so this one comes from making the loop
+        _log.fatal(UNFORESEEN, {"error": f"cannot set up the event loop: {error}", "remedy": _CHECK_HOST})
+        return 1
+    except RuntimeError as error:
+        if not lacks_threads(error):
+            raise
+        _log.fatal(UNFORESEEN, log_fields(error))  # closing the loop takes a thread too
         return 1
     finally:
         logs.flush()

@@ -8,6 +8,7 @@ failures get a message that describes them.
 from __future__ import annotations
 
 import errno
+from threading import Thread
 from typing import Final
 
 from pyetcd.api.entrances import Unclaimed
@@ -50,6 +51,23 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
 REFUSALS: Final = tuple(_HEADINGS)
 _COMPARE: Final = "If members are down, first make sure with etcdutl hashkv that this one is in the minority."
 _DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS)
+_ALLOW_THREADS: Final = (
+    "Raise the limit on processes (ulimit -u, TasksMax, --pids-limit), or allow the system call clone3. "
+    "Docker denies that call before version 20.10.10."
+)
+
+
+def lacks_threads(error: BaseException) -> bool:
+    """Return whether the error says that the system has refused a new thread."""
+    if isinstance(error, RuntimeError):
+        return str(error) == "can't start new thread"
+    if not isinstance(error, PermissionError | BlockingIOError) or error.errno is not None:
+        return False  # the crate's errors have no errno
+    try:
+        Thread().start()  # their text does not say what was refused
+    except RuntimeError:
+        return True
+    return isinstance(error, BlockingIOError)  # at the limit, another thread may have ended since
 
 
 def heading(error: Exception) -> str:
@@ -60,7 +78,7 @@ def heading(error: Exception) -> str:
 
 
 def log_fields(error: BaseException) -> dict[str, object]:
-    """Return the log fields for an error, with a remedy if data is damaged."""
+    """Return the log fields for an error, with a remedy if its own text has none."""
     fields: dict[str, object] = {"error": str(error)}
     if isinstance(error, PeersInconsistent):
         ids = ", ".join(f"{id:x}" for id in error.ids)
@@ -69,4 +87,6 @@ def log_fields(error: BaseException) -> dict[str, object]:
         fields["remedy"] = f"{_COMPARE} {REPLACE}"
     elif isinstance(error, WalCorrupt | DatabaseCorrupt):
         fields["remedy"] = REPLACE
+    elif lacks_threads(error):
+        fields = {"error": f"cannot start a thread: {error}", "remedy": _ALLOW_THREADS}
     return fields

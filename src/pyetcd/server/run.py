@@ -51,7 +51,7 @@ from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
 from pyetcd.server.local_address import local_address
-from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, log_fields
+from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, lacks_threads, log_fields
 from pyetcd.server.taking_over import once_free
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
@@ -166,8 +166,11 @@ async def _start_and_serve(
         except REFUSALS as error:
             _log.fatal(heading(error), log_fields(error))
             host.failed(error)
-        except Exception as error:  # probably a bug, so the log line includes the traceback
-            _log.fatal(UNFORESEEN, {"error": repr(error)}, exc=error)
+        except Exception as error:
+            if lacks_threads(error):
+                _log.fatal(UNFORESEEN, log_fields(error))
+            else:  # probably a bug, so the log line includes the traceback
+                _log.fatal(UNFORESEEN, {"error": repr(error)}, exc=error)
             host.failed(error)
         return 1
 
@@ -213,6 +216,7 @@ class _Ending:
         self.has_failed = True
         self.has_lost_files = isinstance(error, FilesLost)
         foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | Inconsistent | OSError)
+        foreseen = foreseen or lacks_threads(error)
         _log.fatal(
             "the member is stopping because of an error", log_fields(error), exc=None if foreseen else error
         )

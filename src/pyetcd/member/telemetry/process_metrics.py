@@ -19,6 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from pyetcd.config.processor_limit import usable_processors as usable_processors
 from pyetcd.metrics import Family, Number, Registry, go_number
 from pyetcd.runtime.version import IN_PLACE_OF_GO
 from pyetcd.storage.files import Files
@@ -198,10 +199,6 @@ class ProcessMetrics:
 
     def _last_collection(self) -> float:
         return self.pauses.last_at
-
-
-def usable_processors() -> int:
-    return len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 
 
 def _cpu_seconds() -> float:
