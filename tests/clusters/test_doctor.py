@@ -379,7 +379,7 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
     assert report_on(cluster, "root:secret").unchecked == ()
     assert report_on(cluster, "guest:secret").unchecked == (
         "The hashes were not compared: etcdserver: permission denied "
-        "(user 'guest' lacks a permission for HashKV).",
+        "(user 'guest' lacks a permission for Range on ['\\x00', '\\x00')).",
         "The roles were not read: etcdserver: permission denied "
         "(user 'guest' lacks a permission for RoleList).",
     )

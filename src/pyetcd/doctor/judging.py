@@ -46,7 +46,9 @@ def judge(observed: Observed, variables: Mapping[str, str] | None = None) -> Rep
     # Making room comes last, because a defragmentation waits for members that other cures stop.
     found.sort(key=lambda each: data.DEFRAGMENT in each.cure or each.check == "size")
     if observed.failed:
-        cure = ("etcdctl doctor --full",)
+        cure: tuple[str, ...] = ("etcdctl doctor --full",)
+        if any(seen.is_go for seen in observed.voters):
+            cure = ("# Each Go member answers nothing while it hashes for this:", *cure)
         found.append(
             Finding(
                 "unchecked",

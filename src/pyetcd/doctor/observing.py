@@ -1,11 +1,14 @@
 """Adds the costly facts to the observer's: hashes, certificates, roles and the keys that fill the database.
 
-Work that grows with the data is bounded by `Effort`, and keeps one member busy at a time.
+Work that grows with the data is bounded by `Effort`, and keeps one member busy at a time. A Go member answers
+nothing while it hashes, so it does that only with `Effort.FULL`, or while the alarm CORRUPT stops it anyway.
 """
 
 from __future__ import annotations
 
 import time
+import zlib
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from enum import Enum, auto
@@ -16,6 +19,7 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, Compacted, EtcdError, PermissionDenied
 from pyetcd.doctor import handshakes
 from pyetcd.explore import Progress
+from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.facts import Observed, Seen
 from pyetcd.explore.observer import Observer
 from pyetcd.logs.gotext import decimal_size
@@ -28,6 +32,8 @@ HASH_ROUNDS = 4
 SCAN_SECONDS = 5.0
 SCAN_BYTES_MAX = 256_000_000
 NOT_HASHED = "The hashes were not compared"
+_PAGED_BYTES_MAX = 16_000_000
+_STALLS = "`doctor --full` does that, but a Go member answers nothing while it hashes"
 _ROLES_MAX = 200
 _NO_ROLES = "The roles were not read"
 _NO_USER = "the certificate or token names no user of this cluster; log in with --user"
@@ -37,7 +43,7 @@ class Effort(Enum):
     """How much load an examination may put on the cluster."""
 
     LIGHT = auto()  # asks only for status, metrics and one key, so it may be repeated every few seconds
-    BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads a part of a crowded database
+    BOUNDED = auto()  # has pyetcd hash up to HASH_BYTES_MAX, and reads a part of a crowded database
     FULL = auto()
 
 
@@ -102,13 +108,71 @@ def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Obse
         raise explore.Refused(f"each member would read {decimal_size(size)}, which needs `doctor --full`")
     clients = {seen.member.id: observer.client_at(seen.endpoint) for seen in current}
     revision = min(seen.status.revision for seen in current if seen.status)
-    return _compare_hashes(observed, clients, revision)
+    is_alarmed = any("CORRUPT" in text for _, status in observed.responding for text in status.errors)
+    if effort is Effort.FULL or is_alarmed:
+        return _compare_hashes(observed, clients, revision, lambda id, at: _hash(clients[id], at))
+    # A balancer may pass the request to any member.
+    are_all_ours = all(seen.is_pyetcd for seen in observed.voters)
+    ours = [seen for seen in current if seen.is_pyetcd and (are_all_ours or not seen.is_balanced)]
+    if ours:
+        observed = _with_hashes_of_pyetcd(observed, observer, ours, revision)
+    if len(current) in (1, len(ours)):
+        return observed
+    if size > _PAGED_BYTES_MAX:
+        return _with_gap(observed, f"{NOT_HASHED}: {_STALLS}.")
+    return _with_checksums_of_keys(observed, clients)
 
 
-def _compare_hashes(observed: Observed, clients: dict[int, Client], revision: int) -> Observed:
+def _with_hashes_of_pyetcd(
+    observed: Observed, observer: Observer, ours: list[Seen], revision: int
+) -> Observed:
+    """Add the hashes of these members. Each is sampled just before, because it may have been rolled back."""
+    members = {seen.member.id: seen for seen in ours}
+    clients = {id: observer.client_at(seen.endpoint) for id, seen in members.items()}
+
+    def hash_of(id: int, at: int) -> KvHash | None:
+        now = observer.again(members[id])
+        if now.is_go or not now.status:
+            raise explore.Refused(f"{now.name} has stopped or restarted")
+        return _hash(clients[id], at)
+
+    return _compare_hashes(observed, clients, revision, hash_of)
+
+
+def _with_checksums_of_keys(observed: Observed, clients: dict[int, Client]) -> Observed:
+    """Compare the keys of the members, which `clients` has by ID. Unlike hashes, that omits the history."""
+    readable = {id: client for id, client in clients.items() if id not in observed.unreadable}
+    for _ in range(HASH_ROUNDS):
+        revision = min(client.maintenance.status().revision for client in readable.values())
+        with suppress(Compacted):
+            cursors = {id: Cursor(client, b"", revision=revision) for id, client in readable.items()}
+            if any(cursor.restricted for cursor in cursors.values()):
+                return _with_gap(observed, f"{NOT_HASHED}: this user may not read all keys.")
+            found = {id: KvHash(_checksum(cursor), revision, 0) for id, cursor in cursors.items()}
+            only_history_differs = len(set(found.values())) == 1 and len(set(observed.hashes.values())) > 1
+            return observed if only_history_differs else replace(observed, hashes=found)
+    return _with_gap(observed, f"{NOT_HASHED}: a compaction came in between each time.")
+
+
+def _checksum(cursor: Cursor) -> int:
+    crc = 0
+    for page in cursor.pages():
+        for kv in page:
+            about = (kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.lease, len(kv.value))
+            crc = zlib.crc32(repr(about).encode() + kv.value, crc)
+    return crc
+
+
+def _compare_hashes(
+    observed: Observed,
+    clients: dict[int, Client],
+    revision: int,
+    hash_of: Callable[[int, int], KvHash | None],
+) -> Observed:
     """Hash the members at one revision. A difference counts only if a second round shows it too.
 
-    `clients` are by member ID, and `revision` is the lowest that the members have reported so far.
+    `clients` are by member ID, and `revision` is the lowest that the members have reported so far. `hash_of`
+    takes an ID and a revision.
     """
     has_differed = False
     for _ in range(HASH_ROUNDS):
@@ -118,7 +182,7 @@ def _compare_hashes(observed: Observed, clients: dict[int, Client], revision: in
         # An idle cluster may be compacted at its latest revision. Only 0 then gives a fresh hash.
         hash_revision = 0 if is_idle else revision
         with suppress(Compacted):
-            responses = {id: _hash(client, hash_revision) for id, client in clients.items()}
+            responses = {id: hash_of(id, hash_revision) for id in clients}
             hashes = {id: response for id, response in responses.items() if response}
             observed = replace(observed, unreadable=tuple(responses.keys() - hashes.keys()))
             if len({(each.revision, each.compact_revision) for each in hashes.values()}) > 1:
@@ -137,7 +201,8 @@ def _compare_hashes(observed: Observed, clients: dict[int, Client], revision: in
 def _hash(client: Client, revision: int) -> KvHash | None:
     """Return a member's hash at a revision, or None if it finds its database damaged."""
     try:
-        return client.maintenance.hash_kv(revision, timeout=HASH_SECONDS)
+        # A member that restarts meanwhile may come back as Go etcd.
+        return client.maintenance.hash_kv(revision, timeout=HASH_SECONDS, retry=False)
     except EtcdError as error:
         if error.message != CORRUPT.message:
             raise

@@ -77,6 +77,11 @@ class Seen:
         return self.metrics.label("etcd_server_go_version", "server_go_version").startswith("go")
 
     @property
+    def is_pyetcd(self) -> bool:
+        """False also if that is unknown."""
+        return bool(self.metrics.label("etcd_server_go_version", "server_go_version")) and not self.is_go
+
+    @property
     def knows_leader(self) -> bool:
         """One look is enough, because the other may have met an election."""
         return any(sample.status and sample.status.leader for sample in (self.first, self.last))

@@ -70,6 +70,10 @@ class Observer:
             self._sample(self._discover(), is_patient=False)
             return self.latest()
 
+    def again(self, seen: Seen) -> Seen:
+        """Return a member with a new sample of its endpoint, which is not kept."""
+        return replace(seen, last=self._endpoints[seen.endpoint].sample(REQUEST_SECONDS, False))
+
     def latest(self) -> Observed:
         """Return what is known, without a request."""
         with self._sampled:

@@ -19,7 +19,11 @@ It finds all members from one endpoint, and works with Go etcd too. The exit cod
 """,
         group="maintenance",
         whole_name=True,
-        flags=[switch("full", "compare hashes and read all keys, however large the database is")],
+        flags=[
+            switch(
+                "full", "compare hashes and read all keys, however large; a Go member stalls while it hashes"
+            )
+        ],
     )
 
 

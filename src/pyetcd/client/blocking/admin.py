@@ -139,9 +139,15 @@ class Maintenance:
         deadline = self._connection.deadline(timeout)
         self._connection.ask(Rpc("Maintenance/Defragment", RESPONDS), "Defragment", deadline)
 
-    def hash_kv(self, revision: int = 0, *, timeout: float | None = None) -> KvHash:
-        """Hash the history up to `revision`, which defaults to the current one."""
-        response = self._read("HashKV", timeout, revision=to_integer(revision, "revision"))
+    def hash_kv(self, revision: int = 0, *, timeout: float | None = None, retry: bool = True) -> KvHash:
+        """Hash the history up to `revision`, which defaults to the current one.
+
+        A Go member answers nothing meanwhile. Without `retry`, a broken connection ends the call.
+        """
+        rpc = Rpc("Maintenance/HashKV", RESPONDS, repeatable=retry)
+        revision = to_integer(revision, "revision")
+        deadline = self._connection.deadline(timeout)
+        response = self._connection.ask(rpc, "HashKV", deadline, revision=revision)
         revision = revision or response.child("header").number("revision")
         return KvHash(response.number("hash"), revision, max(0, response.number("compact_revision")))
 

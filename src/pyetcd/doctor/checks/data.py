@@ -155,6 +155,11 @@ def _differences(observed: Observed, states: list[tuple[Seen, str]]) -> Iterator
             f"# Once the other members work, stop {names(minority)}. Then:",
             *replacing(observed, minority),
         )
+    elif observed.hashes and any(
+        seen.is_go and seen.member.id not in observed.hashes for seen in observed.voters
+    ):
+        summary = "The members hold different data, and the Go members were not compared."
+        cure = ("# etcdctl doctor --full tells who differs. Each Go member stalls while it hashes.",)
     else:
         summary = "The members hold different data, and no majority agrees."
         cure = ("# Save each member's data with etcdctl snapshot save, and restore the best copy on all.",)

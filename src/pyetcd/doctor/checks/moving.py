@@ -15,6 +15,10 @@ from pyetcd.runtime.version import SERVER_VERSION
 
 _CPU = "process_cpu_seconds_total"
 _BACKUP = "#   etcdctl snapshot save backup.db"
+_NOT_COMPARED = (
+    "# Not compared so far. If the shadow logs that it cannot read the keys, it needs three compactions.",
+    "# Or start it with --corrupt-check-time=1h: each hour, one Go member then stalls while it hashes.",
+)
 _TRY_A_SHADOW = (
     "# Try it on your own traffic first, with a learner that cannot affect the cluster's data:",
     "#   etcdctl member add NAME --learner --peer-urls URL",
@@ -114,9 +118,9 @@ def _verdict(observed: Observed, shadow: Seen) -> Finding:
         return Finding("trial", "warning", summary=summary, evidence=evidence, cure=(advice, *end))
     if not revisions:
         summary = f"The trial has no verdict yet: {shadow.name} has compared no new revision."
-        return Finding(
-            "trial", "note", summary=summary, evidence=evidence, cure=("# Ask again after some writes.",)
-        )
+        advice = "# Ask again after some writes. With many keys, the first verdict takes hours."
+        hints = (advice,) if comparisons else _NOT_COMPARED
+        return Finding("trial", "note", summary=summary, evidence=evidence, cure=hints)
     return Finding(
         "trial",
         "note",
