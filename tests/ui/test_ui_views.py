@@ -293,6 +293,31 @@ def test_history_shows_differences_and_puts_back_a_deleted_value(tab: Tab, root:
     assert root.get("story").text == "same\nline 7\n"
 
 
+def test_a_large_go_member_scans_its_history_only_on_request(tab: Tab, root: Client, kind: str) -> None:
+    earlier = root.put("phoenix", "first life").revision
+    root.delete("phoenix")
+    for _ in range(5):
+        root.put("ballast", bytes(1_000_000))
+    later = root.put("phoenix", "second life").revision
+
+    def offers_scan() -> bool:  # the UI learns the size with its next sample
+        tab.visit("keys")
+        tab.visit("history", key="phoenix")
+        tab.sees(f"Revision {later}")
+        offer = tab.button("Read all history")
+        expect(offer.or_(tab.main.get_by_text(f"Revision {earlier}", exact=False)).first).to_be_visible()
+        return offer.is_visible()
+
+    if kind == GO:
+        until(offers_scan, "the offer")
+        expect(tab.main.locator(".pane section")).to_have_count(1)
+        tab.press("Read all history")
+    else:
+        assert not offers_scan()
+    expect(tab.main.locator(".pane section")).to_have_count(3)
+    root.compact(root.delete("ballast").revision, physical=True)
+
+
 def test_changes_are_live_and_can_be_paused_and_filtered(tab: Tab, root: Client) -> None:
     tab.visit("changes", prefix="/live/")
     tab.sees("Live")

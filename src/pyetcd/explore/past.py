@@ -50,13 +50,20 @@ def history(client: Client, key: bytes, *, before: int = 0) -> Iterator[Revision
     return Past(client, key).revisions(before)
 
 
-class Past:
-    """The history of one key."""
+class NeedsScan(Exception):
+    """Only a scan of the server's whole history can show whether the key has earlier revisions."""
 
-    def __init__(self, client: Client, key: bytes, *, serializable: bool = False) -> None:
+
+class Past:
+    """The history of one key. Without `may_scan`, `revisions` raises NeedsScan instead of watching."""
+
+    def __init__(
+        self, client: Client, key: bytes, *, serializable: bool = False, may_scan: bool = True
+    ) -> None:
         self._client = client
         self._key = key
         self._serializable = serializable
+        self._may_scan = may_scan
         self._head = 0
         # The latest ones not yet shown, ascending; loaded on demand.
         self._deletions: deque[int] | None = None
@@ -106,6 +113,8 @@ class Past:
 
     def _find_deletions(self, end: int) -> None:
         """Load the last DELETIONS_MAX deletions before revision `end`."""
+        if not self._may_scan:
+            raise NeedsScan
         self._deletions = deque(maxlen=DELETIONS_MAX)
         while compacted := self._read_deletions(max(1, self._compacted), end, self._deletions):
             self._deletions.clear()

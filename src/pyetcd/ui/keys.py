@@ -8,11 +8,14 @@ from typing import Final
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
+from pyetcd.explore import past
+from pyetcd.ui.cluster import latest
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Steps, fields, paced
 from pyetcd.ui.values import described, preview
 
 EVERYTHING: Final = "all keys"  # what the user types in place of the empty prefix
+_SCANNED_BYTES_MAX: Final = 4_000_000  # Go etcd takes no write while it scans its history
 
 
 def list_keys(context: Context, *, prefix: bytes, separator: bytes, start: bytes) -> object:
@@ -49,17 +52,29 @@ def get(context: Context, *, key: bytes, revision: int = 0, form: str | None = N
     return described(found.first, form) | {"read_at": revision or found.revision}
 
 
-def history(context: Context, *, key: bytes, before: int, limit: int) -> Steps:
-    for revision in islice(explore.history(context.client, key, before=before), limit):
-        old, new = (None if kv is None else kv.value for kv in (revision.before, revision.kv))
-        yield {
-            "revision": revision.number,
-            "change": revision.change,
-            "cut": revision.cut,
-            "size": None if new is None else len(new),
-            "restorable": new is not None and not explore.is_kubernetes(key, new),
-            "diff": explore.diff(old, new),
-        }
+def history(context: Context, *, key: bytes, before: int, limit: int, whole: bool = True) -> Steps:
+    """Yield the key's versions. Unless `whole`, end with `needs_scan` where the rest could stall a member."""
+    versions = past.Past(context.client, key, may_scan=whole or _is_scan_harmless(context)).revisions(before)
+    try:
+        for revision in islice(versions, limit):
+            old, new = (None if kv is None else kv.value for kv in (revision.before, revision.kv))
+            yield {
+                "revision": revision.number,
+                "change": revision.change,
+                "cut": revision.cut,
+                "size": None if new is None else len(new),
+                "restorable": new is not None and not explore.is_kubernetes(key, new),
+                "diff": explore.diff(old, new),
+            }
+    except past.NeedsScan:
+        yield {"needs_scan": True}
+
+
+def _is_scan_harmless(context: Context) -> bool:
+    observed = latest(context)
+    sizes = [status.db_size_in_use for _, status in observed.responding]
+    is_small = bool(sizes) and max(sizes) <= _SCANNED_BYTES_MAX
+    return is_small or all(seen.is_pyetcd for seen in observed.voters)
 
 
 def deleted_keys(context: Context, *, prefix: bytes, whole: bool = False) -> Steps:

@@ -141,7 +141,11 @@ def get_command() -> Command:
             number("min-mod-rev", "leave out keys last changed before this revision"),
             number("max-mod-rev", "leave out keys last changed after this revision"),
             switch("stream", "fetch the range in pieces (RangeStream)"),
-            switch("history", "show the key's revisions, as far back as they are kept, newest first"),
+            switch(
+                "history",
+                "show the key's revisions, as far back as they are kept, newest first; "
+                "a Go member stalls while it scans its history",
+            ),
             text("decode", "", "show values as the objects they hold: k8s (Kubernetes)", choices=("k8s",)),
         ],
     )
@@ -346,7 +350,7 @@ downgrade target version, downgrade enabled.
             ),
             Command(
                 "hashkv",
-                "Show the hash of the endpoints' key history",
+                "Show the hash of the endpoints' key history; a Go member stalls meanwhile",
                 later("commands.maintenance", "endpoint_hash_kv"),
                 persistent=[number("rev", "hash up to this revision (default: the latest)")],
             ),

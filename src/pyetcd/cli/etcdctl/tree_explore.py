@@ -42,7 +42,9 @@ reading all of it slows a Go member's writes.
             text("separator", "/", "what separates the parts of a key"),
             number("depth", "group by this many parts after the prefix", 1),
             number("limit", "most rows in each list", 20),
-            text("history", "latest", "how much history to read: latest, all or none"),
+            text(
+                "history", "latest", "how much history to read: latest, all or none; all stalls a Go member"
+            ),
         ],
     )
 

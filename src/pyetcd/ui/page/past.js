@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { number } from "./format.js";
 import { button, notice } from "./widgets.js";
 
-const COST = "Reading all of it can delay a Go member's writes.";
+export const COST = "Reading all of it can delay a Go member's writes.";
 
 /** `readAll` repeats the work with the whole history. `lead` says what a part of it means for the result. */
 export function partOfHistory({ oldest, after, last }, readAll, lead = "This covers") {

@@ -1,22 +1,31 @@
 // The versions of a key that are not compacted, newest first, each with what it changed.
 
 import { steps } from "../api.js";
-import { h } from "../dom.js";
+import { fill, h } from "../dom.js";
 import { putBack } from "../editing.js";
 import { size } from "../format.js";
+import { COST } from "../past.js";
 import { diffBlock } from "../values.js";
-import { badge, card, changeBadge, empty, notice, writeButton } from "../widgets.js";
+import { badge, button, card, changeBadge, empty, notice, writeButton } from "../widgets.js";
 import { loader } from "../work.js";
 
 const VERSIONS_PER_LOAD = 20;
+const UNREAD = `The history may have versions from before a deletion of this key. ${COST}`;
 
 export function historyList(key, current, signal) {
-  const list = h("div.stack");
+  const [list, rest] = [h("div.stack"), h("div")];
   let before = 0;
+  let whole = false;
+
+  function readAll() {
+    whole = true;
+    fill(rest, loader(signal, load));
+  }
 
   async function load({ signal }) {
     let count = 0;
-    for await (const version of steps("history", { key, before, limit: VERSIONS_PER_LOAD }, signal)) {
+    for await (const version of steps("history", { key, before, limit: VERSIONS_PER_LOAD, whole }, signal)) {
+      if (version.needs_scan) return void fill(rest, notice("plain", UNREAD, button("Read all history", readAll)));
       list.append(versionCard(key, version, current));
       if (version.cut) return void list.append(notice("plain", "Older versions have been compacted."));
       before = version.revision;
@@ -26,7 +35,7 @@ export function historyList(key, current, signal) {
     return count === VERSIONS_PER_LOAD;
   }
 
-  return [list, loader(signal, load)];
+  return [list, fill(rest, loader(signal, load))];
 }
 
 function versionCard(key, version, current) {
