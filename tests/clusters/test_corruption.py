@@ -3,6 +3,8 @@ after compactions. With etcd's flags, the cluster then serves almost nothing. Wi
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from urllib.request import urlopen
 
 import grpc
@@ -78,8 +80,12 @@ def found(cluster: Cluster, *victims: int) -> None:
 
 @pytest.mark.parametrize(
     ("kinds", "flags"),
-    [([OURS, OURS, GO], {}), ([OURS, GO, OURS], {"feature_gates": "InitialCorruptCheck=true"})],
-    ids=["ours", "go beside ours"],
+    [
+        ([OURS], {}),
+        ([GO, OURS, GO], {"feature_gates": "InitialCorruptCheck=true"}),
+        ([OURS, GO, OURS], {"feature_gates": "InitialCorruptCheck=true"}),
+    ],
+    ids=["ours", "ours beside go", "go beside ours"],
 )
 def test_a_member_with_other_data_does_not_start(
     start: Start, kinds: list[str], flags: dict[str, object]
@@ -99,25 +105,53 @@ def ask_to_compare(member: Member) -> None:
     urlopen(f"{member.peer_url}/pyetcd/compare", b"", FOUND_SECONDS).close()
 
 
-def test_a_member_that_differs_from_go_members_takes_only_itself_out(start: Start) -> None:
-    cluster, victim = with_history(start, [GO, OURS, GO], feature_gates="InitialCorruptCheck=false")
+def compact_everywhere(cluster: Cluster, begin: Callable[[], object]) -> None:
+    """Wait for the end of a compaction, because one that overlaps the previous one leaves no hash."""
+
+    def finished(member: Member) -> int:
+        return member.log.read_text().count("finished scheduled compaction")
+
+    before = {member: finished(member) for member in cluster.members}
+    begin()
+    until(lambda: all(finished(member) > count for member, count in before.items()), "the compaction")
+
+
+def compact_twice(cluster: Cluster) -> None:
+    """Go members are compared by the first of these compactions, within a minute."""
+    for revision in KEYS // 2, KEYS:
+        compact_everywhere(cluster, partial(compact, cluster.leader(), revision))
+
+
+def hashes_computed(member: Member) -> float:
+    return scrape_url(member.client_url).values["etcd_mvcc_hash_rev_duration_seconds_count"]
+
+
+def test_a_member_that_only_a_go_member_can_outvote_starts_and_then_takes_itself_out(start: Start) -> None:
+    cluster, victim = with_history(start, [GO, OURS, OURS])
+    go, _, sound = cluster.members
+    computed = hashes_computed(go)
     changed_behind_its_back(victim)
     cluster.restart(victim)
-    ask_to_compare(victim)
-    assert victim.wait_end(2 * FOUND_SECONDS) == 1
+    ask_to_compare(sound)
+    assert sound.output.wait("Go members were not compared", FOUND_SECONDS)
+    compact_twice(cluster)
+    assert victim.wait_end(5 * FOUND_SECONDS) == 1
     cluster.begin_restart(victim)
     assert victim.wait_end(2 * FOUND_SECONDS) == 1
     assert victim.output.has("a quorum agrees on other data")
     cluster.leader().client.put(b"a", b"the others go on")
+    assert hashes_computed(go) == computed
 
 
 def test_a_go_member_that_differs_is_named_and_stops_nobody(start: Start) -> None:
     cluster, victim = with_history(start, [OURS, GO, OURS])
     changed_behind_its_back(victim)
     cluster.restart(victim)
-    ask_to_compare(cluster.members[0])
-    assert cluster.members[0].output.wait(f'"remote-peer-ids":["{cluster.id_of(victim):x}"]', FOUND_SECONDS)
+    compact_twice(cluster)
+    named = f'majority\'s","remote-peer-ids":["{cluster.id_of(victim):x}"]'
+    assert cluster.members[0].output.wait(named, 5 * FOUND_SECONDS)
     cluster.members[0].client.put(b"a", b"the cluster goes on")
+    assert hashes_computed(victim) == 0
 
 
 def test_a_sound_member_starts_whoever_answers(start: Start) -> None:

@@ -3,7 +3,7 @@
 A replacement has these steps, and `decisions` is asked before each that changes anything:
 
 1. A linearizable read shows that this member leads a quorum.
-2. The other voters compute their hashes.
+2. The other voters compute their hashes. Go members do so only while the alarm CORRUPT stops them anyway.
 3. The claimant confirms its plea, and durably gives up its old ID.
 4. The old ID is removed.
 5. A learner is added with the same peer URLs. Its ID (`cluster.heirs`) says whether it is meant to vote.
@@ -25,6 +25,7 @@ from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import heir_of, heirs_of, is_meant_to_vote
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import member_id
+from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
@@ -155,9 +156,18 @@ class Replacing:
         await self._member.read_barrier()
         index = self._member.applied_index
         voters = {member.id for member in self._cluster.voters()} - {without}
-        hashes = await self._member.corruption.hashes_of(voters & self._connected())
+        from_go = FromGo.COMPUTED if self._member.alarms.corrupt else FromGo.NOTHING
+        hashes = await self._member.corruption.hashes_of(voters & self._connected(), from_go)
         agreeing = {id for id in voters if hashes.get(id) == hashes[self._node.id]}
+        if from_go is FromGo.NOTHING:
+            agreeing |= voters & await self._unsuspected_go_voters()
         return agreeing & self._members_with_entry(index)
+
+    async def _unsuspected_go_voters(self) -> set[int]:
+        """Return the Go voters, except those with a cached hash that differs from this member's."""
+        comparisons = self._member.corruption
+        cached = await comparisons.previous_compaction_hashes() if comparisons.go_voters else {}
+        return comparisons.go_voters - {id for id, hash in cached.items() if hash != cached[self._node.id]}
 
     def _objection(self, claimant: Claimant, healthy: Set[int]) -> str:
         """Return why the claimant may not be replaced now, or an empty string."""

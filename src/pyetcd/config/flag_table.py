@@ -247,7 +247,8 @@ _MEMBER_FLAGS: Final = (
         ValueKind.FEATURES,
         "features",
         "",
-        "Switches for alpha and beta features, as name=true,name=false. The features are:",
+        "Switches for alpha and beta features, as name=true,name=false. Setting InitialCorruptCheck or "
+        "CompactHashCheck lets Go members hash too, which stalls them. The features are:",
     ),
 )
 
@@ -671,14 +672,16 @@ _FEATURE_FLAGS: Final = (
         _D,
         "corrupt_check_time_seconds",
         "12h",
-        "Time between two comparisons of data with peers; 0s: never.",
+        "Time between two comparisons of data with peers; 0s: never. If given, Go members hash too, and "
+        "stall meanwhile.",
     ),
     (
         "compact-hash-check-time",
         _D,
         "compact_hash_check_time_seconds",
         "1m",
-        "Time between two comparisons of compaction hashes by the leader.",
+        "Time between two comparisons of compaction hashes by the leader. If given, a Go member that lacks "
+        "the hash computes it, and stalls meanwhile.",
     ),
     (
         "compaction-batch-limit",
@@ -737,7 +740,8 @@ _FEATURE_FLAGS: Final = (
         "autopilot",
         "false",
         "Look after the cluster: keep the database below its quota, heal a member that has lost its data, "
-        "move the leader off a slow disk, promote learners and renew generated certificates. Not in etcd.",
+        "move the leader off a slow disk, promote learners and renew generated certificates. During the "
+        "alarm CORRUPT, it has Go members hash, which stalls them. Not in etcd.",
     ),
     (
         "prefix-quota",

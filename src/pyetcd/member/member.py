@@ -23,7 +23,9 @@ from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import GaveWay, condemn_database
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member._stranding import Stranding
+from pyetcd.member.admin._key_pages import KeyPages
 from pyetcd.member.admin._leader_priority import LeaderPriority
+from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin.auto_promote import finish_healing
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.admin.reconfigure import Reconfiguration
@@ -471,6 +473,9 @@ class Member:
             hash_kv=self.upkeep.hash_kv,
             revision=lambda: self.store.revision,
             clock=self._loop.time,
+            hashes=lambda: self.store.hashes,
+            pages=KeyPages(self.store, self.jobs, self.calls),
+            go_hash_seconds=config.corrupt_check_time_seconds if config.asks_for_periodic_check else None,
         )
 
     def _connect_parts(self) -> None:
@@ -834,7 +839,10 @@ class Member:
         config = self.config
         if not config.shadow:  # it starts anyway, to report the difference
             majority_starts = config.autopilot or not config.asks_for_initial_check
-            await self.corruption.check_initially(config.initial_check_timeout_seconds, majority_starts)
+            from_go = FromGo.COMPUTED if config.asks_for_initial_check else FromGo.NOTHING
+            await self.corruption.check_initially(
+                config.initial_check_timeout_seconds, majority_starts, from_go
+            )
 
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""

@@ -14,6 +14,7 @@ Rules that hold here:
 from __future__ import annotations
 
 import asyncio
+import base64
 import hashlib
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -35,12 +36,16 @@ from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, encode_release
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors, strict
+from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
 from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
+    RangeRequest,
+    RangeResponse,
+    ResponseHeader,
 )
 
 MEMBERS: Final = "/members"
@@ -54,6 +59,7 @@ AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilo
 COMPACTION: Final = "/pyetcd/compaction"
 COMPARE: Final = "/pyetcd/compare"
 FITNESS: Final = "/pyetcd/fitness"
+OWN_HASH_KV: Final = "/pyetcd/hashkv"  # the same as HASH_KV, but it cannot stall a Go member
 OUTVOTED: Final = b"outvoted"  # a body for COMPARE
 UNDECIDED: Final = b"undecided"  # a response to it
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
@@ -71,6 +77,7 @@ LEASE_BEHIND: Final = "waiting for node to catch up its applied index has timed 
 ID_NOT_FOUND: Final = "membership: ID not found"
 NOT_A_LEARNER: Final = "membership: can only promote a learner member"
 
+_RANGE_ANSWER_BYTES_MAX: Final = 100 << 20
 _JSON: Final = ("Content-Type", "application/json")
 _PROTOBUF: Final = ("Content-Type", "application/protobuf")
 _INT64: Final = range(-(1 << 63), 1 << 63)
@@ -100,6 +107,10 @@ class OtherCluster(CallFailed):
 
     def __init__(self) -> None:
         super().__init__(MISMATCH)
+
+
+class NotPyetcd(CallFailed):
+    """The remote member lacks a path of ours. It runs Go etcd, or an earlier release."""
 
 
 class BadClusterId(CallFailed):
@@ -361,11 +372,25 @@ class Calls:
     async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
         """Fetch the hash of a member's keys at `revision`, where 0 means the latest.
 
-        Raises CallFailed, OtherCluster, COMPACTED or FUTURE_REVISION.
+        A Go member answers nothing else meanwhile. Raises CallFailed, OtherCluster, COMPACTED or
+        FUTURE_REVISION.
         """
+        return await self._hash_kv(url, HASH_KV, cluster_id, revision, timeout_seconds)
+
+    async def hash_kv_of_pyetcd(
+        self, url: Url, cluster_id: int, revision: int, timeout_seconds: float
+    ) -> PeerHash:
+        """Like `hash_kv`, but a Go member computes nothing, and NotPyetcd is raised."""
+        return await self._hash_kv(url, OWN_HASH_KV, cluster_id, revision, timeout_seconds)
+
+    async def _hash_kv(
+        self, url: Url, path: str, cluster_id: int, revision: int, timeout_seconds: float
+    ) -> PeerHash:
         body = json.dumps({"revision": revision} if revision else {}, separators=(",", ":")).encode()
         headers = (_JSON, (CLUSTER_ID, f"{cluster_id:x}"))
-        response = await self._ask(url, "GET", HASH_KV, headers, body, timeout_seconds=timeout_seconds)
+        response = await self._ask(url, "GET", path, headers, body, timeout_seconds=timeout_seconds)
+        if response.status == 404 and path == OWN_HASH_KV:
+            raise NotPyetcd("not compared, because a Go member answers nothing while it hashes")
         text = _shown(response.body)
         if response.status == 400:
             for error in (errors.COMPACTED, errors.FUTURE_REVISION):
@@ -384,6 +409,25 @@ class Calls:
             _integer(found, "compact_revision", _INT64),
             _integer(found, "hash_revision", _INT64),
         )
+
+    async def read_keys(self, url: Url, request: RangeRequest, timeout_seconds: float) -> RangeResponse:
+        """Read a range through the JSON gateway at a member's client URL. Raises CallFailed."""
+        asked = {
+            "key": base64.b64encode(request.key).decode(),
+            "range_end": base64.b64encode(request.range_end).decode(),
+            "revision": request.revision,
+            "limit": request.limit,
+        }
+        body = json.dumps(asked).encode()
+        response = await self._ask(
+            url, "POST", "/v3/kv/range", (_JSON,), body, timeout_seconds=timeout_seconds
+        )
+        if response.status != 200:
+            raise CallFailed(f"{url.text} refuses a read: {_shown(response.body)}")
+        try:
+            return _range_response(_fields(_json(response.body, _RANGE_ANSWER_BYTES_MAX)))
+        except ValueError as error:
+            raise CallFailed(f"the answer is not a range: {error}") from None
 
     # Requests that try each URL of a member
 
@@ -567,6 +611,31 @@ def _members(found: object) -> Sequence[Member]:
         return tuple(from_fields(each)[0] for each in found)
     except BadMember as error:
         raise CallFailed(f"the answer has an invalid member: {error}") from None
+
+
+def _range_response(found: Mapping[str, object]) -> RangeResponse:
+    """Convert the gateway's JSON, which has numbers as text. Raises ValueError or CallFailed."""
+
+    def number(fields: Mapping[str, object], name: str) -> int:
+        return int(_text(fields, name) or 0)
+
+    listed = found.get("kvs", [])
+    if not isinstance(listed, list):
+        raise ValueError("kvs is not a list")
+    kvs = [
+        KeyValue(
+            key=base64.b64decode(_text(kv, "key")),
+            value=base64.b64decode(_text(kv, "value")),
+            create_revision=number(kv, "create_revision"),
+            mod_revision=number(kv, "mod_revision"),
+            version=number(kv, "version"),
+            lease=number(kv, "lease"),
+        )
+        for kv in map(_fields, listed)
+    ]
+    told = _fields(found.get("header", {}))
+    numbers = {name: number(told, name) for name in ("cluster_id", "member_id", "revision")}
+    return RangeResponse(header=ResponseHeader(**numbers), kvs=kvs)
 
 
 def _database_bytes(response: Response) -> int:

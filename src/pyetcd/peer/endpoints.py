@@ -38,6 +38,7 @@ from pyetcd.peer.calls import (
     MISMATCH,
     NOT_A_LEARNER,
     OUTVOTED,
+    OWN_HASH_KV,
     PROMOTE,
     UNDECIDED,
     VERSION,
@@ -159,6 +160,7 @@ class PeerHandlers:
         self._paths: Mapping[str, Callable[[HttpRequest, Meta], Awaitable[Response]]] = {
             MEMBERS: self.members,
             HASH_KV: self.hash_kv,
+            OWN_HASH_KV: self.hash_kv,
             VERSION: self.version,
             LEASES: self.renew,
             LEASE_BATCH: self.renew_many,

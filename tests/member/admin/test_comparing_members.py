@@ -46,7 +46,9 @@ class Calls:
     def __init__(self, members: Callable[[], dict[int, Member]]) -> None:
         self._members = members
 
-    async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
+    async def hash_kv_of_pyetcd(
+        self, url: Url, cluster_id: int, revision: int, timeout_seconds: float
+    ) -> PeerHash:
         for member in self._members().values():
             if url.text in (member.cluster.members[member.id].peer_urls or ()):
                 return await PeerService(member).hash_kv(revision)
@@ -55,7 +57,7 @@ class Calls:
 
 def corruption_of(member: Member, network: Network) -> Corruption:
     """It asks the others from hand to hand."""
-    member.corruption._calls = Calls(lambda: network.members)  # type: ignore[assignment]
+    member.corruption._peers._calls = Calls(lambda: network.members)  # type: ignore[assignment]
     return member.corruption
 
 

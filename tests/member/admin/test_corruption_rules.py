@@ -10,7 +10,7 @@ import pytest
 from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import CallFailed, PeerHash
+from pyetcd.peer.calls import CallFailed, NotPyetcd, PeerHash
 from pyetcd.proto import errors
 from pyetcd.server import refusals
 from pyetcd.storage.bolt import DatabaseError
@@ -40,6 +40,7 @@ class Compared:
         self.of_compactions: Mapping[int, Sequence[Told]] = {}
         self.by_time: Sequence[tuple[float, Sequence[Told]]] = ()  # until when, and what the others tell then
         self.hash_seconds = 0.0  # for each member
+        self.are_go = False
         self.alarms: list[int] = []
         self.asked: list[int] = []
         self.asked_of_own: list[int] = []
@@ -65,6 +66,11 @@ class Compared:
         if revision in self.own_before:
             return self.own_before[revision]
         return self.own.pop(0) if len(self.own) > 1 else self.own[0]
+
+    async def hash_kv_of_pyetcd(self, url: Url, cluster_id: int, revision: int, seconds: float) -> PeerHash:
+        if self.are_go:
+            raise NotPyetcd
+        return await self.hash_kv(url, cluster_id, revision, seconds)
 
     async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
         id = int(url.text.removeprefix("http://m").partition(":")[0])
@@ -349,3 +355,17 @@ def test_comparisons_go_on_after_one_that_failed() -> None:
     compared.failures = [DatabaseError("db", "page 3: invalid"), errors.STOPPED(), OSError("read")]
     run(until_blamed(compared))
     assert (set(compared.alarms), compared.failures) == ({3}, [])
+
+
+@pytest.mark.parametrize(("are_go", "seconds"), [(False, 1), (True, 2)])
+def test_go_members_never_hash_at_the_same_time(are_go: bool, seconds: int) -> None:
+    compared = Compared(told(7), told(7))
+    compared.are_go, compared.hash_seconds = are_go, 1.0
+
+    async def work() -> float:
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        assert all(answer.hash for answer in await compared.corruption.ask_all(REVISION, 5.0))
+        return clock() - began
+
+    assert round(run(work())) == seconds

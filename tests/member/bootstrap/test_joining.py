@@ -58,7 +58,6 @@ class Running:
         self.cluster_id = f"{CLUSTER_ID:x}"
         self.version = '{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}'
         self.downgrading = "false"
-        self.revision = 1
         self.down: set[str] = {URLS["a"]}
 
     def wire(self) -> Wire:
@@ -71,8 +70,6 @@ class Running:
             return Answer(200, (), self.version.encode())
         if request.target == "/downgrade/enabled":
             return Answer(200, (), self.downgrading.encode())
-        if request.target == "/members/hashkv":
-            return Answer(200, (), b'{"header":{"revision":%d}}' % self.revision)
         assert request.target == "/members"
         body = b"[" + b",".join(map(to_json, self.members)) + b"]\n"
         return Answer(200, (("x-etcd-cluster-id", self.cluster_id),), body)
@@ -125,13 +122,14 @@ def test_a_founder_joins_a_cluster_that_serves_unless_its_token_is_another(tmp_p
     assert found.is_new
 
 
-@pytest.mark.parametrize("revision", [1, 7])
-def test_a_founder_joins_a_restored_go_member_that_has_not_served(tmp_path: Path, revision: int) -> None:
+@pytest.mark.parametrize("version", ["not_decided", "3.7.0"])
+def test_a_founder_joins_a_restored_go_member_that_has_not_served(tmp_path: Path, version: str) -> None:
     cluster, running = new_cluster({name: [url] for name, url in URLS.items()}, "etcd-cluster"), Running()
-    running.members, running.cluster_id, running.revision = list(cluster.members), f"{cluster.id:x}", revision
+    running.members, running.cluster_id = list(cluster.members), f"{cluster.id:x}"
+    running.version = f'{{"etcdserver":"3.7.4","etcdcluster":"{version}"}}'
     found = find(config(tmp_path), running.wire())
     assert found is not None
-    assert found.is_new == (revision == 1)
+    assert found.is_new == (version == "not_decided")
 
 
 def test_an_invalid_first_answer_is_skipped(tmp_path: Path) -> None:

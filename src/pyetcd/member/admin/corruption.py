@@ -14,8 +14,9 @@ compaction check blames the minority. The periodic check blames the member that 
 although either of the two may be wrong.
 
 In etcd these checks are off by default. Here they are on, but follow etcd's rules only if the operator has
-asked for them. Otherwise they stop only the member that differs (`self_check`). Explicitly enabling a later
-check turns the initial one off, as in etcd, unless that is configured too (`ServerConfig.feature`).
+asked for them. Otherwise they stop only the member that differs (`self_check`), and make no Go member compute
+a hash (`_peer_hashes`). Explicitly enabling a later check turns the initial one off, as in etcd, unless that
+is configured too (`ServerConfig.feature`).
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import duration
+from pyetcd.member.admin._peer_hashes import FromGo, PeerHashes, previous_compaction
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
-from pyetcd.peer.calls import CallFailed, Calls, OtherCluster, PeerHash
+from pyetcd.peer.calls import CallFailed, Calls, NotPyetcd, OtherCluster, PeerHash
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed
@@ -112,7 +114,7 @@ class Corruption:
         committed. `raise_alarm` takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies
         to each request to a peer."""
         self._cluster = cluster
-        self._calls = calls
+        self._peers = PeerHashes(cluster, calls)
         self._hash_kv = hash_kv
         self._revision = revision
         self._hashes = hashes
@@ -129,15 +131,23 @@ class Corruption:
         return self._is_late
 
     @property
+    def go_voters(self) -> set[int]:
+        """The voters that have answered the latest request for a hash as Go etcd does."""
+        return self._peers.go_ids & {voter.id for voter in self._cluster.voters()}
+
+    @property
     def _id(self) -> str:
         return f"{self._cluster.local_id:x}"
 
     # Before the start
 
-    async def check_initially(self, timeout_seconds: float, peers_heal: bool = False) -> None:
+    async def check_initially(
+        self, timeout_seconds: float, peers_heal: bool = False, from_go: FromGo = FromGo.COMPUTED
+    ) -> None:
         """Raise Inconsistent if a peer has different data. Peers that time out are skipped.
 
-        With `peers_heal`, a member of the majority starts all the same.
+        With `peers_heal`, a member of the majority starts all the same. So does any member if only the
+        hash of a Go voter that was spared could tell who is right.
         """
         if not self._others():
             return
@@ -146,10 +156,16 @@ class Corruption:
             {"local-member-id": self._id, "timeout": duration(timeout_seconds)},
         )
         try:
-            suspects = await self._suspects(timeout_seconds)
+            suspects = await self._suspects(timeout_seconds, from_go)
         except UNREADABLE as error:
             raise self._refusal(f"failed to fetch hash ({error})") from error
-        if suspects:
+        spared = self.go_voters if from_go is FromGo.NOTHING else set()
+        if spared:
+            ids = [f"{id:x}" for id in sorted(spared)]
+            _log.info("not compared with Go members, which would stall meanwhile", {"remote-peer-ids": ids})
+        if spared and suspects in (None, [0]):
+            self._is_late = True
+        elif suspects:
             if not peers_heal or suspects == [0] or self._cluster.local_id in suspects:
                 raise self._refusal("found data inconsistency with peers", suspects)
             self._is_late = True
@@ -168,7 +184,7 @@ class Corruption:
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
-                suspects = await self._suspects(self._timeout_seconds)
+                suspects = await self._suspects(self._timeout_seconds, FromGo.NOTHING)
             except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
                 _log.warn("failed to check hash KV", {"error": str(error)})
                 continue
@@ -176,25 +192,25 @@ class Corruption:
             for id in suspects or ():
                 self._raise_alarm(id)
 
-    async def _suspects(self, timeout_seconds: float) -> list[int] | None:
+    async def _suspects(self, timeout_seconds: float, from_go: FromGo) -> list[int] | None:
         """Return the members that differ from the majority, or the ID 0 if some differ and there is no
         majority. None means that no peer can be compared now."""
-        suspects = await self._suspects_now(timeout_seconds)
+        suspects = await self._suspects_now(timeout_seconds, from_go)
         if suspects:
             await asyncio.sleep(AGAIN_SECONDS)
-            suspects = await self._suspects_now(timeout_seconds)
+            suspects = await self._suspects_now(timeout_seconds, from_go)
         return suspects
 
-    async def _suspects_now(self, timeout_seconds: float) -> list[int] | None:
-        hashes, _ = await self.hashes_at(self._revision(), timeout_seconds)
+    async def _suspects_now(self, timeout_seconds: float, from_go: FromGo) -> list[int] | None:
+        hashes, _ = await self.hashes_at(self._revision(), timeout_seconds, from_go)
         self._compared = hashes.keys()
         return minority(hashes, self._cluster.list()) if hashes else None
 
     async def hashes_at(
-        self, revision: int, timeout_seconds: float
+        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
     ) -> tuple[dict[int, int], Sequence[PeerAnswer]]:
         """Return the comparable hashes by member ID, or none if no peer has one, and the peers' answers."""
-        asking = asyncio.create_task(self.ask_all(revision, timeout_seconds))
+        asking = asyncio.create_task(self.ask_all(revision, timeout_seconds, from_go))
         own = None
         try:
             await asyncio.wait([asking], timeout=None if self._is_late else REFUSAL_SECONDS)
@@ -313,9 +329,9 @@ class Corruption:
         A follower that lacks our revision is compared at its own. If it has lost a write, or we have one too
         many, it stays behind for as long as nobody writes.
         """
-        answer = await self._ask(member, own.revision, self._timeout_seconds)
+        answer = await self._ask(member, own.revision, self._timeout_seconds, FromGo.COMPUTED)
         if isinstance(answer.error, errors.FUTURE_REVISION):
-            answer = await self._ask(member, 0, self._timeout_seconds)
+            answer = await self._ask(member, 0, self._timeout_seconds, FromGo.COMPUTED)
             if answer.hash is None or not answer.hash.hash_revision:  # etcd 3.5 does not name it
                 return None
             try:
@@ -363,24 +379,24 @@ class Corruption:
         unchecked = [kept for kept in newest_first if kept.revision > self._checked]
         count = len(unchecked)
         for number, own in enumerate(unchecked, 1):
-            holders = await self._holders(own)
+            holders = await self._holders(own, FromGo.COMPUTED)
             if len(holders) > 1 and own.certain:
                 await asyncio.sleep(_pause_within(every_seconds))
-                holders = await self._holders(own)
+                holders = await self._holders(own, FromGo.COMPUTED)
             if self._is_settled(own, holders):
                 count = number
                 break
         _log.info("finished compaction hash check", {"number-of-hashes-checked": count})
 
-    async def _holders(self, own: KeyValueHash) -> dict[int, list[int]]:
+    async def _holders(self, own: KeyValueHash, from_go: FromGo) -> dict[int, list[int]]:
         """Group the members that respond by their hash for one compaction."""
         holders: dict[int, list[int]] = {own.hash: [self._cluster.local_id]}
-        answers = await self.ask_all(own.revision, self._timeout_seconds)
+        answers = await self.ask_all(own.revision, self._timeout_seconds, from_go)
         for answer in answers:
             theirs = answer.hash
             if theirs is not None and theirs.compact_revision == own.compact_revision:
                 holders.setdefault(theirs.hash, []).append(answer.member.id)
-            else:
+            elif not isinstance(answer.error, NotPyetcd):
                 self._tell_skipped(answer, own, len(answers))
         return holders
 
@@ -470,30 +486,41 @@ class Corruption:
 
     # Each of these results has this member's value too. They raise EtcdError, or one of UNREADABLE.
 
-    async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
+    async def hashes_of(self, ids: Collection[int], from_go: FromGo = FromGo.COMPUTED) -> dict[int, int]:
         """Return the comparable hashes of these members at this one's present revision."""
         local, revision = self._cluster.local_id, self._revision()
-        found = await self._hash_together(ids, revision)
+        found = await self._hash_together(ids, revision, from_go)
         # For the revision of a compaction, some members remember an older hash. The latest is always fresh.
         if found[local].compact_revision == revision or any(h.revision == revision for h in self._hashes()):
-            found = await self._hash_together(ids, 0)
+            found = await self._hash_together(ids, 0, from_go)
         return {id: each.hash for id, each in found.items() if each.position == found[local].position}
 
     async def holdings_of(self, ids: Collection[int]) -> dict[int, Holding]:
         """Return what these members have now. That is comparable only while an alarm stops all writes."""
-        return await self._hash_together(ids, 0)
+        return await self._hash_together(ids, 0, FromGo.COMPUTED)
 
-    async def compaction_hashes(self) -> dict[int, int]:
+    async def compaction_hashes(self, from_go: FromGo = FromGo.COMPUTED) -> dict[int, int]:
         """Return the hashes of this member's latest compaction, from the members that remember it."""
         own = max(self._hashes(), key=lambda kept: kept.revision, default=None)
+        return await self._hashes_like(own, from_go)
+
+    async def previous_compaction_hashes(self) -> dict[int, int]:
+        """Return the hashes of the compaction before that, which cost a Go member nothing."""
+        return await self._hashes_like(previous_compaction(self._hashes()), FromGo.CACHED)
+
+    async def _hashes_like(self, own: KeyValueHash | None, from_go: FromGo) -> dict[int, int]:
         if own is None or not own.certain:
             return {}
-        return {id: hash for hash, ids in (await self._holders(own)).items() for id in ids}
+        return {id: hash for hash, ids in (await self._holders(own, from_go)).items() for id in ids}
 
-    async def _hash_together(self, ids: Collection[int], revision: int) -> dict[int, Holding]:
+    async def _hash_together(
+        self, ids: Collection[int], revision: int, from_go: FromGo
+    ) -> dict[int, Holding]:
         others = [member for member in self._others() if member.id in ids]
         await asyncio.sleep(APPLYING_SECONDS)
-        asks = [asyncio.create_task(self._ask(member, revision, HASHING_SECONDS)) for member in others]
+        asks = [
+            asyncio.create_task(self._ask(member, revision, HASHING_SECONDS, from_go)) for member in others
+        ]
         try:
             own = await self._hash_kv(revision)
             answers = [await ask for ask in asks]
@@ -514,19 +541,25 @@ class Corruption:
         others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
         return [member for member in others if not member.is_shadow]  # it withholds its hashes
 
-    async def ask_all(self, revision: int, timeout_seconds: float) -> Sequence[PeerAnswer]:
-        asks = (self._ask(member, revision, timeout_seconds) for member in self._others())
+    async def ask_all(
+        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
+    ) -> Sequence[PeerAnswer]:
+        asks = (self._ask(member, revision, timeout_seconds, from_go) for member in self._others())
         return await asyncio.gather(*asks)
 
-    async def _ask(self, member: Member, revision: int, timeout_seconds: float) -> PeerAnswer:
+    async def _ask(
+        self, member: Member, revision: int, timeout_seconds: float, from_go: FromGo
+    ) -> PeerAnswer:
         """Request a peer's hash, trying each of its URLs."""
         failure: Exception = CallFailed("no peer URLs")
         for text in member.peer_urls or ():
             try:
-                found = await self._calls.hash_kv(
-                    parse_url(text), self._cluster.cluster_id, revision, timeout_seconds
+                found = await self._peers.fetch(
+                    member.id, parse_url(text), revision, timeout_seconds, from_go
                 )
                 return PeerAnswer(member, found)
+            except NotPyetcd as error:
+                return PeerAnswer(member, None, error)
             except (UrlError, CallFailed, EtcdError) as error:
                 failure = error
             fields: Fields = {

@@ -10,7 +10,10 @@ is seen twice. Then:
   rest. If one of them reports a quorum against this member, it takes itself out.
 * If no quorum agrees, nobody knows which data is right, and the alarm CORRUPT is raised. Voters that could
   not be compared may yet decide, so they get some minutes first. Without their hashes, the alarm needs
-  each compared voter to report that it finds no quorum either. A Go member never reports that.
+  each compared voter to report that it finds no quorum either.
+
+A Go member is compared only by the hash of the last compaction but one (`_peer_hashes`). So if its hash could
+decide, a difference is only logged until then.
 """
 
 from __future__ import annotations
@@ -19,11 +22,13 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from functools import partial
 
 from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin import corruption
+from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin.corruption import UNREADABLE, Corruption, Inconsistent, minority
 from pyetcd.mvcc.store import Store
 from pyetcd.peer.calls import CallFailed, Calls
@@ -88,12 +93,19 @@ class SelfCheck:
             await self._check(self._present_hashes)
 
     async def check_compactions_for_ever(self, every_seconds: float) -> None:
-        checked = 0
+        comparisons = self._comparisons
+        latest_hashes = partial(comparisons.compaction_hashes, FromGo.NOTHING)
+        checked = checked_with_go = 0
         while True:
             await asyncio.sleep(every_seconds)
             latest = max((kept.revision for kept in self._store.hashes), default=0)
-            if latest > checked and self._is_quorum(await self._check(self._comparisons.compaction_hashes)):
-                checked = latest
+            if latest > checked:
+                hashes = await self._check(latest_hashes)
+                if self._is_quorum(hashes.keys() | comparisons.go_voters):
+                    checked = latest
+            if latest > checked_with_go and comparisons.go_voters:
+                await self._check(comparisons.previous_compaction_hashes)
+                checked_with_go = latest
 
     async def _check(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
         """Compare the members, act on a difference, and return the last hashes."""
@@ -108,6 +120,9 @@ class SelfCheck:
             _log.error("members hold different data, and no quorum has agreed", {"hashes": shown})
             if self._voters() <= hashes.keys():
                 self._raise_alarm(0)
+                return hashes
+            if self._comparisons.go_voters - hashes.keys():
+                _log.warn("Go members were not compared; run etcdctl doctor --full to see who differs")
                 return hashes
             undecided = await self._ask_to_compare(hashes.keys() - own, is_outvoted=False)
             await asyncio.sleep(corruption.LATE_SECONDS)
@@ -166,7 +181,9 @@ class SelfCheck:
         """Return the comparable hashes at this member's revision, which a current peer must have too."""
         revision = self._store.revision
         current = await self._current_voters()
-        hashes, answers = await self._comparisons.hashes_at(revision, corruption.HASHING_SECONDS)
+        hashes, answers = await self._comparisons.hashes_at(
+            revision, corruption.HASHING_SECONDS, FromGo.NOTHING
+        )
         behind = {each.member.id for each in answers if isinstance(each.error, errors.FUTURE_REVISION)}
         if self._is_quorum(behind & current):
             return await self._hashes_behind(behind & current)
@@ -187,12 +204,12 @@ class SelfCheck:
 
     async def _hashes_behind(self, ids: Collection[int]) -> _Hashes:
         """Compare voters that lack this member's revision. Return no hashes unless a quorum agrees."""
-        latest = await self._comparisons.ask_all(0, corruption.HASHING_SECONDS)
+        latest = await self._comparisons.ask_all(0, corruption.HASHING_SECONDS, FromGo.NOTHING)
         revisions = [each.hash.revision for each in latest if each.hash and each.member.id in ids]
         revision = min(revisions, default=0)
         if revision <= 1:  # empty members outvote nobody
             return {}
-        answers = await self._comparisons.ask_all(revision, corruption.HASHING_SECONDS)
+        answers = await self._comparisons.ask_all(revision, corruption.HASHING_SECONDS, FromGo.NOTHING)
         hashes = {each.member.id: each.hash.hash for each in answers if each.hash and each.member.id in ids}
         agreeing = max(Counter(hashes.values()).values(), default=0)
         return {**hashes, self._cluster.local_id: _AHEAD} if 2 * agreeing > len(self._voters()) else {}

@@ -47,7 +47,6 @@ from pyetcd.peer.calls import (
     Calls,
     ClusterInfo,
     Requests,
-    Unanswered,
     Versions,
     has_served,
 )
@@ -207,17 +206,15 @@ class _Joining:
     async def _has_data(self, url: str, info: ClusterInfo) -> bool:
         """Return whether the peer at `url` holds data.
 
-        Only its revision shows that a Go member has been restored, until its cluster has served.
+        A restored Go member lists nobody who has served. But it has the cluster version of its snapshot.
         """
         if info.has_history or info.token_hash:
             return info.has_history
         try:
-            answer = await self._calls.hash_kv(parse_url(url), info.id, 0, BOOTSTRAPPED_SECONDS)
-        except Unanswered:
-            return True  # it has much to hash
-        except (CallFailed, EtcdError):
+            versions = await self._calls.version(parse_url(url), BOOTSTRAPPED_SECONDS)
+        except CallFailed:
             return False
-        return answer.revision > 1
+        return versions.cluster not in ("", "not_decided")
 
     async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
         """Run discovery and return the members found. Raises BadCluster."""
