@@ -133,6 +133,24 @@ def test_a_snapshot_arrives_whole(kind: str, tmp_path: Path) -> None:
 
 
 @kinds
+def test_a_peer_is_gone_only_while_all_its_urls_refuse(kind: str, tmp_path: Path) -> None:
+    async def work(one: Member, two: Member) -> None:
+        assert not one.transport.is_gone(2)
+        await two.close()
+        await until(lambda: one.transport.is_gone(2))
+        one.transport.update_peer(2, [two.url, parse_url(f"http://localhost:{free_port()}")])
+        assert not one.transport.is_gone(2)
+        await until(lambda: one.transport.is_gone(2))
+        starting = Member(2, two.url, kind == "https")  # it listens, but accepts no stream yet
+        try:
+            await until(lambda: not one.transport.is_gone(2))
+        finally:
+            await starting.close()
+
+    play(kind, tmp_path, work)
+
+
+@kinds
 def test_a_member_that_comes_back_is_heard_again(kind: str, tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
         await two.close()

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 RETRY_SECONDS: Final = 0.1
 REFUSAL_BYTES_MAX: Final = 4096  # the most that is read of an error response
+_NOBODY_LISTENS: Final = ("connect: connection refused", "connect: no such file or directory")
 
 _log = logs.get("peer")
 
@@ -210,7 +211,7 @@ class IncomingStream:
 
 def _is_refusal(reason: str) -> bool:
     """Return whether a dial has failed because nothing listens at the peer's own address."""
-    return reason.startswith("dial ") and reason.endswith("connection refused")
+    return reason.startswith("dial ") and reason.endswith(_NOBODY_LISTENS)
 
 
 class _Attempt:
