@@ -57,6 +57,7 @@ nav:
       - The doctor: operations/doctor.md
       - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
+      - When a member fails: operations/failures.md
       - Backup and recovery: operations/backup.md
       - Continuous archive: operations/archive.md
       - Working with keys: operations/keys.md
