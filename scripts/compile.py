@@ -49,7 +49,7 @@ HOT = (
     "metrics/histogram.py",
     "api/dispatch.py",
     "api/services/{keep_alive,kv,lease,watch}.py",
-    "api/interceptors/leadership.py",
+    "api/interceptors/{_leader_waits,leadership}.py",
     "api/local/calls.py",
     "proto/{deep,plain_put,splice,strict}.py",
     "archive/{backlog,batches}.py",

@@ -780,6 +780,16 @@ OF_FAILOVER = (
         schedule="a_late_proposal_never_reaches_a_leader_that_was_rolled_back",
     ),
     _defect(
+        "failover: a member that was cut off repeats a write without a deadline",
+        ("member/member.py", "self.lost_writes.doubt_callers()", "pass"),
+        schedule="a_cancellation_that_is_cut_off_too_overwrites_nothing",
+    ),
+    _defect(
+        "failover: candidates of an early election grant each other pre-votes",
+        ("member/replication/_early_election.py", "            return False\n", "            return True\n"),
+        schedule="slow_disks_split_no_vote",
+    ),
+    _defect(
         "failover: a stranded member turns away writes that it has proposed",
         ("member/client_requests/writes.py", "with_term(QUEUED)", "_by_header.values()"),
         schedule="a_member_that_is_cut_off_turns_calls_away",

@@ -12,13 +12,19 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
+    PutRequest,
+    RangeRequest,
+    RangeResponse,
 )
 from pyetcd.raft import Message, MessageType
 from tests.simulator.client import REQUIRE_LEADER, Stream
+from tests.simulator.cluster import CLIENTS
 from tests.simulator.machine import Machine
-from tests.simulator.stage import Schedule, Stage, failure_of
+from tests.simulator.stage import KV, Schedule, Stage, failure_of
 
 KEY = b"key"
 LEASE = "/etcdserverpb.Lease/"
@@ -112,6 +118,20 @@ async def a_deposed_leader_repeats_its_own_writes(stage: Stage) -> None:
     assert leader.member.lost_writes.repeated == 1
 
 
+async def a_cancellation_that_is_cut_off_too_overwrites_nothing(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    links = stage.cut_off(leader)
+    put = Stream(stage.around, leader.client_address, KV + "Put", (), PutRequest(key=KEY, value=b"old"))
+    await asyncio.sleep(0.01)
+    stage.cluster.network.cut([(CLIENTS, leader.name)])
+    put.close()
+    successor = await stage.leader(*stage.others(leader))
+    await stage.put(successor, KEY, b"new")
+    stage.heal(leader, links)
+    await asyncio.sleep(2.0)
+    assert (await stage.get(successor, KEY)).value == b"new"
+
+
 async def a_late_proposal_meets_the_same_leader_in_a_later_term(stage: Stage) -> None:
     leader = await _settled_leader(stage)
     follower, successor = stage.others(leader)
@@ -164,13 +184,12 @@ async def a_leader_without_support_is_waited_for(stage: Stage) -> None:
     assert await stage.get(follower, KEY) is None
 
 
-async def a_leader_with_a_longer_timeout_is_waited_for(stage: Stage) -> None:
-    """It could renew leases for longer than its successor extends them."""
-    slow = stage.others(await _settled_leader(stage))[0]
-    slow.kill()
-    slow.own_settings["election_timeout_ms"] = 2000
-    stage.start_again(slow)
-    await _move(stage, await _settled_leader(stage), slow)
+async def one_voter_with_a_shorter_timeout_prevents_early_elections(stage: Stage) -> None:
+    """It could win, and extend the leases by less than a living leader renews them."""
+    odd = stage.others(await _settled_leader(stage))[0]
+    odd.kill()
+    odd.own_settings["election_timeout_ms"] = 500
+    stage.start_again(odd)
     assert await _election_seconds(stage, await _settled_leader(stage)) > TIMEOUT_SECONDS
 
 
@@ -190,8 +209,20 @@ async def distant_survivors_split_no_vote(stage: Stage) -> None:
     for one in stage.machines:
         for other in stage.others(one):
             stage.cluster.network.slow_down((one.name, other.name), 0.06)
+    await _check_single_elections(stage)
+
+
+async def slow_disks_split_no_vote(stage: Stage) -> None:
+    for machine in stage.machines:
+        machine.disk.sync_seconds = lambda: stage.world.random.uniform(0.05, 0.3)
+    await _check_single_elections(stage)
+
+
+async def _check_single_elections(stage: Stage) -> None:
+    """Kill leaders while a write is under way, and check that each election takes one term."""
     for _ in range(12):
         leader = await _settled_leader(stage)
+        await failure_of(stage.put(leader, KEY, seconds=0.01))
         term = leader.member.consensus.node.term
         await _election_seconds(stage, leader)
         assert (await stage.leader()).member.consensus.node.term == term + 1
@@ -213,13 +244,30 @@ async def a_renewal_follows_the_new_leader(stage: Stage) -> None:
         assert LeaseKeepAliveResponse.FromString(await stream.receive(0.2)).TTL == 60
 
 
+async def a_time_to_live_follows_the_new_leader(stage: Stage) -> None:
+    leader = await _settled_leader(stage)
+    await stage.ask(leader, LEASE + "LeaseGrant", LeaseGrantRequest(ID=7, TTL=60), LeaseGrantResponse)
+    links = stage.cut_off(leader)
+    stage.world.after(3.0, stage.heal, leader, links)
+    request = LeaseTimeToLiveRequest(ID=7)
+    assert (await stage.ask(leader, LEASE + "LeaseTimeToLive", request, LeaseTimeToLiveResponse)).TTL > 50
+
+
 async def a_call_that_requires_a_leader_waits_one_timeout_at_most(stage: Stage) -> None:
     leader = await _settled_leader(stage)
     follower = stage.others(leader)[0]
     links = stage.cut_off(follower)
     await stage.until(lambda: not follower.member.leader, "it keeps its leader")
     stage.around.metadata = REQUIRE_LEADER
-    assert await failure_of(stage.put(follower, KEY, seconds=1.3)) == errors.NO_LEADER.message
+    calls = (
+        stage.put(follower, KEY, seconds=1.3),
+        stage.ask(follower, KV + "Range", RangeRequest(key=KEY, serializable=True), RangeResponse, 1.3),
+        stage.ask(
+            follower, LEASE + "LeaseTimeToLive", LeaseTimeToLiveRequest(), LeaseTimeToLiveResponse, 1.3
+        ),
+        Stream(stage.around, follower.client_address, "/etcdserverpb.Watch/Watch").receive(1.3),
+    )
+    assert await asyncio.gather(*map(failure_of, calls)) == [errors.NO_LEADER.message] * len(calls)
     assert await failure_of(stage.put(follower, KEY, seconds=0.01)) == errors.NO_LEADER.message
     stage.heal(follower, links)
     await asyncio.sleep(1.0)
@@ -234,7 +282,10 @@ SCHEDULES = (
     Schedule(a_late_proposal_never_reaches_a_leader_that_was_rolled_back),
     Schedule(a_leader_that_cannot_dial_a_follower_gets_its_writes),
     Schedule(a_leader_without_support_is_waited_for),
-    Schedule(a_leader_with_a_longer_timeout_is_waited_for),
+    Schedule(one_voter_with_a_shorter_timeout_prevents_early_elections, size=5),
+    Schedule(a_cancellation_that_is_cut_off_too_overwrites_nothing),
+    Schedule(slow_disks_split_no_vote),
+    Schedule(a_time_to_live_follows_the_new_leader),
     Schedule(one_rejected_follower_deposes_nobody),
     Schedule(distant_survivors_split_no_vote),
     Schedule(a_renewal_follows_the_new_leader),

@@ -20,6 +20,7 @@ from pyetcd.api.entrances import Entrances, log_serving
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
+from pyetcd.api.interceptors._leader_waits import LeaderWaits
 from pyetcd.api.interceptors._turning_away import TurningAway
 from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.api.interceptors.leadership import Leadership
@@ -60,7 +61,6 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.net.listen import Entrance
-from pyetcd.proto import errors
 
 if TYPE_CHECKING:
     from pyetcd.api.plain_http.metrics_port import MetricsPort
@@ -119,8 +119,8 @@ class ClientServer:
             self._server, loop, observers.slow_seconds, observers.unary_ended, observers.stream_ended
         )
         self._health = Health(outbox)
-        is_seamless = config.feature("SeamlessFailover")
-        self._leadership = Leadership(member, lambda: is_seamless and member.stranding.expects_leader)
+        self._leadership = Leadership(member)
+        self._leader_waits = LeaderWaits(member)
         self._turning_away = TurningAway(member, outbox, self._leadership, self._health, loop)
         self._leadership_seconds = config.election_ticks * config.heartbeat_interval_ms / 1000
         self.hub = WatchHub(
@@ -230,7 +230,7 @@ class ClientServer:
             http=lambda call, request, meta: self._http.handle(call, request, meta),
             admission=admission,
             on_ended=self._calls_ended,
-            deferring=lambda: member.token_waits.defer if member.auth.enabled else None,
+            deferring=self._leader_waits.deferring,
             diverting=self._turning_away.diverting,
         )
 
@@ -329,12 +329,10 @@ class ClientServer:
         log_serving(self._entrances)
 
     def _tick(self) -> None:
-        if not self._serving:
-            return
-        overdue = self._leadership.take_overdue()
-        if overdue:
-            self._member.refuse_waiting(lambda call, meta: meta in overdue, errors.NO_LEADER())
-        self._turning_away.tick()
+        """Act on whether the member can serve. It calls this at each tick, and when it finds a leader."""
+        if self._serving:
+            self._leader_waits.release()
+            self._turning_away.tick()
 
     def _check_leadership(self) -> None:
         self._leadership.check()

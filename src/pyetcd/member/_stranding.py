@@ -40,10 +40,14 @@ class Stranding:
         self._overtaken_ticks = 0  # for how long that write has held up committed entries
 
     @property
+    def is_leader_overdue(self) -> bool:
+        return self._leaderless_ticks > self._node.election_ticks
+
+    @property
     def expects_leader(self) -> bool:
         """Whether the leader was lost a moment ago, and enough voters are connected to elect the next."""
         node = self._node
-        if node.lead != NONE or self._leaderless_ticks > node.election_ticks:
+        if node.lead != NONE or self.is_leader_overdue:
             return False
         voters = node.config.voters.ids()
         connected = [id for id in voters if id == node.id or self._peers.active_since(id) is not None]

@@ -231,7 +231,7 @@ class Member:
             amnesia=opened.amnesia,
             ask_seconds=config.peer_answer_seconds,
             token=config.initial_cluster_token,
-            on_pre_vote=lambda request: self._early_election.on_pre_vote(request),
+            admits_pre_vote=lambda request: self._early_election.admits_pre_vote(request),
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(
@@ -686,6 +686,8 @@ class Member:
         now = self._loop.time()
         self.pause_guard.ticked()
         self.writes.expire()
+        if self._is_cut_off(now):
+            self.lost_writes.doubt_callers()
         self._early_election.check()
         self.succession.tick()
         self.consensus.tick()
@@ -700,6 +702,13 @@ class Member:
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()
+
+    def _is_cut_off(self, now: float) -> bool:
+        """Whether this member has lacked a leader, or as leader a quorum, for an election timeout."""
+        if not self.consensus.node.is_leader:
+            return self.stranding.is_leader_overdue
+        is_new = now - self.writes.leads_since < self.config.effective_election_timeout_seconds
+        return not is_new and not self.ticker.is_certain
 
     def _abort(self, error: BaseException) -> None:
         """End the member, and acknowledge nothing in the turns until it has stopped."""
@@ -812,6 +821,7 @@ class Member:
             if self.config.feature("SeamlessFailover"):
                 self.reads.follow_leader()
                 self.ask_leader.follow_leader()
+                self._loop.call_soon(self.turn.run, self._tick_client_port)
             elif self.leader_changes > 1:  # the first leader is not a change
                 self.reads.leader_changed()
         self.stranding.decide()

@@ -1,9 +1,9 @@
 """Refuses calls that require a leader when there is none, and calls that a learner does not serve.
 
 A call requires a leader if its metadata has `hasleader: true` (etcd's WithRequireLeader). It is refused while
-the member knows no leader, and expects none. An open stream is ended only after three election timeouts in a
-row without one, or when the member is stranded, because reconnecting costs a client more than waiting out a
-short election (etcdserver/api/v3rpc/interceptor.go).
+the member knows no leader, unless `_leader_waits` holds it. An open stream is ended only after three election
+timeouts in a row without one, or when the member is stranded, because reconnecting costs a client more than
+waiting out a short election (etcdserver/api/v3rpc/interceptor.go).
 
 A learner serves only Snapshot, Status and serializable ranges. Any member refuses a stream whose client API
 version is not valid UTF-8.
@@ -67,14 +67,9 @@ def _is_serializable(payload: bytes) -> bool:
 
 
 class Leadership:
-    """Admits streams, and ends those that want a leader when there is none.
+    """Admits streams, and ends those that want a leader when there is none."""
 
-    While `expects_leader`, calls that require one are admitted on trust.
-    """
-
-    def __init__(self, raft: RaftState, expects_leader: Callable[[], bool] = lambda: False) -> None:
-        self._expects_leader = expects_leader
-        self._on_trust: set[Meta] = set()
+    def __init__(self, raft: RaftState) -> None:
         self._raft = raft
         self._streams: dict[int, End] = {}
         self._leaderless = 0
@@ -91,7 +86,7 @@ class Leadership:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
         if has_odd_version(meta):
             raise errors.INVALID_CLIENT_API_VERSION()
-        if not self._raft.leader and requires_leader(meta) and not self._expects_leader():
+        if not self._raft.leader and requires_leader(meta):
             raise errors.NO_LEADER()
 
     def keep(self, call: int, end: End) -> None:
@@ -113,18 +108,8 @@ class Leadership:
             self._admit_without_leader(method, payload, meta)
 
     def _admit_without_leader(self, method: str, payload: bytes, meta: Meta) -> None:
-        if not requires_leader(meta):
-            return
-        if not self._expects_leader():
+        if requires_leader(meta):
             raise errors.NO_LEADER
-        self._on_trust.add(meta)
-
-    def take_overdue(self) -> set[Meta]:
-        """Return the unary calls that were admitted on trust, if no leader has come. Call it at each tick."""
-        if not self._on_trust or self._expects_leader():
-            return set()
-        admitted, self._on_trust = self._on_trust, set()
-        return set() if self._raft.leader else admitted
 
     def forget(self, call: int) -> None:
         """The stream is gone."""

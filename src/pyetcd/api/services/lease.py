@@ -83,7 +83,7 @@ class Leases:
 
     def time_to_live(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request = strict.parse(LeaseTimeToLiveRequest, payload)
-        leases, auth = self._leases, self._member.auth
+        auth = self._member.auth
         revision = auth.revision
         caller = None
         if auth.enabled:
@@ -92,7 +92,14 @@ class Leases:
                 raise errors.USER_EMPTY
             if request.keys:
                 self._member.checks.read_lease(caller, request.ID)
+        self._ask_primary(call, meta, request, caller, revision)
+        return None
 
+    def _ask_primary(
+        self, call: int, meta: Meta, request: LeaseTimeToLiveRequest, caller: Caller | None, revision: int
+    ) -> None:
+        """Get a time to live from the leader, which may be this member. `revision` is the auth store's."""
+        leases = self._leases
         fail = partial(self._outbox.fail, call)
         look = partial(self._look_up, call, meta, request, caller, revision)
         local = partial(leases.when_applied, look, fail)
@@ -102,7 +109,6 @@ class Leases:
             self._member.leader_leases.time_to_live(request.ID, request.keys, local, on_answer, on_error)
         else:  # a leader that is cut off lacks its successor's grants and renewals
             self._member.when_current(local, fail)
-        return None
 
     def _is_outdated(self, request: LeaseTimeToLiveRequest, auth_revision: int) -> bool:
         auth = self._member.auth
@@ -116,6 +122,9 @@ class Leases:
         caller: Caller | None,
         auth_revision: int,
     ) -> None:
+        if not self._leases.lessor.is_primary and self._member.config.feature("SeamlessFailover"):
+            self._ask_primary(call, meta, request, caller, auth_revision)  # it was demoted during the wait
+            return
         try:
             if self._is_outdated(request, auth_revision):
                 raise errors.AUTH_OLD_REVISION

@@ -7,6 +7,7 @@ ARCHITECTURE.md has the whole argument. Rules that hold here:
 * A leader's own proposals are bound. A follower's are bound only if its leader has announced support.
 * A write is repeated only while it has a waiter. Applying its entry removes that, and so do the end of its
   call and a snapshot, which hides what it covers.
+* A member that was cut off repeats no write without a deadline, whose cancellation the fault may hide.
 * After a change of leader, newer writes wait until the fate of the bound ones is known, to keep the order.
 """
 
@@ -46,10 +47,18 @@ class LostWrites:
         """Return whether waiting writes are bound to an earlier term, so that nothing may be proposed."""
         if not self._term or self._term == self._node.term:
             return False
-        if self._waiters.with_term(self._term):
+        if self._waiters.has_term(self._term):
             return True
         self._term = 0
         return False
+
+    def doubt_callers(self) -> None:
+        """Never repeat the present writes that have no deadline. Call it while this member is cut off."""
+        if not self._term:
+            return
+        for waiter in self._waiters.with_term(self._term):
+            if waiter.meta is None or waiter.meta.timeout_seconds is None:
+                waiter.term = UNBOUND
 
     def take(self, applied_term: int) -> list[tuple[int, bytes]]:
         """Return the sender and the data of each write that is now certainly lost, the oldest first."""

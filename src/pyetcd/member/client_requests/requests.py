@@ -31,7 +31,7 @@ MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
 LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 QUEUED: Final = 0  # as a waiter's term: it waits in the queue, and no other copy of it can commit
-UNBOUND: Final = -1  # as a waiter's term: it is proposed, and may enter the log in any term
+UNBOUND: Final = -1  # as a waiter's term: it is proposed, and must not be repeated
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
 _ID_TAG: Final = b"\x08"  # field 1 of RequestHeader, varint
@@ -161,6 +161,9 @@ class Waiters:
             waiter = self.find(data)
             if waiter is not None and waiter.data is data:
                 waiter.term = term
+
+    def has_term(self, term: int) -> bool:
+        return any(waiter.term == term for waiter in self._by_header.values())
 
     def with_term(self, term: int) -> list[Waiter[Any]]:
         """Return the waiters that have this term, the oldest first. This scans all waiters."""

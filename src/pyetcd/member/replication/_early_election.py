@@ -4,10 +4,10 @@ A follower forgets its leader once all streams with it have ended and all its UR
 only frees this member's own vote. Pre-vote and a majority still decide, so a mistaken member deposes nobody.
 Rules that hold here:
 
-* The leader and a majority of the voters must have announced this member's election timeout. A successor
-  extends the leases by its own, which must cover the time for which a living leader goes on renewing them.
-* Those voters campaign in turns, and one that sees a better candidate leaves its turn out. So votes are not
-  split, also if messages take longer than a turn.
+* The leader and all voters must have announced this member's election timeout. Any of them may win, and
+  extends the leases by its own. That must cover the time for which a living leader goes on renewing them.
+* The voters campaign in turns, and grant pre-votes only to better candidates. So votes are seldom split, also
+  if messages or disks take longer than a turn.
 * The turns end when a real election begins, or after an election timeout. Raft's own timer runs meanwhile.
 """
 
@@ -56,10 +56,12 @@ class EarlyElection:
     def check(self) -> None:
         """Forget the leader if its process has ended. Call it when a peer refuses, and at each tick."""
         node = self._node
-        if not self._transport.is_gone(node.lead) or not self._takes_part(node.lead):
+        if not self._transport.is_gone(node.lead):
             return
         voters = node.config.voters.ids()
-        candidates = [id for id in voters if self._takes_part(id) and not self._transport.is_gone(id)]
+        if not all(self._takes_part(id) for id in (node.lead, *voters)):
+            return
+        candidates = [id for id in voters if not self._transport.is_gone(id)]
         if node.id not in candidates or 2 * len(candidates) <= len(voters):
             return
         fields = {"local-member-id": f"{node.id:x}", "leader-member-id": f"{node.lead:x}"}
@@ -70,16 +72,19 @@ class EarlyElection:
         self._ends_at = self._loop.time() + node.election_ticks * self._tick_seconds
         self._campaign_after(NOTICE_TICKS + TURN_TICKS * self._candidates.index(node.id))
 
-    def on_pre_vote(self, request: Message) -> None:
-        """Give way to a candidate that has a longer log, or the same log and an earlier turn."""
+    def admits_pre_vote(self, request: Message) -> bool:
+        """Return whether raft may answer a request, and if so give way to its candidate. During the turns,
+        that needs a longer log than this member's, or the same log and an earlier turn."""
         node, candidates = self._node, self._candidates
         if not self._is_running() or request.from_ not in candidates:
-            return
+            return True
         theirs = (request.log_term, request.index, -candidates.index(request.from_))
         ours = (node.last_term, node.last_index, -candidates.index(node.id))
-        if theirs > ours:
-            node.end_pre_vote()
-            self._campaign_after(TURN_TICKS * (len(candidates) + 1))
+        if theirs < ours:
+            return False
+        node.end_pre_vote()
+        self._campaign_after(TURN_TICKS * (len(candidates) + 1))
+        return True
 
     def stop(self) -> None:
         if self._timer is not None:

@@ -97,9 +97,9 @@ class Peers:
         amnesia: Amnesia,
         ask_seconds: float = INTRODUCTION_SECONDS,
         token: str = "",
-        on_pre_vote: Callable[[Message], None] = lambda request: None,
+        admits_pre_vote: Callable[[Message], bool] = lambda request: True,
     ) -> None:
-        self._on_pre_vote = on_pre_vote
+        self._admits_pre_vote = admits_pre_vote
         self._token = token
         self._cluster = cluster
         self._node = node
@@ -223,8 +223,8 @@ class Peers:
             deliver = self._forward
             for entry in message.entries:
                 _check_proposed(entry)
-        elif message.type is MessageType.MsgPreVote:
-            self._on_pre_vote(message)
+        elif message.type is MessageType.MsgPreVote and not self._admits_pre_vote(message):
+            return
         try:
             deliver(message)
         except InvariantBroken as error:

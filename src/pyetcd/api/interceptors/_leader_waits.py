@@ -1,0 +1,52 @@
+"""Holds the calls that require a leader during an election, instead of refusing them.
+
+No handler sees a held call. When a leader is known, or none is expected any more, the calls go on in their
+order, and `leadership` admits or refuses them as usual. The wire cancels one whose deadline passes.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyetcd._native import Meta
+from pyetcd.api.dispatch import Defer
+from pyetcd.api.interceptors.leadership import requires_leader
+from pyetcd.member.client_requests.token_waits import Fail, Run
+from pyetcd.member.member import Member
+
+HELD_MAX: Final = 2000  # further calls are not held; these all go on in one turn
+
+
+class LeaderWaits:
+    """Makes calls wait for a leader, and then for their token (`token_waits`)."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._is_enabled = member.config.feature("SeamlessFailover")
+        self._held: list[tuple[Meta, Run, Fail]] = []
+
+    def deferring(self) -> Defer | None:
+        """Return the check that may make a call wait now, if there is one."""
+        member = self._member
+        if self._held or (self._is_enabled and member.stranding.expects_leader):
+            return self._defer
+        return member.token_waits.defer if member.auth.enabled else None
+
+    def release(self) -> None:
+        """Let the held calls go on, unless a leader is still expected."""
+        if not self._held or self._member.stranding.expects_leader:
+            return
+        held, self._held = self._held, []
+        self._member.pause_guard.leader_found()
+        for meta, run, fail in held:
+            if not self._waits_for_token(meta, run, fail):
+                run()
+
+    def _defer(self, meta: Meta, run: Run, fail: Fail) -> bool:
+        if requires_leader(meta) and len(self._held) < HELD_MAX:
+            self._held.append((meta, run, fail))
+            return True
+        return self._waits_for_token(meta, run, fail)
+
+    def _waits_for_token(self, meta: Meta, run: Run, fail: Fail) -> bool:
+        return self._member.auth.enabled and self._member.token_waits.defer(meta, run, fail)
