@@ -7,10 +7,12 @@ a flag without one is handled by name. `shown` is the default that the help prin
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from pyetcd.config.server_config import DEFAULT_AUDIT_ROTATION
+from pyetcd.former_names.tuples import FormerTuple
 
 
 class ValueKind(Enum):
@@ -35,27 +37,26 @@ class ValueKind(Enum):
     IGNORED = auto()  # an obsolete flag, accepted without effect
 
 
-class Flag(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class Flag(FormerTuple):
     """One flag. `in_file`: whether the configuration file knows it as a top-level key of the same name."""
+
+    _fields = ("name", "kind", "field", "section", "shown", "help", "in_file", "choices")
 
     name: str
     kind: ValueKind
     field: str
-    section: str = ""
+    section: str = ""  # follows from the list that holds the row
     shown: str | None = ""
     help: str = ""
     in_file: bool = True
     choices: tuple[str, ...] = ()
+    is_ours: bool = False  # etcd lacks the flag, so its forms and errors need not be Go's
 
     @property
     def is_bool(self) -> bool:
         """Whether the flag may be given without a value."""
         return self.kind in (ValueKind.BOOL, ValueKind.IGNORED)
-
-    @property
-    def is_ours(self) -> bool:
-        """Whether etcd lacks the flag, so that its forms and errors need not be Go's."""
-        return self.name.startswith("archive") or self.help.endswith("Not in etcd.")
 
     @property
     def variable(self) -> str:
@@ -80,755 +81,985 @@ _ROTATION: Final = '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": 
 _PEER: Final = "http://localhost:2380"
 _CLIENT: Final = "http://localhost:2379"
 
-_S, _B, _I, _U, _D = ValueKind.STRING, ValueKind.BOOL, ValueKind.INT, ValueKind.UINT, ValueKind.DURATION
-
 _MEMBER_FLAGS: Final = (
-    ("name", _S, "name", "default", "Human-readable name of this member."),
-    ("data-dir", _S, "data_dir", "${name}.etcd", "Directory that holds the member's data."),
-    ("wal-dir", _S, "wal_dir", "", "Separate directory for the write-ahead log."),
-    (
-        "snapshot-count",
-        _U,
-        "snapshot_count",
-        "10000",
-        "Applied entries after which a snapshot is written to disk. 256 MiB of entries cause one sooner.",
+    Flag("name", ValueKind.STRING, field="name", shown="default", help="Human-readable name of this member."),
+    Flag(
+        "data-dir",
+        ValueKind.STRING,
+        field="data_dir",
+        shown="${name}.etcd",
+        help="Directory that holds the member's data.",
     ),
-    (
+    Flag("wal-dir", ValueKind.STRING, field="wal_dir", help="Separate directory for the write-ahead log."),
+    Flag(
+        "snapshot-count",
+        ValueKind.UINT,
+        field="snapshot_count",
+        shown="10000",
+        help="Applied entries after which a snapshot is written to disk. 256 MiB of entries cause one "
+        "sooner.",
+    ),
+    Flag(
         "heartbeat-interval",
         ValueKind.MILLISECONDS,
-        "heartbeat_interval_ms",
-        "100",
-        "Milliseconds between two heartbeats of the leader.",
+        field="heartbeat_interval_ms",
+        shown="100",
+        help="Milliseconds between two heartbeats of the leader.",
     ),
-    (
+    Flag(
         "election-timeout",
         ValueKind.MILLISECONDS,
-        "election_timeout_ms",
-        "1000",
-        "Milliseconds without a leader until a member stands for election.",
+        field="election_timeout_ms",
+        shown="1000",
+        help="Milliseconds without a leader until a member stands for election.",
     ),
-    (
+    Flag(
         "initial-election-tick-advance",
-        _B,
-        "initial_election_tick_advance",
-        "true",
-        "Skip most of the first election timeout after a start, to have a leader sooner.",
+        ValueKind.BOOL,
+        field="initial_election_tick_advance",
+        shown="true",
+        help="Skip most of the first election timeout after a start, to have a leader sooner.",
     ),
-    (
+    Flag(
         "listen-peer-urls",
         ValueKind.URLS,
-        "listen_peer_urls",
-        _PEER,
-        "URLs on which other members are served.",
+        field="listen_peer_urls",
+        shown=_PEER,
+        help="URLs on which other members are served.",
     ),
-    (
+    Flag(
         "listen-client-urls",
         ValueKind.URLS,
-        "listen_client_urls",
-        _CLIENT,
-        "URLs on which clients are served: gRPC, and plain HTTP unless --listen-client-http-urls takes it.",
+        field="listen_client_urls",
+        shown=_CLIENT,
+        help="URLs on which clients are served: gRPC, and plain HTTP unless --listen-client-http-urls takes "
+        "it.",
     ),
-    (
+    Flag(
         "listen-client-http-urls",
         ValueKind.URLS,
-        "listen_client_http_urls",
-        "",
-        "URLs for plain HTTP alone. With it, --listen-client-urls serve only gRPC.",
+        field="listen_client_http_urls",
+        help="URLs for plain HTTP alone. With it, --listen-client-urls serve only gRPC.",
     ),
-    (
+    Flag(
         "max-snapshots",
-        _U,
-        "max_snapshots",
-        "5",
-        "Snapshot files to keep, 0 keeps all. Deprecated since v3.6.",
+        ValueKind.UINT,
+        field="max_snapshots",
+        shown="5",
+        help="Snapshot files to keep, 0 keeps all. Deprecated since v3.6.",
     ),
-    ("max-wals", _U, "max_wals", "5", "Log segments to keep, 0 keeps all."),
-    ("memory-mlock", _B, "memory_mlock", None, "Lock the member's memory into RAM."),
-    (
+    Flag("max-wals", ValueKind.UINT, field="max_wals", shown="5", help="Log segments to keep, 0 keeps all."),
+    Flag(
+        "memory-mlock",
+        ValueKind.BOOL,
+        field="memory_mlock",
+        shown=None,
+        help="Lock the member's memory into RAM.",
+    ),
+    Flag(
         "quota-backend-bytes",
-        _I,
-        "quota_backend_bytes",
-        "0",
-        "Size of the database at which an alarm stops writes that add to it. 0: 2GiB; below 0: no limit.",
+        ValueKind.INT,
+        field="quota_backend_bytes",
+        shown="0",
+        help="Size of the database at which an alarm stops writes that add to it. 0: 2GiB; below 0: no "
+        "limit.",
     ),
-    (
+    Flag(
         "backend-bbolt-freelist-type",
-        _S,
-        "backend_freelist_type",
-        "map",
-        "How free pages are kept in memory, array or map. Has no effect in pyetcd.",
+        ValueKind.STRING,
+        field="backend_freelist_type",
+        shown="map",
+        help="How free pages are kept in memory, array or map. Has no effect in pyetcd.",
     ),
-    (
+    Flag(
         "backend-batch-interval",
-        _D,
-        "backend_batch_interval_seconds",
-        "",
-        "Longest time until buffered writes are committed to the database file.",
+        ValueKind.DURATION,
+        field="backend_batch_interval_seconds",
+        help="Longest time until buffered writes are committed to the database file.",
     ),
-    (
+    Flag(
         "backend-batch-limit",
-        _I,
-        "backend_batch_limit",
-        "0",
-        "Buffered writes after which they are committed to the database file.",
+        ValueKind.INT,
+        field="backend_batch_limit",
+        shown="0",
+        help="Buffered writes after which they are committed to the database file.",
     ),
-    (
+    Flag(
         "memory-budget-bytes",
         ValueKind.SIZE,
-        "memory_budget_bytes",
-        "0",
-        "Memory for requests and responses in progress. Beyond it the heaviest connections wait. "
-        "0: 256MiB, or a quarter of the cgroup's memory limit if that is less. Not in etcd.",
+        field="memory_budget_bytes",
+        shown="0",
+        help="Memory for requests and responses in progress. Beyond it the heaviest connections wait. 0: "
+        "256MiB, or a quarter of the cgroup's memory limit if that is less. Not in etcd.",
+        is_ours=True,
     ),
-    ("max-txn-ops", _U, "max_txn_ops", "128", "Operations allowed in one branch of a transaction."),
-    (
+    Flag(
+        "max-txn-ops",
+        ValueKind.UINT,
+        field="max_txn_ops",
+        shown="128",
+        help="Operations allowed in one branch of a transaction.",
+    ),
+    Flag(
         "max-request-bytes",
-        _U,
-        "max_request_bytes",
-        "1572864",
-        "Largest request taken from a client, in bytes.",
+        ValueKind.UINT,
+        field="max_request_bytes",
+        shown="1572864",
+        help="Largest request taken from a client, in bytes.",
     ),
-    (
+    Flag(
         "max-concurrent-streams",
         ValueKind.UINT32,
-        "max_concurrent_streams",
-        "math.MaxUint32",
-        "Streams a client may have open at a time.",
+        field="max_concurrent_streams",
+        shown="math.MaxUint32",
+        help="Streams a client may have open at a time.",
     ),
-    (
+    Flag(
         "grpc-keepalive-min-time",
-        _D,
-        "grpc_keepalive_min_time_seconds",
-        "5s",
-        "A client that pings more often than this is disconnected.",
+        ValueKind.DURATION,
+        field="grpc_keepalive_min_time_seconds",
+        shown="5s",
+        help="A client that pings more often than this is disconnected.",
     ),
-    (
+    Flag(
         "grpc-keepalive-interval",
-        _D,
-        "grpc_keepalive_interval_seconds",
-        "2h",
-        "A connection silent for so long is pinged (0 for never).",
+        ValueKind.DURATION,
+        field="grpc_keepalive_interval_seconds",
+        shown="2h",
+        help="A connection silent for so long is pinged (0 for never).",
     ),
-    (
+    Flag(
         "grpc-keepalive-timeout",
-        _D,
-        "grpc_keepalive_timeout_seconds",
-        "20s",
-        "A ping not answered in this time closes the connection (0 for never).",
+        ValueKind.DURATION,
+        field="grpc_keepalive_timeout_seconds",
+        shown="20s",
+        help="A ping not answered in this time closes the connection (0 for never).",
     ),
-    ("socket-reuse-port", _B, "socket_reuse_port", "false", "Set SO_REUSEPORT on listening sockets.", False),
-    (
+    Flag(
+        "socket-reuse-port",
+        ValueKind.BOOL,
+        field="socket_reuse_port",
+        shown="false",
+        help="Set SO_REUSEPORT on listening sockets.",
+        in_file=False,
+    ),
+    Flag(
         "socket-reuse-address",
-        _B,
-        "socket_reuse_address",
-        "false",
-        "Set SO_REUSEADDR on listening sockets.",
-        False,
+        ValueKind.BOOL,
+        field="socket_reuse_address",
+        shown="false",
+        help="Set SO_REUSEADDR on listening sockets.",
+        in_file=False,
     ),
-    ("enable-grpc-gateway", _B, "enable_grpc_gateway", None, "Serve the JSON gateway under /v3."),
-    (
+    Flag(
+        "enable-grpc-gateway",
+        ValueKind.BOOL,
+        field="enable_grpc_gateway",
+        shown=None,
+        help="Serve the JSON gateway under /v3.",
+    ),
+    Flag(
         "raft-read-timeout",
-        _D,
-        "raft_read_timeout_seconds",
-        "5s",
-        "Time to wait for data on a connection from a member, at least 5s.",
-        False,
+        ValueKind.DURATION,
+        field="raft_read_timeout_seconds",
+        shown="5s",
+        help="Time to wait for data on a connection from a member, at least 5s.",
+        in_file=False,
     ),
-    (
+    Flag(
         "raft-write-timeout",
-        _D,
-        "raft_write_timeout_seconds",
-        "5s",
-        "Time a write on a connection to a member may take, at least 5s.",
-        False,
+        ValueKind.DURATION,
+        field="raft_write_timeout_seconds",
+        shown="5s",
+        help="Time a write on a connection to a member may take, at least 5s.",
+        in_file=False,
     ),
-    (
+    Flag(
         "feature-gates",
         ValueKind.FEATURES,
-        "features",
-        "",
-        "Switches for alpha and beta features, as name=true,name=false. Setting InitialCorruptCheck or "
+        field="features",
+        help="Switches for alpha and beta features, as name=true,name=false. Setting InitialCorruptCheck or "
         "CompactHashCheck lets Go members hash too, which stalls them. The features are:",
     ),
 )
 
 _CLUSTERING_FLAGS: Final = (
-    (
+    Flag(
         "initial-advertise-peer-urls",
         ValueKind.URLS,
-        "initial_advertise_peer_urls",
-        _PEER,
-        "URLs under which the other members reach this one.",
+        field="initial_advertise_peer_urls",
+        shown=_PEER,
+        help="URLs under which the other members reach this one.",
     ),
-    (
+    Flag(
         "initial-cluster",
-        _S,
-        "initial_cluster",
-        f"default={_PEER}",
-        "The first members, as name=peer-url,name=peer-url. Used when the data directory is empty.",
+        ValueKind.STRING,
+        field="initial_cluster",
+        shown=f"default={_PEER}",
+        help="The first members, as name=peer-url,name=peer-url. Used when the data directory is empty.",
     ),
-    (
+    Flag(
         "initial-cluster-state",
         ValueKind.CHOICE,
-        "initial_cluster_state",
-        "new",
-        "'new' to found a cluster, 'existing' to join one. Without effect once there is data.",
+        field="initial_cluster_state",
+        shown="new",
+        help="'new' to found a cluster, 'existing' to join one. Without effect once there is data.",
+        choices=("new", "existing"),
     ),
-    (
+    Flag(
         "initial-cluster-token",
-        _S,
-        "initial_cluster_token",
-        "etcd-cluster",
-        "Part of the cluster's ID: clusters with different tokens never talk to each other.",
+        ValueKind.STRING,
+        field="initial_cluster_token",
+        shown="etcd-cluster",
+        help="Part of the cluster's ID: clusters with different tokens never talk to each other.",
     ),
-    (
+    Flag(
         "advertise-client-urls",
         ValueKind.URLS,
-        "advertise_client_urls",
-        _CLIENT,
-        "URLs under which clients reach this member; clients get them with the list of members.",
+        field="advertise_client_urls",
+        shown=_CLIENT,
+        help="URLs under which clients reach this member; clients get them with the list of members.",
     ),
-    ("discovery-token", _S, "discovery.token", "", "Discovery: the token of the cluster to found.", False),
-    (
+    Flag(
+        "discovery-token",
+        ValueKind.STRING,
+        field="discovery.token",
+        help="Discovery: the token of the cluster to found.",
+        in_file=False,
+    ),
+    Flag(
         "discovery-endpoints",
         ValueKind.UNIQUE,
-        "discovery.endpoints",
-        "",
-        "Discovery: the etcd cluster through which the first members find each other.",
-        False,
+        field="discovery.endpoints",
+        help="Discovery: the etcd cluster through which the first members find each other.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-dial-timeout",
-        _D,
-        "discovery.dial_timeout_seconds",
-        "2s",
-        "Discovery: time allowed for a connection to come up.",
-        False,
+        ValueKind.DURATION,
+        field="discovery.dial_timeout_seconds",
+        shown="2s",
+        help="Discovery: time allowed for a connection to come up.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-request-timeout",
-        _D,
-        "discovery.request_timeout_seconds",
-        "5s",
-        "Discovery: time allowed for a request, connection aside.",
-        False,
+        ValueKind.DURATION,
+        field="discovery.request_timeout_seconds",
+        shown="5s",
+        help="Discovery: time allowed for a request, connection aside.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-keepalive-time",
-        _D,
-        "discovery.keepalive_time_seconds",
-        "2s",
-        "Discovery: time between two keepalive pings.",
-        False,
+        ValueKind.DURATION,
+        field="discovery.keepalive_time_seconds",
+        shown="2s",
+        help="Discovery: time between two keepalive pings.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-keepalive-timeout",
-        _D,
-        "discovery.keepalive_timeout_seconds",
-        "6s",
-        "Discovery: time allowed for the answer to a ping.",
-        False,
+        ValueKind.DURATION,
+        field="discovery.keepalive_timeout_seconds",
+        shown="6s",
+        help="Discovery: time allowed for the answer to a ping.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-insecure-transport",
-        _B,
-        "discovery.insecure_transport",
-        "true",
-        "Discovery: connect without TLS.",
-        False,
+        ValueKind.BOOL,
+        field="discovery.insecure_transport",
+        shown="true",
+        help="Discovery: connect without TLS.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-insecure-skip-tls-verify",
-        _B,
-        "discovery.insecure_skip_tls_verify",
-        "false",
-        "Discovery: do not verify the server's certificate. For tests only.",
-        False,
+        ValueKind.BOOL,
+        field="discovery.insecure_skip_tls_verify",
+        shown="false",
+        help="Discovery: do not verify the server's certificate. For tests only.",
+        in_file=False,
     ),
-    ("discovery-cert", _S, "discovery.cert", "", "Discovery: our TLS certificate file.", False),
-    ("discovery-key", _S, "discovery.key", "", "Discovery: our TLS key file.", False),
-    ("discovery-cacert", _S, "discovery.cacert", "", "Discovery: CA file to verify the server with.", False),
-    ("discovery-user", _S, "discovery.user", "", "Discovery: user name, or name:password.", False),
-    (
+    Flag(
+        "discovery-cert",
+        ValueKind.STRING,
+        field="discovery.cert",
+        help="Discovery: our TLS certificate file.",
+        in_file=False,
+    ),
+    Flag(
+        "discovery-key",
+        ValueKind.STRING,
+        field="discovery.key",
+        help="Discovery: our TLS key file.",
+        in_file=False,
+    ),
+    Flag(
+        "discovery-cacert",
+        ValueKind.STRING,
+        field="discovery.cacert",
+        help="Discovery: CA file to verify the server with.",
+        in_file=False,
+    ),
+    Flag(
+        "discovery-user",
+        ValueKind.STRING,
+        field="discovery.user",
+        help="Discovery: user name, or name:password.",
+        in_file=False,
+    ),
+    Flag(
         "discovery-password",
-        _S,
-        "discovery.password",
-        "",
-        "Discovery: password, if not given with the name.",
-        False,
+        ValueKind.STRING,
+        field="discovery.password",
+        help="Discovery: password, if not given with the name.",
+        in_file=False,
     ),
-    (
+    Flag(
         "discovery-fallback",
         ValueKind.CHOICE,
-        "",
-        "exit",
-        "What to do when discovery fails. Only 'exit' is supported.",
-        False,
+        field="",
+        shown="exit",
+        help="What to do when discovery fails. Only 'exit' is supported.",
+        in_file=False,
+        choices=("exit", "proxy"),
     ),
-    ("discovery-srv", _S, "discovery.srv", "", "DNS domain whose SRV records name the first members."),
-    ("discovery-srv-name", _S, "discovery.srv_name", "", "Suffix to the SRV service name asked for."),
-    (
+    Flag(
+        "discovery-srv",
+        ValueKind.STRING,
+        field="discovery.srv",
+        help="DNS domain whose SRV records name the first members.",
+    ),
+    Flag(
+        "discovery-srv-name",
+        ValueKind.STRING,
+        field="discovery.srv_name",
+        help="Suffix to the SRV service name asked for.",
+    ),
+    Flag(
         "strict-reconfig-check",
-        _B,
-        "strict_reconfig_check",
-        "true",
-        "Refuse changes of membership that would cost the quorum.",
+        ValueKind.BOOL,
+        field="strict_reconfig_check",
+        shown="true",
+        help="Refuse changes of membership that would cost the quorum.",
     ),
-    (
+    Flag(
         "pre-vote",
-        _B,
-        "pre_vote",
-        "true",
-        "Hold a pre-vote before an election, so that a returning member does not depose the leader.",
+        ValueKind.BOOL,
+        field="pre_vote",
+        shown="true",
+        help="Hold a pre-vote before an election, so that a returning member does not depose the leader.",
     ),
-    (
+    Flag(
         "leader-priority",
         ValueKind.UINT32,
-        "leader_priority",
-        "0",
-        "A leader hands over to a healthy voter whose number is higher than its own. Not in etcd.",
+        field="leader_priority",
+        shown="0",
+        help="A leader hands over to a healthy voter whose number is higher than its own. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "auto-compaction-retention",
-        _S,
-        "auto_compaction_retention",
-        "0",
-        "History to keep: a time, in hours where no unit is given, or a number of revisions. 0 keeps all. "
-        "In size mode: a size such as 500MB or a share of the quota, by default 50%.",
+        ValueKind.STRING,
+        field="auto_compaction_retention",
+        shown="0",
+        help="History to keep: a time, in hours where no unit is given, or a number of revisions. 0 keeps "
+        "all. In size mode: a size such as 500MB or a share of the quota, by default 50%.",
     ),
-    (
+    Flag(
         "auto-compaction-mode",
-        _S,
-        "auto_compaction_mode",
-        "periodic",
-        "What --auto-compaction-retention counts: 'periodic' for time, 'revision' for revisions, "
-        "'size' (not in etcd) for bytes of the database in use.",
+        ValueKind.STRING,
+        field="auto_compaction_mode",
+        shown="periodic",
+        help="What --auto-compaction-retention counts: 'periodic' for time, 'revision' for revisions, 'size' "
+        "(not in etcd) for bytes of the database in use.",
     ),
-    (
+    Flag(
         "v2-deprecation",
         ValueKind.CHOICES,
-        "",
-        "write-only",
-        "Stage of the removal of the v2 store. Deprecated; the default is in force whatever is given.",
+        field="",
+        shown="write-only",
+        help="Stage of the removal of the v2 store. Deprecated; the default is in force whatever is given.",
+        choices=V2_STAGES,
     ),
 )
 
 _SECURITY_FLAGS: Final = (
-    ("cert-file", _S, "client_tls.cert_file", "", "TLS certificate file for clients.", False),
-    ("key-file", _S, "client_tls.key_file", "", "TLS key file for clients.", False),
-    (
+    Flag(
+        "cert-file",
+        ValueKind.STRING,
+        field="client_tls.cert_file",
+        help="TLS certificate file for clients.",
+        in_file=False,
+    ),
+    Flag(
+        "key-file",
+        ValueKind.STRING,
+        field="client_tls.key_file",
+        help="TLS key file for clients.",
+        in_file=False,
+    ),
+    Flag(
         "client-cert-auth",
-        _B,
-        "client_tls.client_cert_auth",
-        "false",
-        "Require certificates of clients and verify them.",
-        False,
+        ValueKind.BOOL,
+        field="client_tls.client_cert_auth",
+        shown="false",
+        help="Require certificates of clients and verify them.",
+        in_file=False,
     ),
-    (
+    Flag(
         "client-cert-file",
-        _S,
-        "client_tls.client_cert_file",
-        "",
-        "Certificate file to use as a client, where --cert-file is for servers only.",
-        False,
+        ValueKind.STRING,
+        field="client_tls.client_cert_file",
+        help="Certificate file to use as a client, where --cert-file is for servers only.",
+        in_file=False,
     ),
-    (
+    Flag(
         "client-key-file",
-        _S,
-        "client_tls.client_key_file",
-        "",
-        "Key file to use as a client, where --key-file is for servers only.",
-        False,
+        ValueKind.STRING,
+        field="client_tls.client_key_file",
+        help="Key file to use as a client, where --key-file is for servers only.",
+        in_file=False,
     ),
-    ("client-crl-file", _S, "client_tls.crl_file", "", "Revocation list of client certificates.", False),
-    (
+    Flag(
+        "client-crl-file",
+        ValueKind.STRING,
+        field="client_tls.crl_file",
+        help="Revocation list of client certificates.",
+        in_file=False,
+    ),
+    Flag(
         "client-cert-allowed-hostname",
         ValueKind.STRINGS,
-        "client_tls.allowed_hostnames",
-        "",
-        "Host names, comma-separated, of which a client certificate has to carry one.",
-        False,
+        field="client_tls.allowed_hostnames",
+        help="Host names, comma-separated, of which a client certificate has to carry one.",
+        in_file=False,
     ),
-    ("trusted-ca-file", _S, "client_tls.trusted_ca_file", "", "CA file to verify clients with.", False),
-    ("auto-tls", _B, "client_tls.auto_tls", "false", "Serve clients with a self-signed certificate.", False),
-    ("peer-cert-file", _S, "peer_tls.cert_file", "", "TLS certificate file for members.", False),
-    ("peer-key-file", _S, "peer_tls.key_file", "", "TLS key file for members.", False),
-    (
+    Flag(
+        "trusted-ca-file",
+        ValueKind.STRING,
+        field="client_tls.trusted_ca_file",
+        help="CA file to verify clients with.",
+        in_file=False,
+    ),
+    Flag(
+        "auto-tls",
+        ValueKind.BOOL,
+        field="client_tls.auto_tls",
+        shown="false",
+        help="Serve clients with a self-signed certificate.",
+        in_file=False,
+    ),
+    Flag(
+        "peer-cert-file",
+        ValueKind.STRING,
+        field="peer_tls.cert_file",
+        help="TLS certificate file for members.",
+        in_file=False,
+    ),
+    Flag(
+        "peer-key-file",
+        ValueKind.STRING,
+        field="peer_tls.key_file",
+        help="TLS key file for members.",
+        in_file=False,
+    ),
+    Flag(
         "peer-client-cert-auth",
-        _B,
-        "peer_tls.client_cert_auth",
-        "false",
-        "Require certificates of members and verify them.",
-        False,
+        ValueKind.BOOL,
+        field="peer_tls.client_cert_auth",
+        shown="false",
+        help="Require certificates of members and verify them.",
+        in_file=False,
     ),
-    (
+    Flag(
         "peer-client-cert-file",
-        _S,
-        "peer_tls.client_cert_file",
-        "",
-        "Certificate file to call members with, where --peer-cert-file is for servers only.",
-        False,
+        ValueKind.STRING,
+        field="peer_tls.client_cert_file",
+        help="Certificate file to call members with, where --peer-cert-file is for servers only.",
+        in_file=False,
     ),
-    (
+    Flag(
         "peer-client-key-file",
-        _S,
-        "peer_tls.client_key_file",
-        "",
-        "Key file to call members with, where --peer-key-file is for servers only.",
-        False,
+        ValueKind.STRING,
+        field="peer_tls.client_key_file",
+        help="Key file to call members with, where --peer-key-file is for servers only.",
+        in_file=False,
     ),
-    ("peer-trusted-ca-file", _S, "peer_tls.trusted_ca_file", "", "CA file to verify members with.", False),
-    (
+    Flag(
+        "peer-trusted-ca-file",
+        ValueKind.STRING,
+        field="peer_tls.trusted_ca_file",
+        help="CA file to verify members with.",
+        in_file=False,
+    ),
+    Flag(
         "peer-cert-allowed-cn",
         ValueKind.STRINGS,
-        "peer_tls.allowed_cns",
-        "",
-        "Common names, comma-separated, of which a member's certificate has to carry one.",
-        False,
+        field="peer_tls.allowed_cns",
+        help="Common names, comma-separated, of which a member's certificate has to carry one.",
+        in_file=False,
     ),
-    (
+    Flag(
         "peer-cert-allowed-hostname",
         ValueKind.STRINGS,
-        "peer_tls.allowed_hostnames",
-        "",
-        "Host names, comma-separated, of which a member's certificate has to carry one.",
-        False,
+        field="peer_tls.allowed_hostnames",
+        help="Host names, comma-separated, of which a member's certificate has to carry one.",
+        in_file=False,
     ),
-    (
+    Flag(
         "peer-auto-tls",
-        _B,
-        "peer_tls.auto_tls",
-        "false",
-        "Talk to members with a self-signed certificate.",
-        False,
+        ValueKind.BOOL,
+        field="peer_tls.auto_tls",
+        shown="false",
+        help="Talk to members with a self-signed certificate.",
+        in_file=False,
     ),
-    (
+    Flag(
         "self-signed-cert-validity",
-        _U,
-        "self_signed_cert_validity_years",
-        "1",
-        "Years for which certificates of --auto-tls and --peer-auto-tls are valid.",
+        ValueKind.UINT,
+        field="self_signed_cert_validity_years",
+        shown="1",
+        help="Years for which certificates of --auto-tls and --peer-auto-tls are valid.",
     ),
-    ("peer-crl-file", _S, "peer_tls.crl_file", "", "Revocation list of members' certificates.", False),
-    (
+    Flag(
+        "peer-crl-file",
+        ValueKind.STRING,
+        field="peer_tls.crl_file",
+        help="Revocation list of members' certificates.",
+        in_file=False,
+    ),
+    Flag(
         "cipher-suites",
         ValueKind.STRINGS,
-        "cipher_suites",
-        "",
-        "TLS cipher suites by Go's names, comma-separated. Empty leaves the choice to the TLS library.",
+        field="cipher_suites",
+        help="TLS cipher suites by Go's names, comma-separated. Empty leaves the choice to the TLS library.",
     ),
-    (
+    Flag(
         "cors",
         ValueKind.ORIGINS,
-        "cors",
-        "*",
-        "Origins that browsers may call from, comma-separated (* or empty: all).",
+        field="cors",
+        shown="*",
+        help="Origins that browsers may call from, comma-separated (* or empty: all).",
     ),
-    (
+    Flag(
         "host-whitelist",
         ValueKind.UNIQUE,
-        "host_whitelist",
-        "*",
-        "Host names that requests without TLS may be addressed to (* or empty: all).",
+        field="host_whitelist",
+        shown="*",
+        help="Host names that requests without TLS may be addressed to (* or empty: all).",
     ),
-    ("tls-min-version", _S, "tls_min_version", "TLS1.2", "Lowest TLS version accepted, TLS1.2 or TLS1.3."),
-    (
+    Flag(
+        "tls-min-version",
+        ValueKind.STRING,
+        field="tls_min_version",
+        shown="TLS1.2",
+        help="Lowest TLS version accepted, TLS1.2 or TLS1.3.",
+    ),
+    Flag(
         "tls-max-version",
-        _S,
-        "tls_max_version",
-        "",
-        "Highest TLS version accepted, TLS1.2 or TLS1.3 (empty: highest).",
+        ValueKind.STRING,
+        field="tls_max_version",
+        help="Highest TLS version accepted, TLS1.2 or TLS1.3 (empty: highest).",
     ),
 )
 
 _AUTH_FLAGS: Final = (
-    ("auth-token", _S, "auth_token", "simple", "Kind of token and its options, 'simple' or 'jwt,...'."),
-    ("bcrypt-cost", _U, "bcrypt_cost", "10", "Cost of hashing a password with bcrypt, 4 to 31."),
-    ("auth-token-ttl", _U, "auth_token_ttl_seconds", "300", "Seconds a simple token lives unused."),
-    (
-        "password-cache-ttl",
-        _D,
-        "password_cache_ttl_seconds",
-        "0s",
-        "How long a password that was right is remembered, in memory and salted (0: never). Not in etcd.",
+    Flag(
+        "auth-token",
+        ValueKind.STRING,
+        field="auth_token",
+        shown="simple",
+        help="Kind of token and its options, 'simple' or 'jwt,...'.",
     ),
-    (
+    Flag(
+        "bcrypt-cost",
+        ValueKind.UINT,
+        field="bcrypt_cost",
+        shown="10",
+        help="Cost of hashing a password with bcrypt, 4 to 31.",
+    ),
+    Flag(
+        "auth-token-ttl",
+        ValueKind.UINT,
+        field="auth_token_ttl_seconds",
+        shown="300",
+        help="Seconds a simple token lives unused.",
+    ),
+    Flag(
+        "password-cache-ttl",
+        ValueKind.DURATION,
+        field="password_cache_ttl_seconds",
+        shown="0s",
+        help="How long a password that was right is remembered, in memory and salted (0: never). Not in "
+        "etcd.",
+        is_ours=True,
+    ),
+    Flag(
         "max-requests-per-user",
         ValueKind.UINT32,
-        "max_requests_per_user",
-        "0",
-        "Requests a second that one user may make (0: any number). Not in etcd.",
+        field="max_requests_per_user",
+        shown="0",
+        help="Requests a second that one user may make (0: any number). Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "max-requests-per-connection",
         ValueKind.UINT32,
-        "max_requests_per_connection",
-        "0",
-        "Requests a second that may come over one connection (0: any number). Not in etcd.",
+        field="max_requests_per_connection",
+        shown="0",
+        help="Requests a second that may come over one connection (0: any number). Not in etcd.",
+        is_ours=True,
     ),
 )
 
 _PROFILING_FLAGS: Final = (
-    (
+    Flag(
         "enable-pprof",
-        _B,
-        "enable_pprof",
-        "false",
-        'Serve profiling data on the client URLs under "/debug/pprof/".',
+        ValueKind.BOOL,
+        field="enable_pprof",
+        shown="false",
+        help='Serve profiling data on the client URLs under "/debug/pprof/".',
     ),
-    (
+    Flag(
         "metrics",
-        _S,
-        "metrics",
-        "basic",
-        "How much is measured: 'basic', or 'extensive' for gRPC histograms too.",
+        ValueKind.STRING,
+        field="metrics",
+        shown="basic",
+        help="How much is measured: 'basic', or 'extensive' for gRPC histograms too.",
     ),
-    (
+    Flag(
         "listen-metrics-urls",
         ValueKind.URLS,
-        "listen_metrics_urls",
-        "",
-        "URLs for /metrics and /health alone; https takes the certificate for clients.",
+        field="listen_metrics_urls",
+        help="URLs for /metrics and /health alone; https takes the certificate for clients.",
     ),
 )
 
 _LOGGING_FLAGS: Final = (
-    ("logger", _S, "logging.logger", "zap", "Logger to use. Only 'zap' is supported."),
-    (
+    Flag(
+        "logger",
+        ValueKind.STRING,
+        field="logging.logger",
+        shown="zap",
+        help="Logger to use. Only 'zap' is supported.",
+    ),
+    Flag(
         "log-outputs",
         ValueKind.UNIQUE,
-        "logging.outputs",
-        "default",
-        "Where to log, comma-separated: 'default', 'stdout', 'stderr', 'systemd/journal' or files.",
+        field="logging.outputs",
+        shown="default",
+        help="Where to log, comma-separated: 'default', 'stdout', 'stderr', 'systemd/journal' or files.",
     ),
-    (
+    Flag(
         "log-level",
-        _S,
-        "logging.level",
-        "info",
-        "Lowest level logged: debug, info, warn, error, panic or fatal.",
+        ValueKind.STRING,
+        field="logging.level",
+        shown="info",
+        help="Lowest level logged: debug, info, warn, error, panic or fatal.",
     ),
-    ("log-format", _S, "logging.format", "json", "Log format, json or console."),
-    ("enable-log-rotation", _B, "logging.rotation", "false", "Rotate the log file."),
-    (
+    Flag(
+        "log-format",
+        ValueKind.STRING,
+        field="logging.format",
+        shown="json",
+        help="Log format, json or console.",
+    ),
+    Flag(
+        "enable-log-rotation",
+        ValueKind.BOOL,
+        field="logging.rotation",
+        shown="false",
+        help="Rotate the log file.",
+    ),
+    Flag(
         "log-rotation-config-json",
-        _S,
-        "logging.rotation_json",
-        _ROTATION,
-        "When to rotate: maxsize in MB, maxage in days, maxbackups (0: no bound), localtime, compress.",
+        ValueKind.STRING,
+        field="logging.rotation_json",
+        shown=_ROTATION,
+        help="When to rotate: maxsize in MB, maxage in days, maxbackups (0: no bound), localtime, compress.",
     ),
-    (
+    Flag(
         "audit-log-path",
-        _S,
-        "audit.path",
-        "",
-        "Audit log of each call's user and outcome: a file, stdout or stderr (empty: none). Not in etcd.",
+        ValueKind.STRING,
+        field="audit.path",
+        help="Audit log of each call's user and outcome: a file, stdout or stderr (empty: none). Not in "
+        "etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "audit-log-rotation-config-json",
-        _S,
-        "audit.rotation_json",
-        DEFAULT_AUDIT_ROTATION,
-        "When to rotate the audit log, in the form of --log-rotation-config-json. Not in etcd.",
+        ValueKind.STRING,
+        field="audit.rotation_json",
+        shown=DEFAULT_AUDIT_ROTATION,
+        help="When to rotate the audit log, in the form of --log-rotation-config-json. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "warning-unary-request-duration",
-        _D,
-        "warning_unary_request_duration_seconds",
-        "300ms",
-        "A request that takes longer is logged.",
+        ValueKind.DURATION,
+        field="warning_unary_request_duration_seconds",
+        shown="300ms",
+        help="A request that takes longer is logged.",
     ),
 )
 
 _TRACING_FLAGS: Final = (
-    ("enable-distributed-tracing", _B, "tracing.enabled", "false", "Send OpenTelemetry traces."),
-    ("distributed-tracing-address", _S, "tracing.address", "localhost:4317", "Collector to send traces to."),
-    (
+    Flag(
+        "enable-distributed-tracing",
+        ValueKind.BOOL,
+        field="tracing.enabled",
+        shown="false",
+        help="Send OpenTelemetry traces.",
+    ),
+    Flag(
+        "distributed-tracing-address",
+        ValueKind.STRING,
+        field="tracing.address",
+        shown="localhost:4317",
+        help="Collector to send traces to.",
+    ),
+    Flag(
         "distributed-tracing-service-name",
-        _S,
-        "tracing.service_name",
-        "etcd",
-        "Service name, the same for all members.",
+        ValueKind.STRING,
+        field="tracing.service_name",
+        shown="etcd",
+        help="Service name, the same for all members.",
     ),
-    (
+    Flag(
         "distributed-tracing-instance-id",
-        _S,
-        "tracing.instance_id",
-        "",
-        "Instance name, different for every member.",
+        ValueKind.STRING,
+        field="tracing.instance_id",
+        help="Instance name, different for every member.",
     ),
-    (
+    Flag(
         "distributed-tracing-sampling-rate",
-        _I,
-        "tracing.sampling_rate_per_million",
-        "0",
-        "Spans to sample per million.",
+        ValueKind.INT,
+        field="tracing.sampling_rate_per_million",
+        shown="0",
+        help="Spans to sample per million.",
     ),
 )
 
 _FEATURE_FLAGS: Final = (
-    (
+    Flag(
         "corrupt-check-time",
-        _D,
-        "corrupt_check_time_seconds",
-        "12h",
-        "Time between two comparisons of data with peers; 0s: never. If given, Go members hash too, and "
+        ValueKind.DURATION,
+        field="corrupt_check_time_seconds",
+        shown="12h",
+        help="Time between two comparisons of data with peers; 0s: never. If given, Go members hash too, and "
         "stall meanwhile.",
     ),
-    (
+    Flag(
         "compact-hash-check-time",
-        _D,
-        "compact_hash_check_time_seconds",
-        "1m",
-        "Time between two comparisons of compaction hashes by the leader. If given, a Go member that lacks "
-        "the hash computes it, and stalls meanwhile.",
+        ValueKind.DURATION,
+        field="compact_hash_check_time_seconds",
+        shown="1m",
+        help="Time between two comparisons of compaction hashes by the leader. If given, a Go member that "
+        "lacks the hash computes it, and stalls meanwhile.",
     ),
-    (
+    Flag(
         "compaction-batch-limit",
-        _I,
-        "compaction_batch_limit",
-        "1000",
-        "Revisions looked at in one step of a compaction.",
+        ValueKind.INT,
+        field="compaction_batch_limit",
+        shown="1000",
+        help="Revisions looked at in one step of a compaction.",
     ),
-    (
+    Flag(
         "peer-skip-client-san-verification",
-        _B,
-        "peer_tls.skip_client_san_verify",
-        "false",
-        "Do not compare a member's address with its certificate.",
-        False,
+        ValueKind.BOOL,
+        field="peer_tls.skip_client_san_verify",
+        shown="false",
+        help="Do not compare a member's address with its certificate.",
+        in_file=False,
     ),
-    (
+    Flag(
         "watch-progress-notify-interval",
-        _D,
-        "watch_progress_notify_interval_seconds",
-        "10m",
-        "Time between two progress notifications to watchers that asked for them.",
+        ValueKind.DURATION,
+        field="watch_progress_notify_interval_seconds",
+        shown="10m",
+        help="Time between two progress notifications to watchers that asked for them.",
     ),
-    (
+    Flag(
         "warning-apply-duration",
-        _D,
-        "warning_apply_duration_seconds",
-        "100ms",
-        "An entry that takes longer to apply is logged.",
+        ValueKind.DURATION,
+        field="warning_apply_duration_seconds",
+        shown="100ms",
+        help="An entry that takes longer to apply is logged.",
     ),
-    (
+    Flag(
         "bootstrap-defrag-threshold-megabytes",
-        _U,
-        "bootstrap_defrag_threshold_megabytes",
-        None,
-        "Defragment at the start if that frees at least so much. 0 is never.",
+        ValueKind.UINT,
+        field="bootstrap_defrag_threshold_megabytes",
+        shown=None,
+        help="Defragment at the start if that frees at least so much. 0 is never.",
     ),
-    ("max-learners", _I, "max_learners", "1", "Most learners that the cluster may have."),
-    (
+    Flag(
+        "max-learners",
+        ValueKind.INT,
+        field="max_learners",
+        shown="1",
+        help="Most learners that the cluster may have.",
+    ),
+    Flag(
         "compaction-sleep-interval",
-        _D,
-        "compaction_sleep_interval_seconds",
-        None,
-        "Pause between two steps of a compaction.",
+        ValueKind.DURATION,
+        field="compaction_sleep_interval_seconds",
+        shown=None,
+        help="Pause between two steps of a compaction.",
     ),
-    (
+    Flag(
         "downgrade-check-time",
-        _D,
-        "downgrade_check_time_seconds",
-        None,
-        "Time between two checks of a downgrade in progress.",
+        ValueKind.DURATION,
+        field="downgrade_check_time_seconds",
+        shown=None,
+        help="Time between two checks of a downgrade in progress.",
     ),
-    (
+    Flag(
         "autopilot",
-        _B,
-        "autopilot",
-        "false",
-        "Look after the cluster: keep the database below its quota, heal a member that has lost its data, "
-        "move the leader off a slow disk, promote learners and renew generated certificates. During the "
-        "alarm CORRUPT, it has Go members hash, which stalls them. Not in etcd.",
+        ValueKind.BOOL,
+        field="autopilot",
+        shown="false",
+        help="Look after the cluster: keep the database below its quota, heal a member that has lost its "
+        "data, move the leader off a slow disk, promote learners and renew generated certificates. "
+        "During the alarm CORRUPT, it has Go members hash, which stalls them. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "prefix-quota",
         ValueKind.QUOTAS,
-        "prefix_quota",
-        "",
-        "Comma-separated PREFIX=SIZE, such as /logs/=100MB: refuse writes that would let the live keys and "
-        "values under the prefix exceed the size. May be repeated. Not in etcd.",
+        field="prefix_quota",
+        help="Comma-separated PREFIX=SIZE, such as /logs/=100MB: refuse writes that would let the live keys "
+        "and values under the prefix exceed the size. May be repeated. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "auto-defrag",
-        _B,
-        "auto_defrag",
-        "false",
-        "Defragment when much of the database is free, one member at a time, the leader last. Not in etcd.",
+        ValueKind.BOOL,
+        field="auto_defrag",
+        shown="false",
+        help="Defragment when much of the database is free, one member at a time, the leader last. Not in "
+        "etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "auto-defrag-free-percent",
-        _U,
-        "auto_defrag_free_percent",
-        "50",
-        "Share of the database that must be free for --auto-defrag. Not in etcd.",
+        ValueKind.UINT,
+        field="auto_defrag_free_percent",
+        shown="50",
+        help="Share of the database that must be free for --auto-defrag. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "auto-disarm",
-        _B,
-        "auto_disarm",
-        "false",
-        "Clear this member's NOSPACE alarm once compactions have made room, defragmenting if need be. "
+        ValueKind.BOOL,
+        field="auto_disarm",
+        shown="false",
+        help="Clear this member's NOSPACE alarm once compactions have made room, defragmenting if need be. "
         "Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "auto-promote-learners",
-        _B,
-        "auto_promote_learners",
-        "false",
-        "As leader, promote learners once they are in sync. Not in etcd.",
+        ValueKind.BOOL,
+        field="auto_promote_learners",
+        shown="false",
+        help="As leader, promote learners once they are in sync. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "shadow",
-        _B,
-        "shadow",
-        "false",
-        "Join as a learner on trial: it compares its data with the voters', cannot raise an alarm, and is "
-        "never promoted automatically. Not in etcd.",
+        ValueKind.BOOL,
+        field="shadow",
+        shown="false",
+        help="Join as a learner on trial: it compares its data with the voters', cannot raise an alarm, and "
+        "is never promoted automatically. Not in etcd.",
+        is_ours=True,
     ),
-    (
+    Flag(
         "snapshot-catchup-entries",
-        _U,
-        "snapshot_catchup_entries",
-        None,
-        "Applied entries to keep in memory for members that lag.",
+        ValueKind.UINT,
+        field="snapshot_catchup_entries",
+        shown=None,
+        help="Applied entries to keep in memory for members that lag.",
     ),
 )
 
 _ARCHIVE_FLAGS: Final = (
-    ("archive", _S, "archive.place", "", "Archive all changes in this directory, or in s3://BUCKET/PREFIX."),
-    ("archive-interval", _D, "archive.interval_seconds", "10s", "Time between writes to the archive."),
-    ("archive-base-interval", _D, "archive.base_interval_seconds", "24h", "Time between full copies."),
-    ("archive-retention", _D, "archive.retention_seconds", "168h", "History to keep. 0 keeps all."),
-    (
+    Flag(
+        "archive",
+        ValueKind.STRING,
+        field="archive.place",
+        help="Archive all changes in this directory, or in s3://BUCKET/PREFIX.",
+        is_ours=True,
+    ),
+    Flag(
+        "archive-interval",
+        ValueKind.DURATION,
+        field="archive.interval_seconds",
+        shown="10s",
+        help="Time between writes to the archive.",
+        is_ours=True,
+    ),
+    Flag(
+        "archive-base-interval",
+        ValueKind.DURATION,
+        field="archive.base_interval_seconds",
+        shown="24h",
+        help="Time between full copies.",
+        is_ours=True,
+    ),
+    Flag(
+        "archive-retention",
+        ValueKind.DURATION,
+        field="archive.retention_seconds",
+        shown="168h",
+        help="History to keep. 0 keeps all.",
+        is_ours=True,
+    ),
+    Flag(
         "archive-max-pending-bytes",
         ValueKind.SIZE,
-        "archive.max_pending_bytes",
-        "256MiB",
-        "Memory for unsent changes.",
+        field="archive.max_pending_bytes",
+        shown="256MiB",
+        help="Memory for unsent changes.",
+        is_ours=True,
     ),
-    ("archive-key-file", _S, "archive.key_file", "", "Encrypt with the 256-bit key in this file."),
-    ("archive-from", _S, "archive.source", "leader", "Who should write: 'leader' or 'follower'."),
+    Flag(
+        "archive-key-file",
+        ValueKind.STRING,
+        field="archive.key_file",
+        help="Encrypt with the 256-bit key in this file.",
+        is_ours=True,
+    ),
+    Flag(
+        "archive-from",
+        ValueKind.STRING,
+        field="archive.source",
+        shown="leader",
+        help="Who should write: 'leader' or 'follower'.",
+        is_ours=True,
+    ),
 )
 
 _UNSAFE_FLAGS: Final = (
-    (
+    Flag(
         "force-new-cluster",
-        _B,
-        "force_new_cluster",
-        "false",
-        "Remove all other members, and continue as a cluster of one with this member's data.",
+        ValueKind.BOOL,
+        field="force_new_cluster",
+        shown="false",
+        help="Remove all other members, and continue as a cluster of one with this member's data.",
     ),
-    ("unsafe-no-fsync", _B, "unsafe_no_fsync", "false", "Do not fsync. Data will be lost in a crash."),
+    Flag(
+        "unsafe-no-fsync",
+        ValueKind.BOOL,
+        field="unsafe_no_fsync",
+        shown="false",
+        help="Do not fsync. Data will be lost in a crash.",
+    ),
 )
-
-_CHOICES: Final = {
-    "initial-cluster-state": ("new", "existing"),
-    "discovery-fallback": ("exit", "proxy"),
-    "v2-deprecation": V2_STAGES,
-}
 
 # Obsolete flags that etcd accepts without effect, and flags that the help does not list.
 _IGNORED_NAMES: Final = (
@@ -865,12 +1096,10 @@ def _build() -> tuple[Flag, ...]:
     )
     flags: list[Flag] = []
     for section, table in zip(SECTIONS, tables, strict=True):
-        for name, kind, field, shown, text, *rest in table:
-            in_file = bool(rest[0]) if rest else True
-            flags.append(Flag(name, kind, field, section, shown, text, in_file, _CHOICES.get(name, ())))
-    flags.append(Flag("config-file", ValueKind.STRING, "", in_file=False))
-    flags.append(Flag("version", ValueKind.BOOL, "", in_file=False))
-    flags.extend(Flag(name, ValueKind.IGNORED, "", in_file=False) for name in _IGNORED_NAMES)
+        flags.extend(flag._replace(section=section) for flag in table)
+    flags.append(Flag("config-file", ValueKind.STRING, field="", in_file=False))
+    flags.append(Flag("version", ValueKind.BOOL, field="", in_file=False))
+    flags.extend(Flag(name, ValueKind.IGNORED, field="", in_file=False) for name in _IGNORED_NAMES)
     return tuple(flags)
 
 
