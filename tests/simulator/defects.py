@@ -675,6 +675,21 @@ IMAGINED = (
         ("autopilot/replacing.py", "if hashes.get(id) == hashes[self._node.id]}", "if id in hashes}"),
     ),
     _defect(
+        "a healed learner is promoted before it has applied its log",
+        ("autopilot/replacing.py", "return not why", "return True"),
+        schedule="a_healed_learner_applies_its_log_before_it_votes",
+    ),
+    _defect(
+        "a healed learner promotes itself beyond its quota",
+        ("member/member.py", "self.cluster, self.check_fit_to_vote,", "self.cluster, self.read_barrier,"),
+        schedule="a_healed_learner_beyond_its_quota_does_not_vote",
+    ),
+    _defect(
+        "a healed learner waits for an alarm that it may not raise",
+        ("member/admin/auto_disarm.py", "elif delays_vote or ", "elif "),
+        schedule="a_healed_learner_defragments_before_it_votes",
+    ),
+    _defect(
         "the autopilot promotes a shadow",
         ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",

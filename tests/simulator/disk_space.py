@@ -1,4 +1,4 @@
-"""Schedules in which a disk is too small for the autopilot's work. See `schedules`."""
+"""Schedules in which a disk or a quota is too small for the autopilot's work. See `schedules`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 
 from pyetcd.storage.wal import SEGMENT_BYTES
+from tests.simulator.belonging import has_said
 from tests.simulator.client import CallFailed
 from tests.simulator.machine import Machine
 from tests.simulator.piloting import PILOTED, settled, votes_anew
@@ -79,7 +80,44 @@ async def a_nearly_full_database_waits_for_disk_space(stage: Stage) -> None:
     await stage.until(lambda: backend.database is not before, "it does not defragment")
 
 
+async def learner_that_replays_too_much(stage: Stage, *parts_off: str) -> tuple[Machine, Machine]:
+    """Heal a member from a log that exceeds its quota. Return the leader, and that member once it serves."""
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    stage.cluster.look()
+    victim.kill()
+    victim.empty()
+    for _ in range(8):
+        await stage.put(leader, b"large", bytes(DATA_BYTES // 4))
+    victim.own_settings = {"quota_backend_bytes": DATA_BYTES, "explicit": frozenset(parts_off)}
+    stage.start_again(victim)
+    await stage.serves(victim)
+    await asyncio.sleep(1.0)
+    await stage.compact(leader, await stage.put(leader, b"small"))
+    return leader, victim
+
+
+async def a_healed_learner_defragments_before_it_votes(stage: Stage) -> None:
+    leader, victim = await learner_that_replays_too_much(stage, "auto-defrag")
+    await stage.until(lambda: votes_anew(stage, victim, victim.member_id), "it is not promoted")
+    for machine in (leader, victim):
+        await stage.put(machine, b"small")
+
+
+async def a_healed_learner_beyond_its_quota_does_not_vote(stage: Stage) -> None:
+    leader, victim = await learner_that_replays_too_much(stage, "auto-defrag", "auto-disarm")
+    await asyncio.sleep(15.0)
+    assert not votes_anew(stage, victim, victim.member_id)
+    assert all(has_said(stage, machine, "exceeds its quota") for machine in (leader, victim))
+    victim.kill()
+    victim.own_settings["quota_backend_bytes"] = 4 * DATA_BYTES
+    stage.start_again(victim)
+    await stage.until(lambda: votes_anew(stage, victim, victim.member_id), "it is not promoted")
+
+
 SCHEDULES = (
+    Schedule(a_healed_learner_defragments_before_it_votes, settings=PILOTED),
+    Schedule(a_healed_learner_beyond_its_quota_does_not_vote, settings=PILOTED),
     Schedule(healing_waits_for_disk_space, settings=PILOTED),
     Schedule(defragmentation_waits_for_disk_space, settings={"auto_defrag": True}),
     Schedule(

@@ -436,7 +436,21 @@ async def a_dead_learner_is_not_promoted(stage: Stage) -> None:
     await stage.until(lambda: votes_anew(stage, learner, 0), "it is not promoted", step=0.1)
 
 
+async def a_healed_learner_applies_its_log_before_it_votes(stage: Stage) -> None:
+    victim, leader, _, old_id = await spoiled(stage)
+    stage.start_again(victim)
+    await stage.serves(victim)
+    victim.stall_applying()
+    for _ in range(20):
+        await stage.put(leader, b"other")
+        await asyncio.sleep(1.0)
+    assert not votes_anew(stage, victim, old_id)
+    victim.apply_again()
+    await healed(stage, victim, old_id)
+
+
 SCHEDULES = (
+    Schedule(a_healed_learner_applies_its_log_before_it_votes, settings=PILOTED),
     Schedule(a_dead_learner_is_not_promoted, size=1, settings={"auto_promote_learners": True}),
     Schedule(a_rollback_beside_a_snapshot_heals, settings=PILOTED | SHORT_LOG),
     Schedule(without_the_autopilot_such_a_member_stays_out, settings=SHORT_LOG),

@@ -104,6 +104,8 @@ class Autopilot:
             return pleas.text(503, "the autopilot does not run")
         if request.target == pleas.CONFIRM:
             return await self.rejoining.confirm(request, meta)
+        if request.target == pleas.FITNESS:
+            return await self._replacing.answer_fitness()
         if self.rejoining.is_troubled:
             return pleas.text(pleas.OFF, "this member needs healing too")
         if request.method == "GET":

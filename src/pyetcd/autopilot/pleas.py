@@ -3,6 +3,7 @@
     GET  /pyetcd/autopilot/          200 if the member can heal others, and 410 if it waits without data
     POST /pyetcd/autopilot/plea      from the claimant. The leader says what it is doing or waiting for.
     POST /pyetcd/autopilot/confirm   from the leader, to the claimant's peer URL, with the plea's secret
+    GET  /pyetcd/autopilot/fitness   from the leader to a learner: 425 and the reason if it must not vote yet
 
 As for all peer requests, the port's TLS decides who may send them. No user is involved. The confirmation
 proves that the plea comes from the process at that URL, and that it still stands. So no late or mistaken plea
@@ -27,6 +28,7 @@ from pyetcd.peer.wire import Unreachable
 
 PLEA: Final = AUTOPILOT + "plea"
 CONFIRM: Final = AUTOPILOT + "confirm"
+FITNESS: Final = AUTOPILOT + "fitness"
 ANSWER_SECONDS = 2.0
 CONFIRM_SECONDS = 10.0  # it includes a sync
 ANSWER_BYTES_MAX: Final = 1000
@@ -35,6 +37,7 @@ OK: Final = 200
 NOT_LEADER: Final = 409
 EMPTY: Final = 410
 OFF: Final = 412
+TOO_EARLY: Final = 425
 WITHOUT_AUTOPILOT: Final = (OFF, 404)  # the second is Go's answer
 CONFIRMED: Final = (OK, "confirmed")
 
@@ -83,6 +86,16 @@ async def is_confirmed(requests: Requests, urls: Iterable[str], plea: Plea) -> b
         if answer == CONFIRMED:
             return True
     return False
+
+
+async def why_unfit(requests: Requests, urls: Iterable[str]) -> str:
+    """Ask a learner why it must not vote yet. One that does not know the question, as Go's, has no reason."""
+    for url in urls:
+        status, answer = await ask(requests, url, "GET", FITNESS, seconds=CONFIRM_SECONDS)
+        if status:
+            is_unfit = status == TOO_EARLY or status >= 500  # a proxy may give up on a slow learner
+            return (answer or f"it answers with the status {status}") if is_unfit else ""
+    return "it does not answer"
 
 
 async def are_empty(requests: Requests, urls: Iterable[str]) -> bool:

@@ -76,7 +76,7 @@ class Replacing:
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         """Yield the background tasks that promote ready learners and remove abandoned ones."""
         if self._member.config.autopilot or self._promotes_all:
-            yield promote_learners(self._ready_learners, self._promote)
+            yield promote_learners(self._ready_learners, self._promote, self._is_fit)
         if self._member.config.autopilot:
             yield self._remove_abandoned()
 
@@ -270,6 +270,24 @@ class Replacing:
         learners = self._member.reconfiguration.ready_learners()
         ready = [id for id in learners if id in self._members_with_entry(index)]
         return [id for id in ready if self._promotes_all or is_meant_to_vote(id)]
+
+    async def _is_fit(self, id: int) -> bool:
+        """Ask a learner whether it has applied its log and fits its quota. Raft's progress shows neither."""
+        learner = self._cluster.members.get(id)
+        if learner is None:
+            return False
+        why = await pleas.why_unfit(self._requests, learner.peer_urls or ())
+        if why:
+            self._logbook.note_lasting(Action.WAIT, f"waiting to promote the learner {id:x}: {why}")
+        return not why
+
+    async def answer_fitness(self) -> Response:
+        """Answer the leader's `_is_fit` for this member."""
+        try:
+            await self._member.check_fit_to_vote()
+        except EtcdError as error:
+            return pleas.text(pleas.TOO_EARLY, error.message)
+        return pleas.text(pleas.OK, "it may vote")
 
     async def _promote(self, id: int) -> None:
         """Promote a learner, after checking that both it and a quorum respond.

@@ -77,6 +77,7 @@ class Space:
             send=self._disarm if may_disarm else None,
             clock=self._clock,
             fits=self._copy_fits,
+            is_learner=lambda: member.is_learner,
         )
         seconds = LOOK_SECONDS if member.config.autopilot else DISARM_CHECK_SECONDS
         crowded_bytes = CROWDED_LEVEL * self._quota_bytes if averts_alarm else math.inf

@@ -26,7 +26,7 @@ from pyetcd.member._stranding import Stranding
 from pyetcd.member.admin._key_pages import KeyPages
 from pyetcd.member.admin._leader_priority import LeaderPriority
 from pyetcd.member.admin._peer_hashes import FromGo
-from pyetcd.member.admin.auto_promote import finish_healing
+from pyetcd.member.admin.auto_promote import check_fits_quota, finish_healing
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.self_check import SelfCheck
@@ -678,7 +678,12 @@ class Member:
 
     async def become_voter(self) -> None:
         """Return once this member votes. It promotes itself if no leader does."""
-        await finish_healing(self.cluster, self.read_barrier, self.reconfiguration.promote_self)
+        await finish_healing(self.cluster, self.check_fit_to_vote, self.reconfiguration.promote_self)
+
+    async def check_fit_to_vote(self) -> None:
+        """Wait until this member has applied its log. Raise EtcdError unless it then fits its quota."""
+        await self.read_barrier()
+        await check_fits_quota(self.backend, self.quota.limit_bytes)
 
     # Events, and the parts that each one concerns
 

@@ -58,11 +58,15 @@ class Disarming:
         send: Callable[[AlarmRequest], Awaitable[object]] | None,
         clock: Callable[[], float],
         fits: Callable[[], Awaitable[bool]] = always_fits,
+        is_learner: Callable[[], bool] = lambda: False,
     ) -> None:
         """`send` puts a request through the log. Without it, the alarm is left to the operator.
 
-        `fits` tells whether the disk has the space for a defragmentation.
+        `fits` tells whether the disk has the space for a defragmentation. A learner that exceeds its quota
+        defragments without an alarm, because the autopilot lets it raise none, and does not promote it.
         """
+        self._is_learner = is_learner
+        self._quota_bytes = quota_bytes
         self._fits = fits
         self._member_id = member_id
         self._room_bytes = quota_bytes * ROOM_SHARE
@@ -89,11 +93,12 @@ class Disarming:
             # Free pages are reused, so they matter only once the file is about to reach the quota.
             gain = (size if is_full else used) - packed
             is_early = early_bytes < math.inf and is_pressed and gain > size * GAIN_SHARE
+            delays_vote = packed < self._quota_bytes <= size and self._is_learner()
             alarms = self._alarms.active(NOSPACE)
             try:
                 if self._send and not is_full and any(alarm.memberID == self._member_id for alarm in alarms):
                     await self._disarm(self._send)
-                elif (is_early or (alarms and is_full)) and packed <= self._room_bytes:
+                elif delays_vote or ((is_early or (alarms and is_full)) and packed <= self._room_bytes):
                     await self._give_back()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)

@@ -11,7 +11,9 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd import logs
 from pyetcd.cluster.membership import Membership
-from pyetcd.proto.errors import EtcdError
+from pyetcd.logs.gotext import decimal_size
+from pyetcd.proto.errors import FAILED_PRECONDITION, STOPPED, EtcdError
+from pyetcd.storage.backend import Backend, BackendFailed
 
 PROMOTE_CHECK_SECONDS = 1.0
 LEADER_FIRST_SECONDS = 5.0
@@ -19,13 +21,35 @@ LEADER_FIRST_SECONDS = 5.0
 _log = logs.get("member")
 
 
+async def check_fits_quota(backend: Backend, quota_bytes: int | None) -> None:
+    """Raise EtcdError if all that has been applied makes a file for which a voter would raise NOSPACE."""
+    try:
+        await backend.commit()
+    except BackendFailed:
+        raise STOPPED() from None
+    if quota_bytes is not None and backend.size_bytes >= quota_bytes:
+        cure = "defragment it" if backend.packed_bytes < quota_bytes else "delete keys"
+        raise EtcdError(
+            FAILED_PRECONDITION,
+            f"its database exceeds its quota of {decimal_size(quota_bytes)}; "
+            f"{cure}, or raise --quota-backend-bytes",
+        )
+
+
 async def promote_learners(
-    ready: Callable[[], Sequence[int]], promote: Callable[[int], Awaitable[object]]
+    ready: Callable[[], Sequence[int]],
+    promote: Callable[[int], Awaitable[object]],
+    is_fit: Callable[[int], Awaitable[bool]] | None = None,
 ) -> None:
-    """Keep promoting the learners that `ready` returns. It returns none unless this member leads."""
+    """Keep promoting the learners that `ready` returns. It returns none unless this member leads.
+
+    `is_fit` asks the learner itself.
+    """
     while True:
         await asyncio.sleep(PROMOTE_CHECK_SECONDS)
         for id in ready():
+            if is_fit is not None and not await is_fit(id):
+                continue
             fields = {"member-id": f"{id:x}"}
             try:
                 await promote(id)
@@ -38,7 +62,7 @@ async def promote_learners(
 async def finish_healing(
     cluster: Membership, current: Callable[[], Awaitable[object]], promote: Callable[[], Awaitable[object]]
 ) -> None:
-    """Make this member a voter. `current` is a linearizable read.
+    """Make this member a voter. `current` makes a linearizable read, and raises EtcdError if it is too soon.
 
     The read shows that a quorum answers and that this member has caught up, so they are a quorum afterwards.
     """
