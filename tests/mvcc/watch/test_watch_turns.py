@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch import catchup
 from pyetcd.mvcc.watch.catchup import ADMIT_PER_TURN, ROUNDS
@@ -11,7 +13,7 @@ from pyetcd.mvcc.watch.group import Shape
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.watch.places import QUEUED
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
-from tests.mvcc.watch_fakes import FakeWire, NoChance, header
+from tests.mvcc.watch_fakes import FakeWire, ListHistory, NoChance, header
 
 VALUE, COUNT, BACKLOG_BYTES = bytes(100_000), 300, 1 << 30
 GREEDY, LIGHT = 1, 2
@@ -71,20 +73,93 @@ def test_a_stream_that_must_wait_gets_its_events_later():
     asyncio.run(scenario())
 
 
-def test_of_a_streams_stalled_watchers_the_one_furthest_behind_goes_on_first(monkeypatch):
+def test_the_watcher_that_stalled_first_goes_on_first_and_then_the_one_furthest_behind(monkeypatch):
     monkeypatch.setattr(catchup, "ADMIT_PER_TURN", 1)
 
     async def scenario():
         history = History()
         history.hub.set_must_wait(lambda call: True)
         stream = history.watch(GREEDY, b"k", history.store.revision)
+        history.hub.create(stream, 3, Shape(b"k", None), history.store.revision)
         history.hub.create(stream, 7, Shape(b"k", None), 1)
-        while len(stream.stalled) < 2:
+        while len(stream.stalled) < 3:
             await asyncio.sleep(0)
-        assert [watcher.id for watcher in stream.stalled] == [0, 7]
+        assert [watcher.id for watcher in stream.stalled] == [0, 3, 7]
         history.hub.writable(stream)
-        await asyncio.sleep(0)
-        assert stream.watchers[0].place == QUEUED
-        assert stream.watchers[7].place != QUEUED
+        for waiting in ([3, 7], [3]):
+            await asyncio.sleep(0)
+            assert [id for id, each in stream.watchers.items() if each.place == QUEUED] == waiting
+
+    asyncio.run(scenario())
+
+
+class SharedStream:
+    """One stream with a live watcher, and with replays that each fill it about a hundred times."""
+
+    LIVE_ID = 99
+
+    def __init__(self, monkeypatch, replays):
+        monkeypatch.setattr(catchup, "SLICE_CHANGES", 4)
+        monkeypatch.setattr(catchup, "ROUND_BYTES", 4000)
+        self.history, self.wire = ListHistory(), FakeWire(4000)
+        loop = asyncio.get_running_loop()
+        self.hub = WatchHub(self.history, self.wire, header, loop, NoChance(), backlog_bytes_max=4000)
+        for _ in range(400):
+            self.put(b"old", bytes(1000))
+        self.wire.open(1)
+        self.stream = self.hub.open(1)
+        self.hub.create(self.stream, self.LIVE_ID, Shape(b"live", None))
+        for id in range(1, replays + 1):
+            self.hub.create(self.stream, id, Shape(b"old", None), start_revision=20 * id)
+
+    def put(self, key, value):
+        changes = self.history.write([(key, value)])
+        self.hub.on_change(self.history.revision, changes)
+        self.hub.flush()
+
+    async def write_and_read(self, turns, value):
+        """Let the stream fill, write one live event and some unwatched ones, and read as the client."""
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        self.put(b"live", value)
+        for _ in range(min(turns - 1, 6)):
+            self.put(b"unwatched", b"")
+        if self.wire.client_reads(1):
+            self.hub.writable(self.stream)
+
+    def events(self, id):
+        return sum(len(each.events) for each in self.wire.lines[1].read if each.watch_id == id)
+
+
+@pytest.mark.parametrize("replays", [1, 3])
+@pytest.mark.parametrize("turns", [1, 5, 200], ids=["quick client", "slower client", "slow client"])
+def test_a_live_watcher_takes_turns_with_the_replays_on_its_stream(monkeypatch, replays, turns):
+    async def scenario():
+        shared = SharedStream(monkeypatch, replays)
+        for written in range(1, 61):
+            await shared.write_and_read(turns, b"small")
+            assert written - shared.events(shared.LIVE_ID) <= 3 * (replays + 1)
+        assert all(20 < shared.events(id) < 300 for id in range(1, replays + 1))
+
+    asyncio.run(scenario())
+
+
+def test_a_replay_takes_turns_with_a_live_watcher_that_fills_the_stream(monkeypatch):
+    async def scenario():
+        shared = SharedStream(monkeypatch, replays=1)
+        for _ in range(60):
+            await shared.write_and_read(20, bytes(5000))
+        assert shared.events(shared.LIVE_ID) >= 20
+        assert shared.events(1) >= 80
+
+    asyncio.run(scenario())
+
+
+def test_a_live_watcher_gets_its_turn_while_replays_take_all_rounds(monkeypatch):
+    async def scenario():
+        shared = SharedStream(monkeypatch, replays=ROUNDS + 1)
+        for written in range(1, 101):
+            await shared.write_and_read(10, b"small")
+            assert written - shared.events(shared.LIVE_ID) <= 30
 
     asyncio.run(scenario())

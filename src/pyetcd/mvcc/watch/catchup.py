@@ -10,6 +10,9 @@ million behind. Up to `ROUND_WATCHERS` watchers share a round, and identical wat
 A round belongs to the connection whose watcher began it, and connections take turns, a slice each. One that
 has no round may begin one beyond `ROUNDS`, so it never waits for the long histories of another.
 
+The watchers of one stream take turns too. When a full stream becomes writable, one of them *has the turn*. It
+begins a round, and the stream's other rounds pause until that one has ended or filled the stream.
+
 Rules that hold here:
 
 * A watcher belongs to at most one round. It joins before the round has read anything that it wants.
@@ -35,10 +38,11 @@ from pyetcd.mvcc.watch.send import Sender, Stall
 
 SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8
+TURN_SLICES = 64  # then a round that has found too little to fill its stream loses the turn
 ROUND_BYTES = 1 << 20  # a round flushes at this size; what a full stream cannot take is read again
 ROUND_WATCHERS = 1024
 ROUNDS = 8
-FIRST_ROUNDS = 32  # beyond those, for connections that have none
+FIRST_ROUNDS = 32  # beyond those, for connections that have none, and watchers that have the turn
 NEAR_REVISIONS = 10_000  # a watcher joins a running round that is at most this far behind it
 CLOSE_REVISIONS = 32  # the same, if it could have a first round instead
 ADMIT_PER_TURN = 1024
@@ -51,13 +55,15 @@ class Round:
     """One pass over history.
 
     `unheard` holds changes that were read but not published, because their previous records are still being
-    paged in, or did not fit into the slice.
+    paged in, or did not fit into the slice. `call` is the stream of the watcher that began it.
     """
 
-    __slots__ = ("audience", "connection", "events", "slices", "unheard")
+    __slots__ = ("audience", "call", "connection", "events", "has_turn", "slices", "unheard")
 
-    def __init__(self, history: History, start_revision: int, connection: int = 0) -> None:
+    def __init__(self, history: History, start_revision: int, connection: int = 0, call: int = 0) -> None:
         self.connection = connection
+        self.call = call
+        self.has_turn = False
         self.audience = Audience(history.previous_record)
         self.events = history.events(start_revision)
         self.slices = 0
@@ -100,7 +106,7 @@ class CatchUp:
         self._arrived = arrived
         self._compacted = compacted
         self._stall = stall
-        self._queue: dict[Watcher, None] = {}
+        self._queue: dict[Watcher, bool] = {}  # whether each has its stream's turn
         self._rounds: list[Round] = []
         self._turns: Turns[Round] = Turns()
         self._scheduled = False
@@ -126,10 +132,10 @@ class CatchUp:
     def queued_before(self, revision: int) -> list[Watcher]:
         return [watcher for watcher in self._queue if watcher.needs(revision)]
 
-    def add(self, watcher: Watcher) -> None:
+    def add(self, watcher: Watcher, has_turn: bool = False) -> None:
         """Let a watcher catch up from its `next_revision`."""
         watcher.move(QUEUED)
-        self._queue[watcher] = None
+        self._queue[watcher] = has_turn
         self._schedule(True)
 
     def remove(self, watcher: Watcher) -> None:
@@ -165,44 +171,53 @@ class CatchUp:
         served: list[Round] = []
         while len(self._turns) and not read:
             served.append(self._turns.pop())
-            read = self._slice(served[-1])
+            read = not self._is_paused(served[-1]) and self._slice(served[-1])
         for each in served:
             if each in self._rounds:
                 self._turns.add(each.connection, ROUND_BYTES, each)
         if self._rounds or self._queue:
             self._schedule(read)
 
+    def _is_paused(self, each: Round) -> bool:
+        return not each.has_turn and any(other.has_turn and other.call == each.call for other in self._rounds)
+
     # Admission
 
     def _admit(self) -> None:
         # Admit the oldest first, so that watchers at slightly later revisions can share its round.
         for watcher in sorted(islice(self._queue, ADMIT_PER_TURN), key=_next_revision):
-            del self._queue[watcher]
+            has_turn = self._queue.pop(watcher)
             if watcher.next_revision < self._history.kept_revision:
                 self._compacted(watcher)
                 continue
-            chosen = self._choose(watcher)
+            chosen = self._choose(watcher, has_turn)
             if chosen is None:
-                self._queue[watcher] = None  # behind those that have not been looked at
+                self._queue[watcher] = has_turn  # behind those that have not been looked at
                 continue
             watcher.move(CATCHING_UP)
             chosen.audience.join(watcher, watcher.next_revision, self._sender.flushes)
 
-    def _choose(self, watcher: Watcher) -> Round | None:
+    def _choose(self, watcher: Watcher, has_turn: bool) -> Round | None:
         """Pick a round shortly behind the watcher, else a new round, else the nearest one behind it."""
         connection, count = watcher.stream.connection, len(self._rounds)
-        has_none = all(each.connection != connection for each in self._rounds)
-        is_first = has_none and count < ROUNDS + FIRST_ROUNDS
+        owned = sum(each.connection == connection for each in self._rounds)
+        is_first = owned <= (ROUNDS if has_turn else 0) and count < ROUNDS + FIRST_ROUNDS
+        # Sharing a round may at most double the history that the watcher waits for.
+        behind = self._history.revision - watcher.next_revision
+        near = 0 if has_turn else min(behind, CLOSE_REVISIONS if is_first else NEAR_REVISIONS)
         for each in self._rounds:
-            if each.takes(watcher, CLOSE_REVISIONS if is_first else NEAR_REVISIONS):
+            if each.takes(watcher, near):
                 return each
         if is_first or count < ROUNDS:
-            fresh = Round(self._history, watcher.next_revision, connection)
+            fresh = Round(self._history, watcher.next_revision, connection, watcher.stream.call)
+            fresh.has_turn = has_turn
             self._rounds.append(fresh)
             self._turns.add(connection, ROUND_BYTES, fresh)
             return fresh
         far = self._history.revision
         able = [each for each in self._rounds if each.takes(watcher, far)]
+        if watcher.waits_since:  # its stream fills, which ends that stream's rounds long before they get here
+            able = [each for each in able if each.call != watcher.stream.call]
         return max(able, key=lambda each: each.events.next_revision, default=None)
 
     # Reading
@@ -235,6 +250,8 @@ class CatchUp:
             or each.slices % SLICES_PER_FLUSH == 0
         ):
             self._sender.send(audience, self._stall, before=position)
+            if each.call in self._sender.full or each.slices >= TURN_SLICES:
+                each.has_turn = False
         return bool(changes) or position > current
 
     def _is_short(self, audience: Audience) -> bool:

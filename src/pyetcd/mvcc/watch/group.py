@@ -90,6 +90,7 @@ class Watcher:
         "shape",
         "start_revision",
         "stream",
+        "waits_since",
     )
 
     def __init__(self, stream: WatchStream, watch_id: int, shape: Shape, start_revision: int) -> None:
@@ -103,6 +104,7 @@ class Watcher:
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.joined = 0  # the last flush before it joined its group
+        self.waits_since = 0  # the flush that first stalled it at `next_revision`
 
     def move(self, place: str) -> None:
         """Record a move of `watch.places.MOVES`. The caller updates the containers that hold the watcher."""

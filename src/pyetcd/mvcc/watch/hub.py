@@ -136,7 +136,7 @@ class WatchHub:
         stalled, queued = self._stalled_before(revision), self._catch_up.queued_before(revision)
         for stream in stalled:
             if clients.may_send_ahead(stream.call):
-                self.writable(stream)
+                self._resume(stream)  # without a turn, which might go to a watcher that is safe
         streams = [*stalled, *[watcher.stream for watcher in queued]]
         return any(clients.holds_history(stream.call) for stream in streams)
 
@@ -183,7 +183,18 @@ class WatchHub:
         self._sender.clients = clients
 
     def writable(self, stream: WatchStream) -> None:
-        """Resume the stalled watchers of a stream that has become writable, the one furthest behind first."""
+        """Resume the stalled watchers of a stream that has become writable.
+
+        The first message may fill it again, so the watcher that has waited longest gets the turn.
+        """
+        if stream.stalled and len(stream.watchers) > 1:
+            first = min(stream.stalled, key=lambda each: (each.waits_since, each.next_revision))
+            del stream.stalled[first], self._stalled[first]
+            self._catch_up.add(first, has_turn=True)
+        self._resume(stream)
+
+    def _resume(self, stream: WatchStream) -> None:
+        """Let the stalled watchers of a stream catch up, the one furthest behind first."""
         self._sender.note_writable(stream.call)
         stalled, stream.stalled = stream.stalled, {}
         for watcher in sorted(stalled, key=lambda each: each.next_revision):
@@ -372,6 +383,8 @@ class WatchHub:
         group = watcher.group
         assert group is not None, "only who hears can be stalled"
         group.audience.leave(watcher)
+        if watcher.place == LIVE or revision > watcher.next_revision:
+            watcher.waits_since = self._sender.flushes
         watcher.next_revision = revision
         watcher.move(STALLED)
         watcher.stream.stalled[watcher] = None
