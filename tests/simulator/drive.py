@@ -22,7 +22,7 @@ from types import FrameType
 
 from tests.clusters.history import Violation
 from tests.simulator import shrinking
-from tests.simulator.kinds import is_careless, run_of
+from tests.simulator.kinds import has_drills, is_careless, run_of
 from tests.simulator.patches import install, prepare
 from tests.simulator.plan import PILOTED_EVERY
 from tests.simulator.run import Report
@@ -68,6 +68,8 @@ def main(arguments: list[str]) -> int:
             seeds = (seed for seed in seeds if seed % PILOTED_EVERY == 0)
         if options.careless:
             seeds = filter(is_careless, seeds)
+        if options.drills:
+            seeds = filter(has_drills, seeds)
         return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
 
 
@@ -78,6 +80,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seeds", help="run these: 1-40")
     parser.add_argument("--autopilot", action="store_true", help="only the seeds that run with it")
     parser.add_argument("--careless", action="store_true", help="only the seeds with a careless operator")
+    parser.add_argument("--drills", action="store_true", help="only the seeds that drill the autopilot")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")

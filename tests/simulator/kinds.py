@@ -6,16 +6,24 @@ from collections.abc import Sequence
 from typing import Any
 
 from tests.simulator.careless.run import CarelessRun
+from tests.simulator.drills import DrillRun
 from tests.simulator.plan import PILOTED_EVERY
 from tests.simulator.run import Run
 
 CARELESS_REMAINDER = 4  # of the seeds that have a careless operator, after a division by `PILOTED_EVERY`
+DRILL_REMAINDER = 6
 
 
 def is_careless(seed: int) -> bool:
     return seed % PILOTED_EVERY == CARELESS_REMAINDER
 
 
-def run_of(seed: int, seconds: float, schedule: Sequence[Any] | None = None) -> Run | CarelessRun:
-    """`schedule` replaces the faults or the blunders that the seed would draw."""
+def has_drills(seed: int) -> bool:
+    return seed % PILOTED_EVERY == DRILL_REMAINDER
+
+
+def run_of(seed: int, seconds: float, schedule: Sequence[Any] | None = None) -> Run | CarelessRun | DrillRun:
+    """`schedule` replaces the faults, blunders or drills that the seed would draw."""
+    if has_drills(seed):
+        return DrillRun(seed, seconds, schedule)
     return (CarelessRun if is_careless(seed) else Run)(seed, seconds, schedule)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from tests.clusters.history import Violation
 from tests.simulator.careless.plan import Blunder
+from tests.simulator.drills import Drill
 from tests.simulator.faults import Fault
 from tests.simulator.kinds import run_of
 from tests.simulator.patches import collect
@@ -19,7 +20,7 @@ TRIES_MAX = 60
 class Failure:
     """A schedule, what it violates, and what happened."""
 
-    schedule: Sequence[Fault | Blunder]
+    schedule: Sequence[Fault | Blunder | Drill]
     violation: str
     story: Sequence[str]
 
@@ -52,7 +53,7 @@ def _kind(text: str) -> str:
 
 
 def _failure(
-    seed: int, seconds: float, schedule: Sequence[Fault | Blunder] | None, kind: str
+    seed: int, seconds: float, schedule: Sequence[Fault | Blunder | Drill] | None, kind: str
 ) -> Failure | None:
     run = run_of(seed, seconds, schedule)
     try:

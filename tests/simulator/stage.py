@@ -68,8 +68,10 @@ Answer = TypeVar("Answer", bound=Message)
 class Stage:
     """The cluster that a schedule acts on. Its coroutines run on the client's loop."""
 
-    def __init__(self, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int]) -> None:
-        self.world = World(1)
+    def __init__(
+        self, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int], seed: int = 1
+    ) -> None:
+        self.world = World(seed)
         limits.apply(LIMITS)
         self.cluster = Cluster(self.world, root, size, settings)
         self.machines = self.cluster.machines
@@ -293,16 +295,18 @@ class Schedule:
     def play(self) -> None:
         root = Path(tempfile.mkdtemp(prefix="schedule-"))
         try:
-            stage = Stage(root, self.size, dict(self.settings), self.quotas)
-            tasks: list[asyncio.Task[None]] = []
-
-            async def whole() -> None:
-                await stage.serves()
-                await self.steps(stage)
-
-            loop = stage.around.loop
-            loop.call_soon(lambda: tasks.append(loop.create_task(whole())))
-            stage.cluster.until(lambda: bool(tasks) and tasks[0].done(), SECONDS_MAX)
-            tasks[0].result()
+            self.play_on(Stage(root, self.size, dict(self.settings), self.quotas))
         finally:
             shutil.rmtree(root)
+
+    def play_on(self, stage: Stage) -> None:
+        tasks: list[asyncio.Task[None]] = []
+
+        async def whole() -> None:
+            await stage.serves()
+            await self.steps(stage)
+
+        loop = stage.around.loop
+        loop.call_soon(lambda: tasks.append(loop.create_task(whole())))
+        stage.cluster.until(lambda: bool(tasks) and tasks[0].done(), SECONDS_MAX)
+        tasks[0].result()
