@@ -12,12 +12,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
 from pyetcd.cluster.heirs import is_heir
 from pyetcd.cluster.members import Member
+from pyetcd.member.admin.auto_disarm import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberListRequest,
@@ -102,6 +104,22 @@ class Staffing:
             cluster.start(machine)
         if listed is not None and "initial_cluster_state" in machine.settings:
             machine.settings["initial_cluster"] = cluster.initial_cluster()
+
+
+async def promote_oversized(around: Surroundings, cluster: Cluster) -> None:
+    """Keep promoting the learners whose own quota is too small for the data. The autopilot leaves them."""
+    while True:
+        await asyncio.sleep(2.0)
+        for member in [each.member for each in cluster.machines if each.member and each.member.is_learner]:
+            leader, quota_bytes = cluster.leader(), member.quota.limit_bytes
+            if quota_bytes is None or member.backend.size_bytes < quota_bytes or member.config.shadow:
+                continue
+            if leader and cluster.is_calm() and member.backend.packed_bytes > ROOM_SHARE * quota_bytes:
+                cluster.journal.doubtful_changes += 1
+                cluster.changing()
+                request = MemberPromoteRequest(ID=member.id)
+                with suppress(CallFailed):
+                    await unary(around, leader.client_address, PATH + "Promote", request, Empty, 2.0)
 
 
 class Reconfiguring:

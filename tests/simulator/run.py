@@ -30,7 +30,7 @@ from tests.simulator.healing import Healing
 from tests.simulator.leases import Holder
 from tests.simulator.load import Client, Operation, Watcher
 from tests.simulator.machine import Machine
-from tests.simulator.membership import Reconfiguring, Staffing
+from tests.simulator.membership import Reconfiguring, Staffing, promote_oversized
 from tests.simulator.mistakes import Mistakes
 from tests.simulator.modelled import Modelled
 from tests.simulator.monitor import Monitor
@@ -123,6 +123,7 @@ class Run:
         self._keep(Staffing(self._prober, cluster).run, self._prober)
         if cluster.is_piloted:
             self._keep(Healing(cluster).run, self._prober)
+            self._keep(partial(promote_oversized, self.around, cluster))
         begin = self._seconds * BEFORE_A_DISASTER if self.plan.disaster else 0.0
         if self.plan.disaster:
             self._recover(begin)
