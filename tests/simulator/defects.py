@@ -803,6 +803,11 @@ OF_FAILOVER = (
 
 OF_PROMOTIONS = (
     _defect(
+        "a healed learner stays one although the cluster is full anyway",
+        ("member/admin/auto_promote.py", "if not (is_packed and alarms.no_space):", "if True:"),
+        schedule="a_full_cluster_gets_its_voter_back",
+    ),
+    _defect(
         "a healed learner is promoted before it has applied its log",
         ("autopilot/replacing.py", "return not why", "return True"),
         schedule="a_healed_learner_applies_its_log_before_it_votes",

@@ -9,8 +9,8 @@ from pyetcd.storage.wal import SEGMENT_BYTES
 from tests.simulator.belonging import has_said
 from tests.simulator.client import CallFailed
 from tests.simulator.machine import Machine
-from tests.simulator.piloting import PILOTED, settled, votes_anew
-from tests.simulator.stage import Schedule, Stage
+from tests.simulator.piloting import PILOTED, is_alarmed, settled, votes_anew
+from tests.simulator.stage import Schedule, Stage, failure_of
 
 DATA_BYTES = 2 << 20
 
@@ -115,7 +115,26 @@ async def a_healed_learner_beyond_its_quota_does_not_vote(stage: Stage) -> None:
     await stage.until(lambda: votes_anew(stage, victim, victim.member_id), "it is not promoted")
 
 
+async def a_full_cluster_gets_its_voter_back(stage: Stage) -> None:
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    await fill(stage, leader)
+    await asyncio.sleep(1.0)
+    stage.cluster.look()
+    for machine in stage.others(leader):
+        machine.kill()
+        machine.own_settings = {"quota_backend_bytes": DATA_BYTES // 2}
+        if machine is victim:
+            machine.empty()
+        stage.start_again(machine)
+    await asyncio.sleep(5.0)
+    await failure_of(stage.put(leader, b"small"))
+    await stage.until(lambda: is_alarmed(stage), "no alarm is raised")
+    await stage.until(lambda: votes_anew(stage, victim, victim.member_id), "it is not healed", 60.0, 0.1)
+
+
 SCHEDULES = (
+    Schedule(a_full_cluster_gets_its_voter_back, settings=PILOTED),
     Schedule(a_healed_learner_defragments_before_it_votes, settings=PILOTED),
     Schedule(a_healed_learner_beyond_its_quota_does_not_vote, settings=PILOTED),
     Schedule(healing_waits_for_disk_space, settings=PILOTED),

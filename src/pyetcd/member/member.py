@@ -683,7 +683,7 @@ class Member:
     async def check_fit_to_vote(self) -> None:
         """Wait until this member has applied its log. Raise EtcdError unless it then fits its quota."""
         await self.read_barrier()
-        await check_fits_quota(self.backend, self.quota.limit_bytes)
+        await check_fits_quota(self.backend, self.quota.limit_bytes, self.alarms)
 
     # Events, and the parts that each one concerns
 

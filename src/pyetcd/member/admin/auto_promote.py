@@ -12,6 +12,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import decimal_size
+from pyetcd.member.admin.auto_disarm import ROOM_SHARE
+from pyetcd.member.applying.alarms import Alarms
 from pyetcd.proto.errors import FAILED_PRECONDITION, STOPPED, EtcdError
 from pyetcd.storage.backend import Backend, BackendFailed
 
@@ -21,14 +23,20 @@ LEADER_FIRST_SECONDS = 5.0
 _log = logs.get("member")
 
 
-async def check_fits_quota(backend: Backend, quota_bytes: int | None) -> None:
-    """Raise EtcdError if all that has been applied makes a file for which a voter would raise NOSPACE."""
+async def check_fits_quota(backend: Backend, quota_bytes: int | None, alarms: Alarms) -> None:
+    """Raise EtcdError if all that has been applied makes a file for which a voter would raise NOSPACE.
+
+    A cluster whose data has raised that alarm already loses nothing by one more full voter, and may need it.
+    """
     try:
         await backend.commit()
     except BackendFailed:
         raise STOPPED() from None
-    if quota_bytes is not None and backend.size_bytes >= quota_bytes:
-        cure = "defragment it" if backend.packed_bytes < quota_bytes else "delete keys"
+    if quota_bytes is None or backend.size_bytes < quota_bytes:
+        return
+    is_packed = backend.packed_bytes > ROOM_SHARE * quota_bytes
+    if not (is_packed and alarms.no_space):
+        cure = "delete keys" if is_packed else "defragment it"
         raise EtcdError(
             FAILED_PRECONDITION,
             f"its database exceeds its quota of {decimal_size(quota_bytes)}; "
