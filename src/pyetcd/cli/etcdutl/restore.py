@@ -15,10 +15,13 @@ from __future__ import annotations
 
 import glob
 import hashlib
+import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import Final
+from pathlib import Path
+from typing import BinaryIO, Final
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
@@ -106,7 +109,8 @@ def restore(call: Invocation) -> None:
             call.text("initial-cluster"),
             call.text("initial-cluster-token"),
         )
-        Restoration(OsFiles(), wanted, new, rebuild).run()
+        with nullcontext() if rebuild else _open_stream(wanted.snapshot) as stream:
+            Restoration(OsFiles(), wanted, new, rebuild, stream).run()
     except (BadStart, CannotRestore, WalError) as error:
         raise Exit(ERROR, str(error)) from None
     except OSError as error:
@@ -114,6 +118,17 @@ def restore(call: Invocation) -> None:
             raise Exit(ERROR, notes[0]) from None
         action = "open" if error.filename else "write"
         raise Exit(ERROR, said(action, error.filename or wanted.data_dir, error)) from None
+
+
+def _open_stream(path: str) -> AbstractContextManager[BinaryIO | None]:
+    """Open standard input or a pipe, which can be read only once. Provide None for any other path."""
+    if path == "-" and os.path.exists(path):  # Go's `etcdctl snapshot save -` creates it
+        _log.warn('restoring the file named "-"; to read standard input, name /dev/stdin')
+    elif path in ("-", "/dev/stdin"):
+        if os.isatty(0):
+            raise Exit(BAD_ARGS, "standard input is a terminal; pipe a snapshot into it, or name a file")
+        return open(0, "rb", closefd=False)
+    return open(path, "rb") if os.path.exists(path) and Path(path).is_fifo() else nullcontext()
 
 
 def _names_archive(call: Invocation) -> bool:
@@ -130,11 +145,18 @@ class Restoration:
     """One restore. `run` it once.
 
     In place of a snapshot's copy, `rebuild` writes the database to a path, and returns its timeline's name.
+    A `stream` is read in place of the snapshot's path.
     """
 
     def __init__(
-        self, files: Files, wanted: Wanted, new: NewMember, rebuild: Callable[[str], str] | None = None
+        self,
+        files: Files,
+        wanted: Wanted,
+        new: NewMember,
+        rebuild: Callable[[str], str] | None = None,
+        stream: BinaryIO | None = None,
     ) -> None:
+        self._stream = stream
         self._rebuild = rebuild
         self._files = files
         self._wanted = wanted
@@ -151,16 +173,20 @@ class Restoration:
         _log.info("restoring snapshot", wanted.fields())
         database, timeline = database_in(wanted.data_dir), ""
         try:
-            if self._rebuild is None:
+            if self._stream is not None:
+                self._receive(self._stream, database)
+            elif self._rebuild is None:
                 self._copy(database)
             else:
                 self._make_directory(wanted.snap_dir)
                 timeline = self._rebuild(database)
             self._change(database)
-        except BaseException as error:
+        except DatabaseError as error:
+            refusal = self._bad_snapshot(reason(error).replace(database, wanted.snapshot))
             self._undo(database)
-            if isinstance(error, DatabaseError):
-                raise self._bad_snapshot(reason(error).replace(database, wanted.snapshot)) from None
+            raise refusal from None
+        except BaseException:
+            self._undo(database)
             raise
         if timeline:
             place = DataDir(wanted.data_dir)
@@ -169,7 +195,8 @@ class Restoration:
         _log.info("restored snapshot", wanted.fields())
 
     def _bad_snapshot(self, message: str) -> CannotRestore:
-        return CannotRestore(with_cause(message, self._files, self._wanted.snapshot))
+        path = self._wanted.snapshot if self._stream is None else database_in(self._wanted.data_dir)
+        return CannotRestore(with_cause(message, self._files, path))
 
     def _is_empty(self, directory: str) -> bool:
         """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
@@ -209,22 +236,48 @@ class Restoration:
         files, wanted = self._files, self._wanted
         source = files.open(wanted.snapshot)
         try:
-            size = files.size(source)
-            stored = self._read(source, HASH_BYTES, max(size - HASH_BYTES, 0))
-            if size < HASH_BYTES:
-                raise CannotRestore(
-                    with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source)
-                )
-            has_hash = size % SECTOR_BYTES == HASH_BYTES
-            if not has_hash and not wanted.skip_hash_check:
-                missing = "snapshot missing hash but --skip-hash-check=false"
-                raise self._bad_snapshot(with_shortfall(missing, files, source))
-            length = size - HASH_BYTES if has_hash else size
+            length, stored = self._length_and_hash(source)
             self._make_directory(wanted.snap_dir)
             found = self._copy_bytes(source, target, length)
         finally:
             files.close(source)
-        if has_hash and not wanted.skip_hash_check and found != stored:
+        self._check_hash(stored, found)
+
+    def _receive(self, stream: BinaryIO, target: str) -> None:
+        """Write a stream to the database's place, verify its trailing hash, and cut that off."""
+        files, digest = self._files, hashlib.sha256()
+        self._make_directory(self._wanted.snap_dir)
+        copy = files.open(target, create=True, truncate=True)
+        try:
+            file, tail = StreamedFile(files, copy), b""
+            while data := stream.read(COPY_BYTES):
+                file.write(data)
+                unhashed = tail + data
+                digest.update(unhashed[:-HASH_BYTES])
+                tail = unhashed[-HASH_BYTES:]
+            length, stored = self._length_and_hash(copy)
+            self._check_hash(stored, digest.digest())
+            files.truncate(copy, length)
+            files.fdatasync(copy)
+        finally:
+            files.close(copy)
+
+    def _length_and_hash(self, source: int) -> tuple[int, bytes | None]:
+        """Return the length of a snapshot's database, and the hash that follows it."""
+        files, wanted = self._files, self._wanted
+        size = files.size(source)
+        stored = self._read(source, HASH_BYTES, max(size - HASH_BYTES, 0))
+        if size < HASH_BYTES:
+            raise CannotRestore(with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source))
+        if size % SECTOR_BYTES == HASH_BYTES:
+            return size - HASH_BYTES, stored
+        if not wanted.skip_hash_check:
+            missing = "snapshot missing hash but --skip-hash-check=false"
+            raise self._bad_snapshot(with_shortfall(missing, files, source))
+        return size, None
+
+    def _check_hash(self, stored: bytes | None, found: bytes) -> None:
+        if stored is not None and not self._wanted.skip_hash_check and found != stored:
             raise self._bad_snapshot(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
 
     def _read(self, source: int, size: int, at: int) -> bytes:
