@@ -132,6 +132,21 @@ def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> N
         assert contents(client) == {b"a/1": b"old", b"b": b"old"}
 
 
+def test_revert_waits_until_the_archive_has_the_time(tmp_path: Path) -> None:
+    with (
+        closing(Etcd(tmp_path, archive=tmp_path / "archive", archive_interval="3s")) as server,
+        connect(server.client_url, timeout=60) as client,
+    ):
+        ctl = Etcdctl(server.client_url, PATIENT)
+        until(lambda: ctl("archive", "status").code == 0, "the archive is healthy", 60)
+        archived(server.client_url, client.put("a", "old").revision)  # so an interval has just begun
+        ran = ctl("revert", "a", "--to-time=0s ago")
+        assert ran.text == "Nothing to revert.\n", ran.err
+        future = ctl("revert", "a", f"--to-time=@{time.time() + 3600}").err
+        assert b"--archive-interval" in future
+        assert b"Waiting" not in future
+
+
 def test_revert_warns_about_a_prefix_that_has_no_keys(client: Client, ctl: Etcdctl) -> None:
     revision = f"--to-revision={client.put('app/a', '1').revision}"
     assert ctl("revert", "app/", revision).err == b""

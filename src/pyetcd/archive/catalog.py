@@ -430,7 +430,12 @@ def _out_of_range_error(
     if before and after:
         nearest = f"{described(max(before, key=distance))} and {described(min(after, key=distance))}"
         return ArchiveError(f"{wanted} lies in a gap of the archive; the nearest moments are {nearest}")
-    return ArchiveError(f"{wanted} is outside the archive's window:{_format_windows(windows)}")
+    advice = (
+        ""
+        if after
+        else "\na running cluster adds its latest changes within --archive-interval; try again then"
+    )
+    return ArchiveError(f"{wanted} is outside the archive's window:{_format_windows(windows)}{advice}")
 
 
 def _format_windows(windows: Sequence[Window]) -> str:

@@ -30,6 +30,8 @@ from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.metrics import Unknown
 
+_WAIT_SECONDS = 30  # three times the default --archive-interval
+
 
 class Source(NamedTuple):
     place: str
@@ -83,11 +85,30 @@ def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int
     If none does, the cluster may have been restored, and mean another state by that number. Raises Exit.
     """
     with reading(call, settings) as source:
-        catalogs = read_catalogs(open_objects(source.place, source.key_file), source.timeline)
-        revision = find(catalogs, unix_ms=unix_ms).revision
+        revision = find(_catalogs_reaching(unix_ms, source, settings), unix_ms=unix_ms).revision
     print(f"That is revision {revision} in timeline {source.timeline}.", file=sys.stderr)
     report, _ = _archiving_member(settings)
     return revision, report.get("timeline") == source.timeline
+
+
+def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list[Catalog]:
+    """Read the catalogs. Wait a while for a past time that a healthy member has yet to archive."""
+    objects = open_objects(source.place, source.key_file)
+    catalogs = read_catalogs(objects, source.timeline)
+    for waited in range(_WAIT_SECONDS):
+        ends = (window.end.unix_ms for catalog in catalogs for window in catalog.windows())
+        if not max(ends, default=unix_ms) < unix_ms <= time.time() * 1000:
+            break
+        report, _ = _archiving_member(settings)
+        if not report.get("healthy") or report.get("timeline") != source.timeline:
+            break
+        if not waited:
+            print(
+                f"Waiting up to {_WAIT_SECONDS} seconds for the archive to reach that time.", file=sys.stderr
+            )
+        time.sleep(1)
+        catalogs = read_catalogs(objects, source.timeline)
+    return catalogs
 
 
 def _archiving_member(settings: Settings) -> tuple[dict[str, object], str]:
