@@ -94,3 +94,18 @@ def test_an_export_has_one_revision_and_is_read_back_unchanged(client: Client, f
     else:
         with pytest.raises(Refused, match="not text"):
             list(binary)
+
+
+@pytest.mark.parametrize("format", ["etcd", "json", "yaml"])
+@pytest.mark.parametrize("key", [b"/a/", b"/a/b=c", b"/a//*"])
+def test_any_first_name_is_read_back_after_stripping(client: Client, format: str, key: bytes) -> None:
+    client.put(key, "v")
+    data = b"".join(step.result for step in explore.export(client, b"/a/", format, strip_prefix=True))
+    assert explore.parse_import(data, prefix=b"/a/").items == {key: b"v"}
+
+
+def test_an_export_warns_of_what_an_import_will_refuse(client: Client) -> None:
+    fill(client, {b"/registry/x": CONFIG_MAP, b"/registry/y": CONFIG_MAP})
+    report = explore.ExportReport()
+    finish(explore.export(client, report=report))
+    assert "Kubernetes objects, such as /registry/x and 1 more" in report.warnings[0]

@@ -413,6 +413,39 @@ def test_access_changes_users_roles_and_permissions(tab: Tab, root: Client, opti
     assert (root.auth.users(), root.auth.roles()) == (["ann", "root"], ["root", "team"])
 
 
+def test_a_prefix_is_copied_without_its_locks_and_leased_keys(tab: Tab, root: Client) -> None:
+    root.put("/a/color", "blue")
+    root.put("/a/session", "", ttl=600)
+    with root.lock("/a/lock", ttl=600):
+        tab.visit("keys", prefix="/a/")
+        tab.press("Export")
+        exported = tab.download().read_bytes()
+    tab.follow("Import")
+    tab.field("Prefix to strip").fill("/a/")
+    tab.field("Prefix to add").fill("/b/")
+    tab.compare("keys.json", exported)
+    tab.sees("would never be released")
+    tab.sees("/a/session had a lease")
+    tab.field("Skip leased keys").check()
+    tab.press("Compare")
+    tab.press("Write 1 key")
+    tab.confirm("Write")
+    assert [kv.key for kv in root.list("/b/")] == [b"/b/color"]
+
+
+def test_an_export_warns_if_the_page_cannot_import_it(tab: Tab, root: Client) -> None:
+    for number in range(13):
+        root.put(f"/a/{number}", bytes(1_000_000))
+    tab.visit("keys", prefix="/a/")
+    tab.press("Export")
+    tab.field("Strip the prefix").check()
+    with tab.page.expect_download() as download:
+        tab.press("Download", tab.dialog)
+    tab.sees("too large to import on this page")
+    assert b'{"key":"MA=="' in download.value.path().read_bytes()[:100]
+    tab.confirm("Close")
+
+
 def test_import_writes_the_chosen_keys_unless_they_changed(tab: Tab, root: Client) -> None:
     for key in "ABC":
         root.put(f"/env/{key}", "old")

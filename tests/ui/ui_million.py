@@ -78,6 +78,7 @@ def read_everything(tab: Tab) -> None:
     with timed("exporting all keys", []), tab.page.expect_download() as download:
         tab.press("Download", tab.dialog)
     assert download.value.path().read_bytes().count(b'"key"') == FOLDERS * KEYS_PER_FOLDER
+    tab.confirm("Close")  # the warning about the file's size
 
 
 def main() -> int:

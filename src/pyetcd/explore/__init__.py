@@ -9,7 +9,7 @@ Start at `cursor`, which reads keys page by page.
 from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, readable, rights
 from pyetcd.explore.changes import Change, RevertPlan, Written, compare, plan_revert, write
 from pyetcd.explore.editing import Conflict, delete, delete_prefix, save
-from pyetcd.explore.exporting import export
+from pyetcd.explore.exporting import ExportReport, export
 from pyetcd.explore.fields import FieldChange, changed_fields
 from pyetcd.explore.holders import LeaseInfo, LeasePage, Queue, leases, locks
 from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_import
@@ -37,6 +37,7 @@ __all__ = [
     "Deleted",
     "Deletion",
     "Entry",
+    "ExportReport",
     "FieldChange",
     "Grant",
     "Imported",

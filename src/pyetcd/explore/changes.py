@@ -115,18 +115,24 @@ def write(client: Client, changes: Sequence[Change], *, allow_kubernetes: bool =
     if not allow_kubernetes:
         for change in changes:
             refuse_kubernetes(change.key, change.old, change.new)
+    yield from write_checked(client, changes, len(changes))
+
+
+def write_checked(client: Client, changes: Iterable[Change], total: int) -> Work[Written]:
+    """Write `total` changes that the caller has checked. Only those of one transaction are held in memory."""
     written = Written(0, [], 0)
-    yield Progress(0, len(changes), written)
-    batches = list(_batches(changes))[::-1]
-    while batches:
-        batch = batches.pop()
-        if revision := _commit(client, batch):
-            written = Written(written.count + len(batch), written.conflicts, revision)
-        elif len(batch) == 1:
-            written.conflicts.append(batch[0].key)
-        else:
-            batches += batch[len(batch) // 2 :], batch[: len(batch) // 2]
-        yield Progress(written.count + len(written.conflicts), len(changes), written)
+    yield Progress(0, total, written)
+    for whole in _batches(changes):
+        batches = [whole]
+        while batches:
+            batch = batches.pop()
+            if revision := _commit(client, batch):
+                written = Written(written.count + len(batch), written.conflicts, revision)
+            elif len(batch) == 1:
+                written.conflicts.append(batch[0].key)
+            else:
+                batches += batch[len(batch) // 2 :], batch[: len(batch) // 2]
+            yield Progress(written.count + len(written.conflicts), total, written)
 
 
 def _change(key: bytes, now: KeyValue | None, new: bytes | None, lease: int | None = None) -> Change:

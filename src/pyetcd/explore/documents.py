@@ -60,7 +60,7 @@ def parse_json(text: str, *, with_lines: bool = False) -> Tree:
 
     def located(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
         numbered = zip(next(lines), pairs, strict=True)
-        return _mapping([(Name.at(line, name), value) for line, (name, value) in numbered])
+        return unique_mapping([(Name.at(line, name), value) for line, (name, value) in numbered])
 
     try:
         tree: Tree = json.loads(
@@ -68,16 +68,22 @@ def parse_json(text: str, *, with_lines: bool = False) -> Tree:
             parse_int=bare,
             parse_float=bare,
             parse_constant=partial(_no_constant, text),
-            object_pairs_hook=located if with_lines else _mapping,
+            object_pairs_hook=located if with_lines else unique_mapping,
         )
     except json.JSONDecodeError as error:
-        problem = error.msg + _excerpt(text, error.pos)
-        if text[: error.pos].rstrip().endswith(",") and text.startswith(("}", "]"), error.pos):
-            problem = "remove the comma before this bracket"
+        problem = json_problem(error)
         raise Refused(f"invalid JSON in line {error.lineno}, column {error.colno}: {problem}") from None
     except RecursionError:
         raise Refused(TOO_DEEP) from None
     return tree
+
+
+def json_problem(error: json.JSONDecodeError) -> str:
+    """Describe a syntax error, without its position."""
+    text, at = error.doc, error.pos
+    if text[:at].rstrip().endswith(",") and text.startswith(("}", "]"), at):
+        return "remove the comma before this bracket"
+    return error.msg + _excerpt(text, at)
 
 
 def to_json(tree: Tree, indent: str = "", depth: int = 0) -> str:
@@ -135,7 +141,8 @@ def _no_constant(text: str, name: str) -> None:
     raise json.JSONDecodeError(f"{name} is not a number", text, at)
 
 
-def _mapping(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
+def unique_mapping(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
+    """Build a mapping. Raise Refused if a name has two different values."""
     mapping: dict[str, Tree] = {}
     for name, value in pairs:
         if name in mapping and mapping[name] != value:
@@ -199,7 +206,7 @@ class _Builder:
                 if not isinstance(base, dict):
                     raise _invalid(name, "<< can merge only mappings")
                 inherited |= base
-        return inherited | _mapping(pairs)
+        return inherited | unique_mapping(pairs)
 
     def _alias(self, event: yaml.AliasEvent) -> Tree:
         if event.anchor not in self._anchors:

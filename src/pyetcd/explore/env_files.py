@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pyetcd.explore.documents import Name
+from pyetcd.explore.documents import Name, refusal
 from pyetcd.explore.work import Refused
 
 _BLANKS = re.compile(r"(?:[\s\ufeff]+|#.*)*+")
@@ -19,7 +19,13 @@ _VALUE = re.compile(
 )
 _SAFE = re.compile(r"[\w./:@+,%-]+")  # means nothing to a shell
 _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$", "`": "`"}
-_ESCAPES = str.maketrans({rune: "\\" + letter for letter, rune in _ESCAPED.items()})
+# A shell knows no \n and \t, so these are written as they are. A bare CR would be read back as a line end.
+_ESCAPES = str.maketrans({rune: "\\" + letter for letter, rune in _ESCAPED.items() if letter not in "nt"})
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_CONTROLS = {"n": "a newline", "r": "a carriage return", "t": "a tab"}
+_JAVA_ESCAPE = re.compile(r"\\(?:[:=#!]|u[0-9a-fA-F]{4})")
+_UNLIKE_JAVA = re.compile(r"""\\|^!|(?<=\s)#|(?<=[=:])\s*["']""")
+_USE_SINGLE_QUOTES = "to keep backslashes, put the value in single quotes"
 
 
 def skip_comments(text: str, at: int = 0) -> int:
@@ -28,8 +34,9 @@ def skip_comments(text: str, at: int = 0) -> int:
     return blanks.end() if blanks else at
 
 
-def parse(text: str) -> Iterator[tuple[str, str]]:
-    """Yield names and values. Lines must end with LF. Raises Refused."""
+def parse(text: str, warnings: list[str] | None = None) -> Iterator[tuple[str, str]]:
+    """Yield names and values, and add to `warnings`. Lines must end with LF. Raises Refused."""
+    doubts: dict[str, int] = {}  # each with its first line
     at = counted_to = 0
     number = 1
     while (at := skip_comments(text, at)) < len(text):
@@ -42,12 +49,51 @@ def parse(text: str) -> Iterator[tuple[str, str]]:
             raise Refused(f"line {number} {problem}")
         key = Name.at(number, name[1])
         if value["double"] is not None:
-            yield key, re.sub(r"\\(.)", lambda match: _ESCAPED.get(match[1], match[0]), value["double"])
+            yield key, _unescaped(key, value["double"], doubts)
         elif value["single"] is not None:
             yield key, value["single"]
         else:
-            yield key, re.split(r"[ \t]#", value["bare"])[0].strip()
+            yield key, _bare(key, value["bare"], doubts)
         at = value.end()
+    if warnings is not None:
+        warnings += (f"line {first}: {doubt}" for doubt, first in doubts.items())
+
+
+def _unescaped(name: Name, text: str, doubts: dict[str, int]) -> str:
+    """Read a value in double quotes. Refuse one in which only some backslashes escape, as a Windows path."""
+    letters = dict.fromkeys(_ESCAPE.findall(text))
+    if "\n" in letters:
+        raise refusal(
+            name, f"a backslash at the end of a line may or may not join lines; {_USE_SINGLE_QUOTES}"
+        )
+    unknown = [letter for letter in letters if letter not in _ESCAPED]
+    for letter in letters:
+        if unknown and letter in "nrt\\":
+            raise refusal(name, f"\\{letter} is an escape, but \\{unknown[0]} is none; {_USE_SINGLE_QUOTES}")
+        if letter in _CONTROLS:
+            doubts.setdefault(f"\\{letter} is read as {_CONTROLS[letter]}; {_USE_SINGLE_QUOTES}", name.line)
+    return _ESCAPE.sub(lambda match: _ESCAPED.get(match[1], match[0]), text)
+
+
+def _bare(name: Name, text: str, doubts: dict[str, int]) -> str:
+    value = re.split(r"[ \t]#", text)[0].strip()
+    if escape := _JAVA_ESCAPE.search(value):
+        raise refusal(name, f"{escape[0]} may be an escape of Java's properties; {_USE_SINGLE_QUOTES}")
+    if "\\" in name + value:
+        doubts.setdefault(
+            "a backslash outside quotes is kept; it escapes nothing and joins no lines", name.line
+        )
+    return value
+
+
+def check_properties(text: str) -> None:
+    """Raise Refused if a `.properties` file has escapes, quotes or comments that Java reads differently."""
+    for number, content in enumerate(map(str.strip, text.split("\n")), 1):
+        if not content.startswith("#") and (found := _UNLIKE_JAVA.search(content)):
+            raise Refused(
+                f"line {number}: {found[0].strip()} has another meaning in Java's properties than here; "
+                "convert the file, or choose the format env"
+            )
 
 
 def line(name: str, value: str) -> str:

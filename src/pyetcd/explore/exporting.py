@@ -1,42 +1,136 @@
-"""Writes the keys under a prefix to a file that `parse_import` reads back unchanged."""
+"""Writes the keys under a prefix to a file that an import reads back unchanged."""
 
 from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import KeyValue
 from pyetcd.decoding import json_text, yaml_text
 from pyetcd.explore import env_files
+from pyetcd.explore._remarks import SKIP_ADVICE, STRIP_ADVICE, Remarks
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.documents import to_json
-from pyetcd.explore.importing import check_format
-from pyetcd.explore.values import key_text
+from pyetcd.explore.holders import is_contender
+from pyetcd.explore.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, guess_format
+from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Refused, Work
 
+_SHELL_NAME = re.compile(rb"[A-Za-z_]\w*")
 
-def export(client: Client, prefix: bytes = b"", format: str = "etcd") -> Work[bytes]:
+
+@dataclass(slots=True)
+class ExportReport:
+    """How many keys and bytes an export has, and its warnings. `export` fills it in for its last step."""
+
+    count: int = 0
+    size: int = 0
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the file exceeds the limits of `parse_import`."""
+        return self.count > IMPORT_KEYS_MAX or self.size > IMPORT_BYTES_MAX
+
+
+def export(
+    client: Client,
+    prefix: bytes = b"",
+    format: str = "etcd",
+    *,
+    strip_prefix: bool = False,
+    skip_leased: bool = False,
+    report: ExportReport | None = None,
+) -> Work[bytes]:
     """Read the keys at one revision. Each step has the next piece of the file.
 
     `etcd` is the format of `etcdctl get -w json`, and holds any bytes. `json`, `yaml` and `env` raise Refused
-    when they reach a key or value that is not text.
+    when they reach a key or value that is not text. The keys of locks and elections are left out unless the
+    file has their whole names and their leases, by which an import recognises them.
     """
     check_format(format)
     cursor = Cursor(client, prefix, revision=0)
-    header = f'"header":{{"revision":{cursor.revision}}}'
-    opening, comma, closing = {
-        "etcd": (f'{{{header},"kvs":[', ",", f'\n],"count":{cursor.total}}}\n'),
-        "json": ("{", ",", "\n}\n"),
-    }.get(format, ("", "", ""))
+    writer = _Writer(
+        format, cursor.revision, prefix if strip_prefix else b"", skip_leased, report or ExportReport()
+    )
     for page in cursor.pages():
         if page:
-            yield cursor.progress((opening + comma.join(_record(kv, format) for kv in page)).encode())
-            opening = comma
-    yield cursor.progress((closing if cursor.done else opening + closing).encode())
+            yield cursor.progress(b"".join(map(writer.add, page)))
+    yield cursor.progress(writer.finish())
 
 
-def _record(kv: KeyValue, format: str) -> str:
+class _Writer:
+    """Turns keys into the pieces of one file, and fills in its report."""
+
+    def __init__(
+        self, format: str, revision: int, stripped: bytes, skip_leased: bool, report: ExportReport
+    ) -> None:
+        self._format = format
+        self._stripped = stripped
+        self._skip_leased = skip_leased
+        self._report = report
+        self._remarks = Remarks()
+        self._count = self._size = 0
+        self._opening, self._comma = {
+            "etcd": (f'{{"header":{{"revision":{revision}}},"kvs":[', ","),
+            "json": ("{", ","),
+        }.get(format, ("", ""))
+
+    def add(self, kv: KeyValue) -> bytes:
+        if is_contender(kv) and (self._format != "etcd" or self._stripped):
+            self._remarks.add("left out {}: an imported lock or election would never be released", kv.key)
+            return b""
+        if kv.lease and self._skip_leased:
+            self._remarks.add("left out {}, which had a lease", kv.key)
+            return b""
+        name = kv.key.removeprefix(self._stripped)
+        self._remark_on(name, kv)
+        text = (self._comma if self._count else self._opening) + _record(name, kv, self._format)
+        if not self._count and self._format == "yaml" and guess_format(text) != "yaml":
+            text = "---\n" + text  # as for the key a=b
+        piece = text.encode()
+        self._count += 1
+        self._size += len(piece)
+        return piece
+
+    def finish(self) -> bytes:
+        """Return the last piece. Raise Refused if all keys were left out."""
+        closing = {"etcd": f'\n],"count":{self._count}}}\n', "json": "\n}\n"}.get(self._format, "")
+        piece = (closing if self._count else self._opening + closing).encode()
+        report = self._report
+        report.count, report.size, report.warnings = (
+            self._count,
+            self._size + len(piece),
+            self._remarks.warnings(),
+        )
+        if report.warnings and not report.count:
+            raise Refused("; ".join(["no key remains to export", *report.warnings]))
+        if report.is_large and self._format != "etcd":
+            limits = f"{IMPORT_KEYS_MAX} keys and {IMPORT_BYTES_MAX >> 20} MiB"
+            report.warnings.append(f"import reads at most {limits} in this format; choose the format etcd")
+        return piece
+
+    def _remark_on(self, name: bytes, kv: KeyValue) -> None:
+        add = self._remarks.add
+        if not name:
+            add("{} has an empty name in the file, so an import must add a prefix", kv.key)
+        if is_kubernetes(name, kv.value):
+            add("import writes no Kubernetes objects, such as {}; for a backup, save a snapshot", kv.key)
+        if kv.lease and self._format != "etcd":
+            add("{} had a lease, which this format does not record; " + SKIP_ADVICE, kv.key)
+        if self._format == "env" and not _SHELL_NAME.fullmatch(name):
+            advice = "" if self._stripped else "; " + STRIP_ADVICE
+            add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
+        if self._format == "env" and b"\r" in kv.value:
+            add("a shell gets \\r in place of the carriage returns in {}", name)
+
+
+def _record(name: bytes, kv: KeyValue, format: str) -> str:
     if format == "etcd":
-        return "\n" + json_text.dumps({name: field for name, field in kv._asdict().items() if field})
-    key, value = _text(kv.key), _text(kv.value)
+        fields = {label: content for label, content in kv._asdict().items() if content}
+        return "\n" + json_text.dumps(fields | {"key": name})
+    key, value = _text(name), _text(kv.value)
     if key is None or value is None:
         raise Refused(f"{key_text(kv.key)} holds bytes that are not text; choose the format etcd")
     if format == "json":

@@ -74,11 +74,16 @@ def locks(client: Client, prefix: bytes = b"") -> Work[list[Queue]]:
     queues: dict[bytes, Queue] = {}
     cursor = Cursor(client, prefix)
     for page in cursor.pages():
-        contenders = (kv for kv in page if kv.lease and kv.key.endswith(b"/%x" % kv.lease))
+        contenders = (kv for kv in page if is_contender(kv))
         for name, kvs in groupby(contenders, lambda kv: kv.key.rpartition(b"/")[0]):
             if name in queues or len(queues) < QUEUES_MAX:
                 queues[name] = _joined(name, queues.get(name), list(kvs))
         yield cursor.progress(list(queues.values()))
+
+
+def is_contender(kv: KeyValue) -> bool:
+    """Return whether a key holds or waits for a lock or an election."""
+    return kv.lease != 0 and kv.key.endswith(b"/%x" % kv.lease)
 
 
 def _joined(name: bytes, queue: Queue | None, kvs: list[KeyValue]) -> Queue:

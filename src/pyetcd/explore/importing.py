@@ -6,13 +6,14 @@ Nested mappings become paths. A list becomes one value in JSON, and null becomes
 from __future__ import annotations
 
 import re
-from base64 import b64decode
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pyetcd.decoding.charsets import encoding_of
-from pyetcd.explore import env_files
+from pyetcd.explore import _etcd_files, env_files
+from pyetcd.explore._etcd_files import Entry
+from pyetcd.explore._remarks import SKIP_ADVICE, Remarks
+from pyetcd.explore._spool import Spool
 from pyetcd.explore.documents import (
     DEPTH_MAX,
     TOO_DEEP,
@@ -30,15 +31,32 @@ FORMATS = ("etcd", "json", "yaml", "env")
 IMPORT_BYTES_MAX = 16 << 20
 IMPORT_KEYS_MAX = 100_000
 _SUFFIXES = {"json": "json", "yaml": "yaml", "yml": "yaml", "env": "env"}
+_LAST_PART_IN_HEX = re.compile(rb"/(-?[0-9a-f]{1,16})\Z")
+_LEASE_DIGITS_MIN = 14  # of nearly every ID that a member chooses
+_TOO_LARGE = "split it, or give `etcdctl import` an export in the format etcd, which may have any size"
+
+_LOCK = "skipped {}: without its lease, a lock or an election would never be released"
+_LIKE_LOCK = "check {}: if such a key belongs to a lock, delete it, or the lock is never released"
+_LEASE_SKIPPED = "skipped {}, which had a lease"
+_LEASE_LOST = "{} had a lease, but a key that an import creates never expires; " + SKIP_ADVICE
 
 Pair = tuple[bytes, bytes]
-_Entry = tuple[str, Pair]  # with its name in the file, which may know its line
 
 
 @dataclass(frozen=True, slots=True)
 class Imported:
+    """`warnings` name keys that were skipped or lose their lease, and text that may be meant otherwise."""
+
     format: str
     items: dict[bytes, bytes]
+    warnings: list[str] = field(default_factory=list, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class _Choices:
+    prefix: bytes
+    strip_prefix: bytes
+    skip_leased: bool
 
 
 def check_format(format: str) -> None:
@@ -52,28 +70,72 @@ def format_of_name(name: str) -> str | None:
 
 
 def parse_import(
-    data: bytes, *, name: str = "", format: str | None = None, prefix: bytes = b"", separator: bytes = b"/"
+    data: bytes,
+    *,
+    name: str = "",
+    format: str | None = None,
+    prefix: bytes = b"",
+    separator: bytes = b"/",
+    strip_prefix: bytes = b"",
+    skip_leased: bool = False,
 ) -> Imported:
-    """Parse a file, and put `prefix` before each key. Raises Refused.
+    """Parse a file. Remove `strip_prefix` from each key, and put `prefix` before it. Raises Refused.
 
-    Without a `format`, the file's `name` or else its content decides.
+    Without a `format`, the file's `name` or else its content decides. The keys of locks and elections are
+    skipped, and with `skip_leased` all that had a lease.
     """
     if len(data) > IMPORT_BYTES_MAX:
-        raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; split it")
+        raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; {_TOO_LARGE}")
     text = _text(data)
-    chosen = format or format_of_name(name) or _guess(text)
+    if not format and name.lower().endswith(".properties"):
+        env_files.check_properties(text)
+    chosen = format or format_of_name(name) or guess_format(text)
     check_format(chosen)
-    if chosen == "env":
-        pairs = ((key, (utf8(key), utf8(value))) for key, value in env_files.parse(text))
-        return Imported(chosen, _collected(pairs, prefix))
+    choices = _Choices(prefix, strip_prefix, skip_leased)
     try:
-        return _parse_mappings(text, chosen, prefix, separator, with_lines=False)
+        return _parse(text, chosen, separator, choices, with_lines=False)
     except LineUnknown:
-        return _parse_mappings(text, chosen, prefix, separator, with_lines=True)
+        return _parse(text, chosen, separator, choices, with_lines=True)
 
 
-def _parse_mappings(text: str, chosen: str, prefix: bytes, separator: bytes, *, with_lines: bool) -> Imported:
-    syntax = _guess(text) if chosen == "etcd" else chosen
+def stream_import(
+    start: bytes,
+    rest: Iterable[bytes],
+    items: Spool,
+    *,
+    prefix: bytes,
+    strip_prefix: bytes,
+    skip_leased: bool,
+) -> list[str]:
+    """Read a file of any size into `items`, as `parse_import` would, and return the warnings.
+
+    `can_stream` must have accepted its `start`. Raises Refused.
+    """
+    warnings: list[str] = []
+    entries = _etcd_files.streamed_entries(start, rest, warnings)
+    _collect(_selected(entries, _Choices(prefix, strip_prefix, skip_leased), warnings), items)
+    return warnings
+
+
+def _parse(text: str, format: str, separator: bytes, choices: _Choices, *, with_lines: bool) -> Imported:
+    warnings: list[str] = []
+    if format == "env":
+        entries = (Entry(key, utf8(key), utf8(value)) for key, value in env_files.parse(text, warnings))
+    else:
+        mappings = _mappings(text, guess_format(text) if format == "etcd" else format, with_lines)
+        if format == "etcd" or all(map(_etcd_files.is_export, mappings)):
+            format = "etcd"
+            entries = (entry for tree in mappings for entry in _etcd_files.parsed_entries(tree, warnings))
+        else:
+            entries = (entry for tree in mappings for entry in _flattened(tree, b"", separator, 0))
+    if choices.skip_leased and format != "etcd":
+        warnings.append(f"the format {format} does not tell which keys had a lease, so none is skipped")
+    items: dict[bytes, bytes] = {}
+    _collect(_limited(_selected(entries, choices, warnings)), items)
+    return Imported(format, items, warnings)
+
+
+def _mappings(text: str, syntax: str, with_lines: bool) -> list[dict[str, Tree]]:
     if syntax == "json":
         trees = [parse_json(text, with_lines=with_lines)]
     else:
@@ -81,10 +143,7 @@ def _parse_mappings(text: str, chosen: str, prefix: bytes, separator: bytes, *, 
     mappings = [tree for tree in trees if isinstance(tree, dict)]
     if len(mappings) + trees.count(None) < len(trees):
         raise Refused("the file must map keys to values, but it holds a list or plain text")
-    if chosen == "etcd" or all(map(_is_export, mappings)):
-        return Imported("etcd", _collected((pair for tree in mappings for pair in _records(tree)), prefix))
-    pairs = (pair for tree in mappings for pair in _flattened(tree, b"", separator, 0))
-    return Imported(chosen, _collected(pairs, prefix))
+    return mappings
 
 
 def _text(data: bytes) -> str:
@@ -102,42 +161,15 @@ def _text(data: bytes) -> str:
     return text
 
 
-def _guess(text: str) -> str:
+def guess_format(text: str) -> str:
+    """Return the format that a text's beginning suggests. An export in the format etcd counts as JSON."""
     if text.lstrip().startswith(("{", "[", "// ", "/*")):
         return "json"
     name = env_files.NAME.match(text, env_files.skip_comments(text))
     return "env" if name and not name[1].endswith(":") else "yaml"
 
 
-def _is_export(tree: dict[str, Tree]) -> bool:
-    header = tree.get("header")
-    has_header = isinstance(header, dict) and "revision" in header
-    only_its_fields = tree.keys() <= {"header", "kvs", "more", "count"}
-    return only_its_fields and (has_header or isinstance(tree.get("kvs"), list))
-
-
-def _records(export: dict[str, Tree]) -> Iterator[_Entry]:
-    records = export.get("kvs", [])
-    if not _is_export(export) or not isinstance(records, list):
-        raise Refused("the file is not the output of `etcdctl get -w json`")
-    for number, record in enumerate(records, 1):
-        fields = record if isinstance(record, dict) else {}
-        key, value = _base64(fields.get("key")), _base64(fields.get("value", ""))
-        name = next(iter(fields), "")  # where the record begins
-        if key is None or value is None:
-            field = "key" if key is None else "value"
-            raise refusal(name, f"the {field} in record {number} of kvs is not base64")
-        yield name, (key, value)
-
-
-def _base64(field: Tree) -> bytes | None:
-    with suppress(ValueError):
-        if isinstance(field, str):
-            return b64decode(field, validate=True)
-    return None
-
-
-def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: int) -> Iterator[_Entry]:
+def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: int) -> Iterator[Entry]:
     if depth > DEPTH_MAX:
         raise Refused(TOO_DEEP)
     for name, tree in mapping.items():
@@ -145,9 +177,9 @@ def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: i
         if isinstance(tree, dict) and tree:
             yield from _flattened(tree, key.removesuffix(separator) + separator, separator, depth + 1)
         elif tree is None:
-            yield name, (key, b"")
+            yield Entry(name, key, b"")
         else:
-            yield name, (key, _encoded(name, tree))
+            yield Entry(name, key, _encoded(name, tree))
 
 
 def _encoded(name: str, tree: Tree) -> bytes:
@@ -158,19 +190,56 @@ def _encoded(name: str, tree: Tree) -> bytes:
         raise refusal(name, str(error)) from None
 
 
-def _collected(entries: Iterable[_Entry], prefix: bytes) -> dict[bytes, bytes]:
-    items: dict[bytes, bytes] = {}
+def _selected(entries: Iterable[Entry], choices: _Choices, warnings: list[str]) -> Iterator[Entry]:
+    """Yield the entries to import, with their new keys."""
+    remarks = Remarks()
+    is_empty = True
+    for entry in entries:
+        is_empty = False
+        if remark := _lease_remark(entry, choices.skip_leased):
+            remarks.add(remark, entry.key)
+        if remark not in (_LOCK, _LEASE_SKIPPED):
+            yield entry._replace(key=_new_key(entry, choices))
+    if is_empty:
+        raise Refused("the file has no keys")
+    warnings += remarks.warnings()
+
+
+def _lease_remark(entry: Entry, skip_leased: bool) -> str | None:
+    """Judge by the lease. Locks and elections name their keys after it."""
+    if entry.lease == 0:
+        return None
+    named = _LAST_PART_IN_HEX.search(entry.key)
+    if entry.lease is None:
+        return _LIKE_LOCK if named and len(named[1]) >= _LEASE_DIGITS_MIN and not entry.value else None
+    if named and float(int(named[1], 16)) == entry.lease:
+        return _LOCK
+    return _LEASE_SKIPPED if skip_leased else _LEASE_LOST
+
+
+def _new_key(entry: Entry, choices: _Choices) -> bytes:
+    if not entry.key.startswith(choices.strip_prefix):
+        problem = f"the key {key_text(entry.key)} does not start with {key_text(choices.strip_prefix)}"
+        raise refusal(entry.name, problem)
+    key = choices.prefix + entry.key.removeprefix(choices.strip_prefix)
+    if not key:
+        raise refusal(entry.name, "this would be an empty key; add a prefix")
+    return key
+
+
+def _limited(entries: Iterable[Entry]) -> Iterator[Entry]:
+    keys: set[bytes] = set()
     size = 0
-    for name, (path, value) in entries:
-        key = prefix + path
-        size += len(key) + len(value)
-        if not key:
-            raise refusal(name, "the file has an empty key")
+    for entry in entries:
+        keys.add(entry.key)
+        size += len(entry.key) + len(entry.value)
+        if len(keys) > IMPORT_KEYS_MAX or size > IMPORT_BYTES_MAX:
+            limits = f"{IMPORT_KEYS_MAX} keys or {IMPORT_BYTES_MAX >> 20} MiB"
+            raise Refused(f"the file holds more than {limits}; {_TOO_LARGE}")
+        yield entry
+
+
+def _collect(entries: Iterable[Entry], items: dict[bytes, bytes] | Spool) -> None:
+    for name, key, value, _ in entries:
         if items.setdefault(key, value) != value:
             raise refusal(name, f"the key {key_text(key)} appears twice, with different values")
-        if len(items) > IMPORT_KEYS_MAX or size > IMPORT_BYTES_MAX:
-            limits = f"{IMPORT_KEYS_MAX} keys or {IMPORT_BYTES_MAX >> 20} MiB"
-            raise Refused(f"the file holds more than {limits}; split it")
-    if not items:
-        raise Refused("the file has no keys")
-    return items

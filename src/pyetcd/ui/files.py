@@ -22,17 +22,42 @@ def snapshot(context: Context, *, member: Id) -> Steps:
         yield file_part(done, max(done, total), part)
 
 
-def export(context: Context, *, prefix: bytes, format: str) -> Steps:
-    for step in explore.export(context.client, prefix, format):
+def export(
+    context: Context, *, prefix: bytes, format: str, strip_prefix: bool = False, skip_leased: bool = False
+) -> Steps:
+    """Yield the parts of the file. The last one is empty, and has the warnings."""
+    report = explore.ExportReport()
+    for step in explore.export(
+        context.client, prefix, format, strip_prefix=strip_prefix, skip_leased=skip_leased, report=report
+    ):
         yield file_part(step.done, step.total, step.result)
+    if report.is_large and format == "etcd":
+        report.warnings.append("the file is too large to import on this page; use `etcdctl import`")
+    yield fields(file_part(step.done, step.total, b"")) | {"warnings": report.warnings}
 
 
 def compare(
-    context: Context, *, name: str, data: str, format: str | None, prefix: bytes, separator: bytes
+    context: Context,
+    *,
+    name: str,
+    data: str,
+    format: str | None,
+    prefix: bytes,
+    separator: bytes,
+    strip_prefix: bytes = b"",
+    skip_leased: bool = False,
 ) -> Steps:
     """Compare a file with the cluster. Later actions refer to the result by its plan ID and row numbers."""
     content = base64.b64decode(data, validate=True)
-    imported = explore.parse_import(content, name=name, format=format, prefix=prefix, separator=separator)
+    imported = explore.parse_import(
+        content,
+        name=name,
+        format=format,
+        prefix=prefix,
+        separator=separator,
+        strip_prefix=strip_prefix,
+        skip_leased=skip_leased,
+    )
     plan = secrets.token_hex(8)
     changes: list[explore.Change] = []
     for step in explore.compare(context.client, imported.items):
@@ -41,7 +66,9 @@ def compare(
             fields(change, "action", "read_only") | {"old": preview(change.old), "new": preview(change.new)}
             for change in step.result
         ]
-        yield explore.Progress(step.done, step.total, {"plan": plan, "rows": rows})
+        yield explore.Progress(
+            step.done, step.total, {"plan": plan, "rows": rows, "warnings": imported.warnings}
+        )
     context.compared = {plan: changes}
 
 

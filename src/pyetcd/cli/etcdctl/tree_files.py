@@ -14,12 +14,17 @@ def export_command() -> Command:
         later("extensions.key_files", "export_keys"),
         long="""Write the keys under a prefix, as of one revision, to a file that import reads.
 
-Without a file, or with -, they go to standard output. Only the format etcd holds bytes that are not text.
+Without a file, or with -, they go to standard output. Only the format etcd holds bytes that are not text,
+and can be imported at any size. To copy a prefix:
+
+$ export /app/ --strip-prefix | etcdctl import --prefix /staging/
 """,
         group="kv",
         whole_name=True,
         flags=[
             text("format", "", "etcd, json, yaml or env (default: by the file's name, or etcd)"),
+            switch("strip-prefix", "remove the prefix from each key"),
+            switch("skip-leased", "leave out the keys that have a lease"),
             switch("dry-run", "only count the keys, and check that the format holds them"),
         ],
     )
@@ -33,7 +38,7 @@ def import_command() -> Command:
         long="""Create and update keys from JSON, YAML, KEY=value lines, or the output of get -w json.
 
 Without a file, or with -, it reads standard input. No key is deleted. A key that someone writes meanwhile is
-skipped and reported. Look first:
+skipped and reported, and so are the keys of locks and elections. Look first:
 
 $ import settings.yaml --prefix /app/ --dry-run --diff
 """,
@@ -41,8 +46,10 @@ $ import settings.yaml --prefix /app/ --dry-run --diff
         whole_name=True,
         flags=[
             text("format", "", "etcd, json, yaml or env (default: by the file's name or content)"),
+            text("strip-prefix", "", "remove this from the start of each key"),
             text("prefix", "", "put this before each key"),
             text("separator", "/", "what joins the names of nested mappings"),
+            switch("skip-leased", "skip the keys that had a lease"),
             switch("dry-run", "only show what would change"),
             switch("diff", "show how each value changes"),
         ],

@@ -13,6 +13,10 @@ export const heading = (title, detail, ...actions) =>
 export const card = (title, actions, ...content) =>
   h("section.card", h("header.row.spread", h("h2", title), h("div.row", actions)), content);
 
+export const option = (name, text) => h("label.row.whole", h("input", { type: "checkbox", name }), text);
+
+export const warningNotices = (warnings) => warnings.map((text) => notice("warn", `Warning: ${text}.`));
+
 export const empty = (...text) => h("p.empty", text);
 
 /** A tone is "plain", "accent", "good", "warn" or "bad". */

@@ -59,10 +59,11 @@ export async function every(pauseMs, signal, work) {
   }
 }
 
-/** Save what an action sends as a file. A failed or stopped action leaves no file. */
+/** Save what an action sends as a file, and return its last step. A failed or stopped action leaves no file. */
 export async function download(fileName, action, parameters, { signal, report }, format) {
   const parts = [];
-  for await (const step of steps(action, parameters, signal)) {
+  let step;
+  for await (step of steps(action, parameters, signal)) {
     const text = atob(step.result);
     const bytes = new Uint8Array(text.length);
     for (let index = 0; index < text.length; index++) bytes[index] = text.charCodeAt(index);
@@ -73,4 +74,5 @@ export async function download(fileName, action, parameters, { signal, report },
   h("a", { href, download: fileName }).click();
   setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_KEPT_MS);
   toast(`Downloaded ${fileName}`);
+  return step;
 }

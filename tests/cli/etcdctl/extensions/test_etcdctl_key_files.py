@@ -5,13 +5,16 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import pyetcd
 from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.interop.servers import Etcd
 
 
 @pytest.fixture
@@ -28,7 +31,9 @@ def test_an_exported_file_is_imported_unchanged(
     for key, value in {**values, "/b": "other"}.items():
         client.put(key, value)
     path = tmp_path / name
-    assert ctl("export", "/a/", str(path)).err.decode() == f"Exported 3 keys to {path}.\n"
+    summary, *warnings = ctl("export", "/a/", str(path)).err.decode().splitlines()
+    assert summary == f"Exported 3 keys to {path}."
+    assert [text[:16] for text in warnings] == (["Warning: a shell"] * 2 if name == "keys.env" else [])
     assert path.stat().st_mode & 0o777 == 0o600
     client.delete("", prefix=True)
     assert ctl("import", str(path)).text.endswith("Imported 3 keys, 0 unchanged.\n")
@@ -98,3 +103,57 @@ def test_an_export_to_a_descriptor_keeps_what_its_file_holds(
     with path.open("a") as file:
         ctl("export", "a", f"/proc/{os.getpid()}/fd/{file.fileno()}", "--format=yaml")
     assert path.read_text() == "earlier: kept\na: b\n"
+
+
+def test_a_large_export_is_imported_but_only_if_it_is_whole(tmp_path: Path) -> None:
+    values = [bytes([65 + number]) * 1_000_000 for number in range(22)]
+    # The shared server's quota is too small.
+    with closing(Etcd(tmp_path)) as server, pyetcd.connect(server.client_url, timeout=60) as client:
+        ctl = Etcdctl(server.client_url, {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"})
+        for value in values:
+            client.put(b"/a/" + value[:1], value)
+        exported = ctl("export", "/a/")
+        assert exported.err == b""
+        command = "import", "--strip-prefix=/a/", "--prefix=/b/"
+        assert b"line 24: the file is cut off" in ctl(*command, stdin=exported.out[:-5]).err
+        assert client.count("/b/") == 0
+        assert ctl(*command, stdin=exported.out).code == 0
+        assert [(kv.key, kv.value) for kv in client.list("/b/")] == [
+            (b"/b/" + each[:1], each) for each in values
+        ]
+        assert b"import reads at most" in ctl("export", "/a/", "--format=json", "--dry-run").err
+
+
+@pytest.mark.parametrize("flag", ["--format=etcd", "--format=yaml", "--strip-prefix"])
+def test_a_held_lock_does_not_come_back(ctl: Etcdctl, client: pyetcd.Client, flag: str) -> None:
+    client.put("/a/session", "leased", ttl=600)
+    with client.lock("/a/lock", ttl=600):
+        exported = ctl("export", "/a/", flag)
+        assert b"no key remains" in ctl("export", "/a/", flag, "--skip-leased").err
+    warnings = exported.err + ctl("import", "--prefix=copy", stdin=exported.out).err
+    assert [(kv.text, kv.lease) for kv in client.list("copy")] == [("leased", 0)]
+    assert b"never be released" in warnings
+    assert b"--skip-leased" in warnings
+
+
+def test_an_import_can_skip_leased_keys(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    client.put("a", "leased", ttl=600)
+    ran = ctl("import", "--prefix=copy", "--skip-leased", stdin=ctl("export").out)
+    assert (ran.code, ran.text) == (0, "Imported 0 keys, 0 unchanged.\n")
+
+
+def test_a_list_of_keys_does_not_empty_their_values(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    client.put("a", "kept")
+    assert b"--keys-only" in ctl("import", stdin=ctl("get", "a", "--keys-only", "-w", "json").out).err
+    assert client.get("a").text == "kept"
+
+
+def test_a_shell_sources_an_env_export(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    values = ["", "blue", "a\n\tb\n", "a\\\nb\\n", "'\"$HOME `id` $(id) ! #", "~", "é *"]
+    for number, value in enumerate(values):
+        client.put(f"/app/V{number}", value)
+    exported = ctl("export", "/app/", "--strip-prefix", "--format=env")
+    script = exported.text + "".join(f'printf "%s|" "$V{number}"\n' for number in range(len(values)))
+    assert subprocess.check_output(["sh", "-euc", script]).decode().split("|")[:-1] == values
+    ran = ctl("import", "--prefix=/app/", stdin=exported.out)
+    assert (ran.text, exported.err + ran.err) == ("Imported 0 keys, 7 unchanged.\n", b"")

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Mapping
 from contextlib import closing, redirect_stdout
+from typing import BinaryIO, NamedTuple
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
@@ -19,20 +20,35 @@ from pyetcd.cli.etcdctl.extensions.exploring import (
 )
 from pyetcd.cli.etcdctl.extensions.planned_changes import show_changes, write_changes
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
-from pyetcd.cli.etcdctl.formats.output import emit, emit_bytes
+from pyetcd.cli.etcdctl.formats.output import emit, emit_bytes, flush
 from pyetcd.cli.etcdctl.session import raw
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INVALID_INPUT, Exit
+from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.snapshots import SnapshotFile
-from pyetcd.explore import Change, Refused, Work, Written, key_text
-from pyetcd.explore.changes import WRITE_BYTES
+from pyetcd.explore import Change, ExportReport, Refused, Work, Written, key_text
+from pyetcd.explore._etcd_files import can_stream
+from pyetcd.explore._remarks import SKIP_ADVICE, STRIP_ADVICE
+from pyetcd.explore._spool import Spool
+from pyetcd.explore.changes import WRITE_BYTES, write_checked
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.editing import refuse_kubernetes
-from pyetcd.explore.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, format_of_name
+from pyetcd.explore.importing import IMPORT_BYTES_MAX, check_format, format_of_name, stream_import
 from pyetcd.logs.gotext import os_error
 
 _DESCRIPTOR = re.compile(r"/dev/(stdout|stderr)|/(dev|proc/\w+)/fd/\d+")
+_CHUNK_BYTES = 1 << 20
+_FLAGS = {SKIP_ADVICE: " with --skip-leased", STRIP_ADVICE: " with --strip-prefix"}
+
+
+class _Planned(NamedTuple):
+    """A change without its values. `excess_bytes` is by how much it exceeds a usual transaction."""
+
+    key: bytes
+    action: str
+    mod_revision: int
+    excess_bytes: int
 
 
 def export_keys(call: Invocation) -> None:
@@ -50,64 +66,75 @@ def export_keys(call: Invocation) -> None:
             warn_restricted()
         if not cursor.total:
             raise Exit(ERROR, f'no key starts with "{key_text(prefix)}"; nothing was exported')
-        work = explore.export(client, prefix, format)
+        report = ExportReport()
+        work = explore.export(
+            client,
+            prefix,
+            format,
+            strip_prefix=call.on("strip-prefix"),
+            skip_leased=call.on("skip-leased"),
+            report=report,
+        )
         if call.on("dry-run"):
-            count = _copy(with_bar(work), lambda piece: None)
-            emit(f"Dry run: {keys_counted(count)} would be exported.\n")
+            explore.finish(with_bar(work))
+            emit(f"Dry run: {keys_counted(report.count)} would be exported.\n")
         elif path == "-":
             _copy(work if sys.stdout.isatty() else with_bar(work), emit_bytes)
         else:
-            count = _save(with_bar(work), path)
-            print(f"Exported {keys_counted(count)} to {path}.", file=sys.stderr)
+            _save(with_bar(work), path)
+            print(f"Exported {keys_counted(report.count)} to {path}.", file=sys.stderr)
+    _warn(report.warnings)
 
 
-def _copy(export: Work[bytes], write: Callable[[bytes], object]) -> int:
-    """Write the pieces of an export, and return the number of its keys."""
-    count = size = 0
+def _warn(warnings: list[str]) -> None:
+    flush()
+    for warning in warnings:
+        flag = _FLAGS.get(warning.rpartition("; ")[2], "")
+        print(f"Warning: {warning}{flag}.", file=sys.stderr)
+
+
+def _copy(export: Work[bytes], write: Callable[[bytes], object]) -> None:
     with closing(export):
         for step in export:
             write(step.result)
-            count = step.done
-            size += len(step.result)
-    if count > IMPORT_KEYS_MAX or size > IMPORT_BYTES_MAX:
-        limits = f"{IMPORT_KEYS_MAX} keys and {IMPORT_BYTES_MAX >> 20} MiB"
-        print(
-            f"Warning: import reads at most {limits}. Export longer prefixes, or save a snapshot.",
-            file=sys.stderr,
-        )
-    return count
 
 
-def _save(export: Work[bytes], path: str) -> int:
-    """Write an export to a path, and return the number of its keys. A failure leaves a file unchanged."""
+def _save(export: Work[bytes], path: str) -> None:
+    """Write an export to a path. A failure leaves a file unchanged."""
     is_special = os.path.exists(path) and not os.path.isfile(path)
     try:
         # Never replace a pipe, a device, or a file to which the shell has redirected a descriptor.
         if is_special or _DESCRIPTOR.fullmatch(path):
             with open(path, "ab") as stream:
-                return _copy(export, stream.write)
-        with closing(SnapshotFile(os.path.realpath(path))) as target:
-            count = _copy(export, target.file.write)
-            target.commit()
+                _copy(export, stream.write)
+        else:
+            with closing(SnapshotFile(os.path.realpath(path))) as target:
+                _copy(export, target.file.write)
+                target.commit()
     except OSError as error:
         raise Exit(ERROR, f"write {path}: {os_error(error)}") from None
-    return count
 
 
 def import_keys(call: Invocation) -> None:
-    items = _read(call)
+    with closing(Spool()) as spool:
+        items, warnings = _read(call, spool)
+        _import(call, items, warnings)
+
+
+def _import(call: Invocation, items: Mapping[bytes, bytes], warnings: list[str]) -> None:
     settings = _settings(call)
     if settings.username and not settings.password and call.args in ([], ["-"]):
         raise Exit(BAD_ARGS, "standard input holds the keys, so give the password in ETCDCTL_PASSWORD")
     written = Written(0, [], 0)
     with connected(call, settings=settings) as (client, printer):
-        changes = _plan(client, items)
-        if not isinstance(printer, JsonPrinter):
-            show_changes(changes, with_diff=call.on("diff"))
+        is_text = not isinstance(printer, JsonPrinter)
+        changes = _plan(client, items, with_diff=is_text and call.on("diff"))
+        if is_text and not call.on("diff"):
+            for change in changes:
+                emit(f"{change.action} {key_text(change.key)}\n")
+        _warn(warnings)  # after the list of changes, which may be long
         if not call.on("dry-run"):
-            # If the server refuses a value for its size, nothing has been written yet.
-            largest_first = sorted(changes, key=_excess_bytes, reverse=True)
-            written = write_changes(explore.write(client, largest_first), len(changes))
+            written = _write(client, items, changes)
     unchanged = len(items) - len(changes)
     if isinstance(printer, JsonPrinter):
         printer.show(
@@ -128,30 +155,76 @@ def import_keys(call: Invocation) -> None:
         raise Exit(ERROR, f"skipped {skipped} that changed during the import; run it again to overwrite")
 
 
-def _read(call: Invocation) -> dict[bytes, bytes]:
-    """Return the keys and values of the file that the command names. Raises Exit."""
+def _read(call: Invocation, spool: Spool) -> tuple[Mapping[bytes, bytes], list[str]]:
+    """Check the whole file that the command names, and return its items and warnings. Raises Exit."""
     if len(call.args) > 1 or (not call.args and os.isatty(0)):
         raise Exit(BAD_ARGS, "import command needs one file, or - for standard input")
     path = call.args[0] if call.args else "-"
     name = "standard input" if path == "-" else path
     format, prefix, separator = _format_flag(call), raw(call.text("prefix")), separator_flag(call)
+    strip_prefix, skip_leased = raw(call.text("strip-prefix")), call.on("skip-leased")
     try:
         with open(os.dup(0) if path == "-" else path, "rb") as file:
-            data = file.read(IMPORT_BYTES_MAX + 1)
-        return explore.parse_import(data, name=path, format=format, prefix=prefix, separator=separator).items
+            data = file.read(_CHUNK_BYTES)
+            if can_stream(data):
+                with closing(_chunks(file)) as rest:
+                    return spool, stream_import(
+                        data, rest, spool, prefix=prefix, strip_prefix=strip_prefix, skip_leased=skip_leased
+                    )
+            if len(data) == _CHUNK_BYTES:  # a terminal reports its end only once
+                data += file.read(IMPORT_BYTES_MAX)
+        imported = explore.parse_import(
+            data,
+            name=path,
+            format=format,
+            prefix=prefix,
+            separator=separator,
+            strip_prefix=strip_prefix,
+            skip_leased=skip_leased,
+        )
+        return imported.items, imported.warnings
     except OSError as error:
         raise Exit(ERROR, f"read {name}: {os_error(error)}") from None
     except Refused as error:
         raise Exit(INVALID_INPUT, f"{name}: {error}") from None
 
 
-def _plan(client: Client, items: dict[bytes, bytes]) -> list[Change]:
-    changes: list[Change] = []
-    for step in with_bar(explore.compare(client, items)):
-        changes += [change for change in step.result if change.action != "same"]
-    for change in changes:
-        refuse_kubernetes(change.key, change.old, change.new)
-    return changes
+def _chunks(file: BinaryIO) -> Generator[bytes, None, None]:
+    """Yield the rest of a file, with a progress bar if it is known to be large."""
+    chunks = iter(lambda: file.read(_CHUNK_BYTES), b"")
+    size = os.fstat(file.fileno()).st_size
+    if size <= IMPORT_BYTES_MAX:
+        yield from chunks
+        return
+    with closing(ProgressBar(size, in_bytes=True, label="checking")) as bar:
+        bar.advance(file.tell())
+        for chunk in chunks:
+            yield chunk
+            bar.advance(len(chunk))
+
+
+def _plan(client: Client, items: Mapping[bytes, bytes], *, with_diff: bool) -> list[_Planned]:
+    """Compare the items with the cluster. Diffs are shown on the way, because the old values are not kept."""
+    work = explore.compare(client, items)
+    planned = []
+    with closing(work if with_diff and sys.stdout.isatty() else with_bar(work)) as steps:
+        for step in steps:
+            changes = [change for change in step.result if change.action != "same"]
+            for change in changes:
+                refuse_kubernetes(change.key, change.old, change.new)
+                planned.append(
+                    _Planned(change.key, change.action, change.mod_revision, _excess_bytes(change))
+                )
+            if with_diff:
+                show_changes(changes, with_diff=True)
+    return planned
+
+
+def _write(client: Client, items: Mapping[bytes, bytes], planned: list[_Planned]) -> Written:
+    # If the server refuses a value for its size, nothing has been written yet.
+    largest_first = sorted(planned, key=lambda each: each.excess_bytes, reverse=True)
+    changes = (Change(each.key, None, items[each.key], each.mod_revision) for each in largest_first)
+    return write_changes(write_checked(client, changes, len(planned)), len(planned))
 
 
 def _excess_bytes(change: Change) -> int:

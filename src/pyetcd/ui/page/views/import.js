@@ -16,9 +16,11 @@ import {
   input,
   keyLink,
   notice,
+  option,
   select,
   table,
   tableRows,
+  warningNotices,
 } from "../widgets.js";
 import { loader } from "../work.js";
 
@@ -36,7 +38,7 @@ export function importView(_, leaving) {
   );
   let replaced;
 
-  function compare({ file, format, prefix }) {
+  function compare({ file, format, strip, prefix, skip }) {
     replaced?.abort();
     const shown = AbortSignal.any([leaving, (replaced = new AbortController()).signal]);
     async function load({ signal, report }) {
@@ -46,6 +48,8 @@ export function importView(_, leaving) {
         format: format || null,
         prefix,
         separator: separator(),
+        strip_prefix: strip,
+        skip_leased: Boolean(skip),
       };
       const rows = [];
       let step;
@@ -55,7 +59,8 @@ export function importView(_, leaving) {
       }
       fill(
         result,
-        rows.length ? comparison(step.result.plan, rows, result, shown) : notice("warn", "The file has no keys."),
+        warningNotices(step.result.warnings),
+        rows.length ? comparison(step.result.plan, rows, result, shown) : notice("warn", "No key is left."),
       );
     }
     fill(result, loader(shown, load, "Comparing"));
@@ -68,7 +73,9 @@ export function importView(_, leaving) {
       compare,
       field("File", input("file", "", { type: "file", required: true })),
       field("Format", select("format", FORMATS)),
+      field("Prefix to strip", input("strip")),
       field("Prefix to add", input("prefix")),
+      option("skip", "Skip leased keys"),
       h("button", "Compare"),
     ),
     result,
@@ -77,7 +84,10 @@ export function importView(_, leaving) {
 
 function base64Of(file) {
   if (file.size > session.import_bytes_max)
-    throw new Error(`${file.name} has ${size(file.size)}. The limit is ${session.import_bytes_max / 2 ** 20} MiB.`);
+    throw new Error(
+      `${file.name} has ${size(file.size)}. The limit is ${session.import_bytes_max / 2 ** 20} MiB. ` +
+        "etcdctl import reads an etcd export of any size.",
+    );
   return new Promise((resolve, reject) => {
     const reader = new FileReader();
     reader.onload = () => resolve(reader.result.split(",")[1] ?? "");

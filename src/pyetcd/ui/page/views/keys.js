@@ -8,7 +8,20 @@ import { plural } from "../format.js";
 import { crumbs, foldersOf, rightsNotice, separator } from "../prefixes.js";
 import { currentRoute, go, href, reload } from "../routes.js";
 import { deletedKeys, keyTree, matches } from "../tree.js";
-import { button, choices, empty, field, form, heading, input, select, toast, writeButton } from "../widgets.js";
+import {
+  button,
+  choices,
+  empty,
+  field,
+  form,
+  heading,
+  input,
+  option,
+  select,
+  toast,
+  warningNotices,
+  writeButton,
+} from "../widgets.js";
 import { download } from "../work.js";
 import { keyPane } from "./key.js";
 
@@ -135,11 +148,17 @@ const exportKeys = (prefix) =>
     content: [
       h("p", "The file holds ", scope(prefix), ", at one revision."),
       field("Format", select("format", EXPORT_FORMATS)),
+      prefix && option("strip", "Strip the prefix"),
+      option("skip", "Skip leased keys"),
     ],
     confirm: "Download",
     stopped: "Stopped. No file was saved.",
-    run: ({ format }, work) =>
-      download(`keys.${format === "etcd" ? "etcd.json" : format}`, "export", { prefix, format }, work),
+    async run({ format, strip, skip }, work) {
+      const name = `keys.${format === "etcd" ? "etcd.json" : format}`;
+      const parameters = { prefix, format, strip_prefix: Boolean(strip), skip_leased: Boolean(skip) };
+      const { warnings } = await download(name, "export", parameters, work);
+      if (warnings.length) dialog({ title: `Downloaded ${name}`, content: warningNotices(warnings) });
+    },
   });
 
 async function deleteKeys(prefix) {
