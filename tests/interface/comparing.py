@@ -66,7 +66,8 @@ def _member(owner: type, name: str) -> str | None:
 def _successor(owner: type, path: str) -> str | None:
     if ":" in path:
         described = _function(resolve_name(path)) or ""
-        return f"method({','.join(_parameters(described)[1:])})" if "(" in described else described
+        name = described.partition("(")[0]  # with `async:`, if it has that
+        return f"{name}({','.join(_parameters(described)[1:])})" if "(" in described else described
     part, _, rest = path.partition(".")
     described = _member(owner, part)
     return "alias:part" if described and rest else described

@@ -188,7 +188,10 @@ NAMES: dict[str, dict[str, str]] = {
         "WriterLoop": "pyetcd.former_names.retired.logs:WriterLoop",
     },
     "pyetcd.member.admin.compactor": {"Revision": "ByRevision"},
-    "pyetcd.member.admin.corruption": {"Answer": "PeerAnswer"},
+    "pyetcd.member.admin.corruption": {
+        "Corruption.check_late": "pyetcd.former_names.retired.chores:check_late",
+        "Answer": "PeerAnswer",
+    },
     "pyetcd.member.admin.reconfigure": {"Connections": "PeerActivity"},
     "pyetcd.member.admin.transfer": {"Transfer.look": "wake"},
     "pyetcd.member.applying.apply": {
@@ -213,6 +216,7 @@ NAMES: dict[str, dict[str, str]] = {
         "STALE_TOKEN": "pyetcd.proto.retries:_STALE",
         "TOO_LATE": "pyetcd.proto.retries:TOO_LATE",
     },
+    "pyetcd.member.chores": {"chores": "pyetcd.former_names.retired.chores:chores"},
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
     "pyetcd.member.client_requests.requests": {
         "Command": "LoggedRequest",

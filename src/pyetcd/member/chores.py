@@ -1,7 +1,4 @@
-"""Lists the loops that run for as long as a member does, and the settings that switch them on.
-
-Those of `--auto-defrag`, `--auto-disarm` and `--auto-promote-learners` start in `autopilot/pilot.py`.
-"""
+"""Builds the loops of hash checks, compaction and defragmentation from a member's settings."""
 
 from __future__ import annotations
 
@@ -14,14 +11,11 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_disarm import always_fits
 from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
-from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.member.admin.upkeep import Upkeep
-from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.client_requests.writes import Writes
-from pyetcd.member.replication.retention import Retention
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.errors import EtcdError
@@ -30,35 +24,12 @@ from pyetcd.proto.rpc_pb2 import CompactionRequest
 from pyetcd.raft import Node
 
 
-def chores(
-    config: ServerConfig,
-    state: ReplicatedState,
-    node: Node,
-    writes: Writes,
-    upkeep: Upkeep,
-    versions: VersionKeeper,
-    retention: Retention,
-    reconfiguration: Reconfiguration,
-    corruption: Corruption,
-    calls: Calls,
-    clock: Callable[[], float],
-    self_check: SelfCheck | None = None,
+def hash_checks(
+    config: ServerConfig, asked: Corruption, unasked: SelfCheck
 ) -> Iterator[Coroutine[None, None, None]]:
-    """`reconfiguration`, `calls` and `clock` are unused. Programs of earlier releases pass them."""
-    yield versions.follow()
-    yield versions.settle()
-    yield versions.end_downgrades()
-    yield retention.purge_for_ever()
-    yield upkeep.disk.measure_for_ever()
-    if not config.shadow:  # it reports differences, and acts on none
-        yield from _hash_checks(config, asked=corruption, unasked=self_check or corruption)
-    if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
-        yield _compactor(config, state, node, writes, upkeep).run()
-
-
-def _hash_checks(
-    config: ServerConfig, asked: Corruption, unasked: SelfCheck | Corruption
-) -> Iterator[Coroutine[None, None, None]]:
+    """Yield the loops that compare hashes. `asked` runs the checks that the operator has asked for."""
+    if config.shadow:  # it reports differences, and acts on none
+        return
     gates = config.feature("InitialCorruptCheck"), config.feature("CompactHashCheck")
     if any(gates) or config.corrupt_check_time_seconds:
         yield unasked.check_late()
@@ -68,6 +39,14 @@ def _hash_checks(
     if config.feature("CompactHashCheck"):
         checker = asked if config.asks_for_compaction_check else unasked
         yield checker.check_compactions_for_ever(config.compact_hash_check_time_seconds)
+
+
+def auto_compaction(
+    config: ServerConfig, state: ReplicatedState, node: Node, writes: Writes, upkeep: Upkeep
+) -> Iterator[Coroutine[None, None, None]]:
+    """Yield the compactor's loop, if the settings ask for one."""
+    if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
+        yield _compactor(config, state, node, writes, upkeep).run()
 
 
 async def defragmenting(

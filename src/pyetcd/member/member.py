@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Final
 
 from pyetcd import logs
@@ -48,7 +48,7 @@ from pyetcd.member.applying.state import (
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
-from pyetcd.member.chores import chores
+from pyetcd.member.chores import auto_compaction, hash_checks
 from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader, WeLead
@@ -869,33 +869,32 @@ class Member:
         if self.applied_index:
             self._has_applied.set()
         self.ticker.tick()
-        self._start_background_tasks()
-
-    def _start_background_tasks(self) -> None:
-        self.background.spawn(self.ticker.advance_election(self.transport))
-        self.background.spawn(self._file_watch.run())
-        for chore in chores(
-            config=self.config,
-            state=self.state,
-            node=self.consensus.node,
-            writes=self.writes,
-            upkeep=self.upkeep,
-            versions=self.versions,
-            retention=self.retention,
-            reconfiguration=self.reconfiguration,
-            corruption=self.corruption,
-            calls=self.calls,
-            clock=self._loop.time,
-            self_check=self.self_check,
-        ):
-            self.background.spawn(chore)
-        if self.config.shadow:
-            self.background.spawn(self.trial.run())
-        elif is_meant_to_vote(self.id):
-            self.background.spawn(self.become_voter())
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
-            self.background.spawn(self.archive.run())
+        for background_loop in self._background_loops():
+            self.background.spawn(background_loop)
+
+    def _background_loops(self) -> list[Coroutine[None, None, None]]:
+        """Return the loops that start with the member. `Autopilot.start` adds those of the autopilot."""
+        config = self.config
+        loops: list[Coroutine[None, None, None]] = [
+            self.ticker.advance_election(self.transport),
+            self._file_watch.run(),
+            self.versions.follow(),
+            self.versions.settle(),
+            self.versions.end_downgrades(),
+            self.retention.purge_for_ever(),
+            self.upkeep.disk.measure_for_ever(),
+            *hash_checks(config, asked=self.corruption, unasked=self.self_check),
+            *auto_compaction(config, self.state, self.consensus.node, self.writes, self.upkeep),
+        ]
+        if config.shadow:
+            loops.append(self.trial.run())
+        elif is_meant_to_vote(self.id):
+            loops.append(self.become_voter())
+        if self.archive is not None:
+            loops.append(self.archive.run())
+        return loops
 
     async def publish(self) -> None:
         """Publish this member's name and client URLs, retrying until that is applied.

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from types import SimpleNamespace
 
 import pytest
 
+from pyetcd.cluster.members import Member
 from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
+from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, NotPyetcd, PeerHash
@@ -42,6 +45,7 @@ class Compared:
         self.hash_seconds = 0.0  # for each member
         self.are_go = False
         self.alarms: list[int] = []
+        self.outvoted: list[int] = []  # the members that have left, or were asked to
         self.asked: list[int] = []
         self.asked_of_own: list[int] = []
         self.corruption = Corruption(
@@ -83,6 +87,27 @@ class Compared:
             raise answer
         await asyncio.sleep(self.hash_seconds)
         return answer
+
+    async def downgrade_enabled_of(self, peer: Member, seconds: float) -> bool:
+        return False
+
+    async def ask_to_compare(self, peer: Member, seconds: float, *, is_outvoted: bool) -> bool:
+        if is_outvoted:
+            self.outvoted.append(peer.id)
+        return False
+
+    def later(self) -> None:
+        """Run a member's late check for ten minutes."""
+        check = SelfCheck(
+            self.cluster,
+            SimpleNamespace(revision=REVISION),
+            self,
+            self.corruption,
+            leave=lambda why: self.outvoted.append(1),
+            raise_alarm=self.alarms.append,
+        )
+        with pytest.raises(TimeoutError):
+            run(asyncio.wait_for(check.check_late(), 600.0))
 
     def initially(self) -> None:
         run(self.corruption.check_initially(1.0))
@@ -136,41 +161,48 @@ def test_a_hash_over_more_history_confirms_an_equal_one(hash, refusal) -> None:
     assert raised.type is refusal
 
 
-def test_a_member_that_reached_no_peer_at_its_start_is_compared_later() -> None:
+@pytest.mark.parametrize(("hash", "alarms"), [(8, [0]), (7, [])])
+def test_a_member_that_reached_no_peer_at_its_start_is_compared_later(hash: int, alarms: list[int]) -> None:
+    refused = [CallFailed("refused")]
+    compared = Compared(*refused)
+    compared.by_time = [(95.0, refused), (1e9, [told(hash)])]
+    compared.initially()
+    compared.later()
+    assert (compared.outvoted, compared.alarms) == ([], alarms)
+
+
+def test_the_retired_late_check_raises_the_alarm_for_as_long_as_members_differ() -> None:
     refused = [CallFailed("refused")]
     compared = Compared(*refused)
     compared.by_time = [(95.0, refused), (170.0, [told(8)]), (1e9, [told(7)])]
     compared.initially()
-    run(compared.corruption.check_late())
-    assert compared.alarms == [0, 0], "for as long as it differs"
-    compared = Compared(*refused)
-    compared.by_time = [(95.0, refused), (1e9, [told(7)])]
-    compared.initially()
-    run(compared.corruption.check_late())
-    assert compared.alarms == []
+    with pytest.warns(DeprecationWarning, match="check_late"):
+        run(compared.corruption.check_late())
+    assert compared.alarms == [0, 0]
 
 
 @pytest.mark.parametrize(
-    ("others", "blamed"),
+    ("others", "blamed", "alarms"),
     [
-        ([told(7), told(8)], [3]),
-        ([told(8), told(8)], [1]),
-        ([told(7), told(8), told(8), told(8)], [1, 2]),
-        ([told(8), told(9)], [0]),
-        ([told(7), told(8), told(8)], [0]),
-        ([told(8), CallFailed("refused")], [0]),
-        ([told(8), told(8, compacted=4)], [0]),
-        ([told(7), told(8), CallFailed("refused")], [0]),
+        ([told(7), told(8)], [3], []),
+        ([told(8), told(8)], [1], []),
+        ([told(7), told(8), told(8), told(8)], [1], []),
+        ([told(8), told(9)], [], [0]),
+        ([told(7), told(8), told(8)], [], [0]),
+        # A voter that cannot be compared yet may still decide it.
+        ([told(8), CallFailed("refused")], [], []),
+        ([told(8), told(8, compacted=4)], [], []),
+        ([told(7), told(8), CallFailed("refused")], [], []),
     ],
 )
 def test_a_late_comparison_blames_only_whom_a_majority_contradicts(
-    others: list[Told], blamed: list[int]
+    others: list[Told], blamed: list[int], alarms: list[int]
 ) -> None:
     compared = Compared(*[CallFailed("refused")] * len(others))
     compared.initially()
     compared.by_time = [(40.0, others), (1e9, [told(7)] * len(others))]
-    run(compared.corruption.check_late())
-    assert compared.alarms == blamed
+    compared.later()
+    assert (compared.outvoted, compared.alarms) == (blamed, alarms)
 
 
 @pytest.mark.parametrize(("second", "is_sound"), [(7, True), (8, False), (9, False)])
@@ -181,12 +213,12 @@ def test_a_refused_start_advises_replacing_no_member_of_a_majority(second: int, 
     assert ("Stop the members that differ (3)" in remedy) == is_sound
 
 
-def test_where_peers_heal_only_a_member_of_the_majority_starts_and_it_raises_the_alarm() -> None:
+def test_where_peers_heal_only_a_member_of_the_majority_starts_and_it_tells_the_other() -> None:
     compared = Compared(told(7), told(7))
     compared.by_time = [(40.0, [told(7), told(8)])]
     run(compared.corruption.check_initially(1.0, peers_heal=True))
-    run(compared.corruption.check_late())
-    assert compared.alarms == [3]
+    compared.later()
+    assert (compared.outvoted, compared.alarms) == ([3], [])
     for second in (told(8), CallFailed("refused")):
         with pytest.raises(Inconsistent):
             run(Compared(second, told(8)).corruption.check_initially(1.0, peers_heal=True))
@@ -196,7 +228,7 @@ def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared = Compared(CallFailed("refused"))
     compared.initially()
     compared.by_time, compared.failures = [(70.0, [told(8)]), (1e9, [told(7)])], [errors.LEADER_CHANGED()]
-    run(compared.corruption.check_late())
+    compared.later()
     assert (compared.failures, compared.alarms) == ([], [0])
 
 

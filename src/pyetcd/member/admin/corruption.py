@@ -176,22 +176,6 @@ class Corruption:
             reason = "initial corruption checking found no peer to compare with; will try again later"
             _log.warn(reason, {"local-member-id": self._id})
 
-    async def check_late(self) -> None:
-        """Retry an initial check that did not pass. Each mismatch raises the alarm, which may get lost.
-
-        This is for programs of earlier releases. A member runs `SelfCheck.check_late` instead.
-        """
-        while self._is_late:
-            await asyncio.sleep(LATE_SECONDS)
-            try:
-                suspects = await self._suspects(self._timeout_seconds, FromGo.NOTHING)
-            except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
-                _log.warn("failed to check hash KV", {"error": str(error)})
-                continue
-            self._is_late = suspects != []
-            for id in suspects or ():
-                self._raise_alarm(id)
-
     async def _suspects(self, timeout_seconds: float, from_go: FromGo) -> list[int] | None:
         """Return the members that differ from the majority, or the ID 0 if some differ and there is no
         majority. None means that no peer can be compared now."""
