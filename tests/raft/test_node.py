@@ -311,8 +311,11 @@ def test_reads_that_come_during_a_round_share_the_next_one() -> None:
     assert server.sent_of(MessageType.MsgHeartbeat) == []
 
 
-def test_a_round_without_a_read_travels_with_the_next_heartbeat_and_delays_no_read() -> None:
-    server = Server(voters=VOTERS, gather_reads=True).lead()
+@pytest.mark.parametrize("gather_reads", [False, True])
+def test_a_round_without_a_read_travels_with_the_next_heartbeat_and_delays_no_read(
+    gather_reads: bool,
+) -> None:
+    server = Server(voters=VOTERS, gather_reads=gather_reads).lead()
     server.hear(MessageType.MsgAppResp, 2, index=server.node.last_index)
     round = server.node.begin_round()
     server.settle()
@@ -334,14 +337,17 @@ def test_a_round_without_a_read_travels_with_the_next_heartbeat_and_delays_no_re
     assert server.node.answered_round() < later
 
 
-def test_a_round_that_is_lost_is_made_good_by_the_next_heartbeat() -> None:
-    server = Server(voters=VOTERS, gather_reads=True).lead()
+@pytest.mark.parametrize("gather_reads", [False, True])
+def test_a_round_that_is_lost_is_made_good_by_the_next_heartbeat(gather_reads: bool) -> None:
+    server = Server(voters=VOTERS, gather_reads=gather_reads).lead()
     server.hear(MessageType.MsgAppResp, 2, index=server.node.last_index)
     server.settle()
     server.node.read_index(b"one")
     server.settle()
     server.sent.clear()
     server.node.read_index(b"two")
+    server.settle()
+    server.sent.clear()
     server.node.tick()
     server.settle()
     beat = server.sent_of(MessageType.MsgHeartbeat)[0]

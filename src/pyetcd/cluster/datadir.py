@@ -222,13 +222,6 @@ def _log_directory(files: Files, place: DataDir) -> str:
     return place.wal if files.exists(place.wal) else above or "."
 
 
-def check_no_log_loss(files: Files, place: DataDir) -> None:
-    """Raise Forgotten if an earlier run recorded that this member lost acknowledged entries."""
-    why = why_forgotten(files, place)
-    if why is not None:
-        raise Forgotten(f"{place.forgotten}: {why}. {forgotten_remedy(place)}")
-
-
 def why_forgotten(files: Files, place: DataDir) -> str | None:
     """Return the recorded reason why this member must not rejoin its cluster, or None if it may."""
     if not files.exists(place.forgotten):

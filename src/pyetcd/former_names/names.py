@@ -116,7 +116,10 @@ NAMES: dict[str, dict[str, str]] = {
         "STREAM_UNREAD_BYTES_MAX": "pyetcd.client.unread:CLIENT_BYTES_MAX",
         "UNREAD_BYTES_MAX": "pyetcd.client.unread:WATCH_BYTES_MAX",
     },
-    "pyetcd.cluster.datadir": {"check_memory": "check_no_log_loss"},
+    "pyetcd.cluster.datadir": {
+        "check_memory": "pyetcd.former_names.retired.cluster:check_no_log_loss",
+        "check_no_log_loss": "pyetcd.former_names.retired.cluster:check_no_log_loss",
+    },
     "pyetcd.cluster.migration": {"Described": "pyetcd.proto.pool:Described", "Target": "MigratedBackend"},
     "pyetcd.config.flag_table": {"Kind": "ValueKind"},
     "pyetcd.config.server_config": {

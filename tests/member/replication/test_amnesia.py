@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, check_no_log_loss, make_directory
+from pyetcd.cluster.datadir import DataDir, Forgotten, make_directory
 from pyetcd.cluster.members import Member
+from pyetcd.cluster.side_files import check_not_barred
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.amnesia import CERTAIN_SECONDS, Amnesia
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
@@ -80,7 +81,7 @@ def test_a_commit_index_beyond_the_log_stops_the_member_for_good(scene: Scene) -
     (failure,) = scene.failures
     assert f"etcdctl member remove {LOCAL:x}" in str(failure)
     with pytest.raises(Forgotten, match="has acknowledged entry 51"):
-        check_no_log_loss(UnsyncedFiles(), scene.place)
+        check_not_barred(UnsyncedFiles(), scene.place)
 
 
 @pytest.mark.parametrize(
@@ -309,7 +310,7 @@ def test_a_member_that_has_lost_entries_is_not_told_to_delete_the_rest(scene: Sc
     for noted in (Path(scene.place.forgotten).read_text(), former, ""):
         Path(scene.place.forgotten).write_text(noted)
         with pytest.raises(Forgotten) as refused:
-            check_no_log_loss(UnsyncedFiles(), scene.place)
+            check_not_barred(UnsyncedFiles(), scene.place)
         messages.append(str(refused.value))
     for message in messages:
         assert "empty" not in message
