@@ -181,7 +181,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/bootstrap/opening.py", GO, "if position.index > replay.last_index:"),
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
-    *_functions("member/client_requests/quota.py", RELEASED, "limit_bytes"),
     *_never_true("member/bootstrap/forcing.py", RELEASED, "for entry in unapplied:"),
     *_never_true("member/client_requests/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(

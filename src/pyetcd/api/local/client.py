@@ -76,7 +76,7 @@ class LocalClient:
         self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
     ) -> TxnResponse:
         """Run a transaction. The response header holds only the revision. If the response arrives after the
-        caller was cancelled or timed out, it is passed to `unheard`."""
+        caller was cancelled or timed out, it is passed to `unheard`, which only other programs use."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0

@@ -1,10 +1,11 @@
-"""Former methods of a member's parts."""
+"""Former functions and methods of a member's parts."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 
 from pyetcd._native import Meta
+from pyetcd.member.client_requests.quota import DEFAULT_BYTES
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.response_budget import ResponseBudget
@@ -24,3 +25,10 @@ def is_full_for(jobs: Jobs, meta: Meta) -> bool:
 def is_short_only_of_kept(budget: ResponseBudget, meta: Meta) -> bool:
     """Return whether a job may run alone at once."""
     return not budget.pause_seconds(meta)
+
+
+def limit_bytes(configured: int) -> int | None:
+    """The quota in force: None when negative (off), the default at 0."""
+    if configured < 0:
+        return None
+    return configured or DEFAULT_BYTES

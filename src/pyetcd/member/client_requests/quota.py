@@ -59,13 +59,6 @@ def dearest(max_request_bytes: int) -> int:
     return max_request_bytes * (1 + KEY_COST // 7)
 
 
-def limit_bytes(configured: int) -> int | None:
-    """The quota in force: None when negative (off), the default at 0."""
-    if configured < 0:
-        return None
-    return configured or DEFAULT_BYTES
-
-
 class Quota:
     """The room left in this member's database."""
 

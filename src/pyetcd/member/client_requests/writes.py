@@ -271,7 +271,7 @@ class Writes:
         unheard: Callable[[Answer], None] | None = None,
     ) -> Answer:
         """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
-        passed to `unheard`."""
+        passed to `unheard`, which only other programs use."""
         outcome: Outcome[Answer] = Outcome(self._loop)
         data = self.propose(kind, payload, request, partial(_settle, outcome, unheard), None, cost, meta)
         if unheard is not None:
