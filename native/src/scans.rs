@@ -48,7 +48,7 @@ struct Scan<'a, 'py> {
     end: Option<&'a [u8]>,
     limit: usize,
     bytes_left: usize,
-    /// Of the map. Only a corrupt tree, which has a page more than once, uses them up.
+    /// The map's size minus that of the pages visited. It runs out only if a corrupt tree repeats a page.
     unread_bytes: usize,
     rows: Vec<Row<'py>>,
 }

@@ -17,7 +17,7 @@ import yaml
 from tests.chart import images
 from tests.chart.cluster import IPV6, Cluster
 from tests.chart.helm import Object, Refused
-from tests.chart.stage import LOOK_SECONDS, SECONDS, WAITS, Site
+from tests.chart.stage import POLL_SECONDS, SECONDS, WAITS, Site
 from tests.chart.witness import witnessed
 from tests.nodes.enclosure import ROOT, Enclosure
 from tests.support.missing import missing
@@ -92,7 +92,7 @@ def await_store(node: Enclosure, version: str, storage_version: str = "") -> Non
 
 def await_api(node: Enclosure) -> None:
     ask = ("kubectl", "get", "--raw=/readyz")
-    until(lambda: node.attempt(*ask).returncode == 0, "the API", SECONDS, pause_seconds=LOOK_SECONDS)
+    until(lambda: node.attempt(*ask).returncode == 0, "the API", SECONDS, pause_seconds=POLL_SECONDS)
 
 
 def follow_guide(site: Site, command: str, pod: str, node: str) -> None:

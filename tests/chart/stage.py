@@ -17,7 +17,7 @@ from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 SECONDS = 600
-LOOK_SECONDS = 2.0
+POLL_SECONDS = 2.0
 VOLUMES = 10  # for each site; none is used twice
 WAITS = "the quorum needs it, so it waits for store-0"
 PASSWORD = "it's $(NAME): two words"
@@ -108,7 +108,7 @@ class Site:
 
     def until(self, happened: Callable[[], object], what: str) -> None:
         until(
-            happened, what, SECONDS, pause_seconds=LOOK_SECONDS, details=lambda: self.kubectl("get", "pods")
+            happened, what, SECONDS, pause_seconds=POLL_SECONDS, details=lambda: self.kubectl("get", "pods")
         )
 
     def until_said(self, pods: str, text: str) -> None:

@@ -25,7 +25,7 @@ DATABASE_BYTES = LARGE_TXNS * TXN_BYTES  # at least
 GROWTH_BYTES_MAX = 24 << 20  # of a leader's memory while it sends
 PAUSE_SECONDS = 0.01  # between two puts
 DELAY_SECONDS = 0.1  # for every 64 KiB, so that a snapshot outlasts any wait for puts
-LOOK_SECONDS = 0.02
+POLL_SECONDS = 0.02
 SENT = "sent database snapshot"
 RECEIVING = "receiving database snapshot"
 SENDING = "sending database snapshot"
@@ -67,7 +67,7 @@ class Memory:
         return self.most - self.before
 
     def _run(self) -> None:
-        while not self._stopping.wait(LOOK_SECONDS):
+        while not self._stopping.wait(POLL_SECONDS):
             self.most = max(self.most, self._now())
 
     def _now(self) -> int:

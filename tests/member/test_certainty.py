@@ -197,7 +197,7 @@ def test_a_stopping_member_fails_the_calls_that_wait_for_its_leases(tmp_path: Pa
             member.leases.when_applied(lambda: told.append("run"), lambda error: told.append(str(error)))
             member.leases.lessor.demote()
             member.leases.when_primary(lambda: told.append("run"), lambda error: told.append(str(error)))
-            member.leases.cease()
+            member.leases.fail_waiting()
             gate.is_shut = False
         assert told == [str(errors.STOPPED())] * 2
 

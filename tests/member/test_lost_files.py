@@ -11,14 +11,14 @@ from unittest.mock import patch
 
 import pytest
 
-from pyetcd.member.lost_files import LOOK_SECONDS, FilesLost
+from pyetcd.member.lost_files import POLL_SECONDS, FilesLost
 from pyetcd.member.member import Member
 from pyetcd.storage.files import Files
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import configured, put, serving
 
-NOTICE_SECONDS = 2.1 * LOOK_SECONDS
+NOTICE_SECONDS = 2.1 * POLL_SECONDS
 
 
 def failures_after(
@@ -31,7 +31,7 @@ def failures_after(
     async def work() -> None:
         async with serving(config, files or UnsyncedFiles(), InPlace(), failures=failures) as member:
             await put(member, b"key", b"value")
-            await asyncio.sleep(LOOK_SECONDS / 2)
+            await asyncio.sleep(POLL_SECONDS / 2)
             await act(member)
             await asyncio.sleep(NOTICE_SECONDS)
 
@@ -90,9 +90,9 @@ def test_a_directory_that_is_away_for_moments_stops_nobody(tmp_path: Path) -> No
     async def act(member: Member) -> None:
         for _ in range(10):
             move(tmp_path / "data")
-            await asyncio.sleep(0.9 * LOOK_SECONDS)
+            await asyncio.sleep(0.9 * POLL_SECONDS)
             (tmp_path / "data.moved").rename(tmp_path / "data")
-            await asyncio.sleep(1.3 * LOOK_SECONDS)
+            await asyncio.sleep(1.3 * POLL_SECONDS)
 
     assert not failures_after(tmp_path, act)
 
@@ -110,13 +110,13 @@ def test_a_path_that_cannot_be_examined_stops_nobody(tmp_path: Path) -> None:
         def is_at(self, fd: int, path: str) -> bool:
             raise OSError(errno.ETIMEDOUT, "the file server does not answer")
 
-    assert not failures_after(tmp_path, lambda member: asyncio.sleep(5 * LOOK_SECONDS), Unsure())
+    assert not failures_after(tmp_path, lambda member: asyncio.sleep(5 * POLL_SECONDS), Unsure())
 
 
 def test_an_open_file_that_cannot_be_examined_stops_nobody(tmp_path: Path) -> None:
     async def act(member: Member) -> None:
         with patch("os.fstat", side_effect=FileNotFoundError) as fstat:
-            await asyncio.sleep(5 * LOOK_SECONDS)
+            await asyncio.sleep(5 * POLL_SECONDS)
         assert fstat.called
 
     assert not failures_after(tmp_path, act)
@@ -128,7 +128,7 @@ def test_cuts_purges_and_defragmentations_stop_nobody(tmp_path: Path) -> None:
             await put(member, b"key", bytes(3000))
             await member.upkeep.defragment()
             await member.retention.purge()
-            await asyncio.sleep(LOOK_SECONDS / 3)
+            await asyncio.sleep(POLL_SECONDS / 3)
 
     assert not failures_after(tmp_path, act)
     assert not list(tmp_path.glob("log/0000000000000000-*"))
@@ -142,7 +142,7 @@ def test_a_snapshot_that_takes_long_to_load_stops_nobody(tmp_path: Path) -> None
         async with member.backend.exchanging:
             move(database)
             database.touch()
-            await asyncio.sleep(5 * LOOK_SECONDS)
+            await asyncio.sleep(5 * POLL_SECONDS)
             Path(f"{database}.moved").rename(database)
 
     assert not failures_after(tmp_path, act)

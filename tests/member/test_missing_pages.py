@@ -389,7 +389,7 @@ def test_page_checks_are_off_while_all_pages_are_resident(
     filled: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(paging_module, "ROUND_SECONDS", 0.001)
-    monkeypatch.setattr(paging_module, "LOOK_PAGES", 10)  # so that a round takes several looks
+    monkeypatch.setattr(paging_module, "POLL_PAGES", 10)  # so that a round takes several looks
 
     async def run() -> None:
         async with cold(filled) as (member, disk, map):

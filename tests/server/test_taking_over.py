@@ -12,7 +12,7 @@ from pyetcd.storage.wal import WalLocked
 async def opened_after(failures: list[Exception], monkeypatch: pytest.MonkeyPatch) -> bool:
     """Run `once_free` on a clock that advances by one second for each failed attempt."""
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: -float(len(failures)))
-    monkeypatch.setattr("pyetcd.server.taking_over.LOOK_SECONDS", 0)
+    monkeypatch.setattr("pyetcd.server.taking_over.POLL_SECONDS", 0)
 
     def attempt() -> bool:
         if failures:

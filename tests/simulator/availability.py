@@ -21,7 +21,7 @@ from tests.simulator.machine import Machine
 from tests.simulator.surroundings import Surroundings
 
 PATIENCE_SECONDS = 12.0
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 PROBE_SECONDS = 0.5
 KEY = b"probe"
 
@@ -50,7 +50,7 @@ class Availability:
             if self._failing is not None and self._has_removed_leader():
                 self._failing = (self._failing[0], self._cluster.world.now)
             self._check_leases()
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     def _has_removed_leader(self) -> bool:
         leader = self._cluster.leader()

@@ -28,7 +28,7 @@ MACHINES = 5
 CLIENTS = "10.0.1.1"  # the machine that clients run on
 START_SECONDS = 20.0
 RESTART_SECONDS = 1.0
-LOOK_SECONDS = 0.01
+POLL_SECONDS = 0.01
 PILOTED_LOSSES_MAX = 2  # of one machine; the autopilot gives it only three new IDs in ten minutes
 
 
@@ -309,7 +309,7 @@ class Cluster:
         while not holds():
             if world.now >= end:
                 return False
-            world.advance(min(world.now + LOOK_SECONDS, end))
+            world.advance(min(world.now + POLL_SECONDS, end))
         return True
 
     def heal(self) -> None:

@@ -24,7 +24,7 @@ from tests.simulator.machine import Machine
 from tests.simulator.surroundings import Surroundings
 
 BURST_BYTES_MAX = 400_000
-LOOK_SECONDS = 0.01
+POLL_SECONDS = 0.01
 STANDSTILL_SECONDS = 5 * response_budget.STALLED_SECONDS
 KV = "/etcdserverpb.KV/"
 EVERYTHING = RangeRequest(key=b"\0", range_end=b"\0")
@@ -62,7 +62,7 @@ class Flood:
         count = min(BURST_BYTES_MAX // size, 100)
         burst = asyncio.gather(*(self._put(target.client_address, size) for _ in range(count)))
         while not burst.done():
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             for machine in self._cluster.machines:
                 if machine.member is not None:
                     _check_pipeline(machine.name, machine.member)
@@ -74,7 +74,7 @@ class Flood:
         streams = [self._open(machine, *chance.choice(kinds)) for _ in range(chance.choice((10, 80)))]
         largest = 0  # that a response can have been
         for _ in range(chance.choice((1, 10, 100))):
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             member, meta = machine.member, streams[0].call.meta
             if member is not None and meta is not None:
                 counts = member.store.counts  # the file may lack the latest puts
@@ -97,7 +97,7 @@ class Flood:
                 sent, since = total, world.now
             if world.now - since > STANDSTILL_SECONDS * self._cluster.slowness:
                 raise Violation(f"a call that is read has stood still at {machine.name} since {since:.3f}")
-            await asyncio.sleep(10 * LOOK_SECONDS)
+            await asyncio.sleep(10 * POLL_SECONDS)
 
     async def _watch(self, machine: Machine) -> None:
         chance = self._around.chance

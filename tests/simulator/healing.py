@@ -15,7 +15,7 @@ from tests.clusters.history import Violation
 from tests.simulator.cluster import Cluster
 from tests.simulator.machine import Machine
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 MOVED = b"moved the data to"
 
 Image = dict[str, bytes | None]
@@ -34,7 +34,7 @@ class Healing:
         if cluster.removed:
             raise Violation("the autopilot has replaced a founder, which has lost nothing")
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             cluster.look()
             lines, self._lines = cluster.journal.lines[self._lines :], len(cluster.journal.lines)
             if cluster.is_abandoned:

@@ -56,7 +56,7 @@ TINY: Sequence[Limits] = (
     | _of("containers.turns", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
-    _of("member.lost_files", LOOK_SECONDS=0.05),
+    _of("member.lost_files", POLL_SECONDS=0.05),
     _of("member.jobs", MAX_RUNNING=2),
     _of("member.memory_shares", RESPONSE_SHARE=0.001)
     | _of("member.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)

@@ -37,7 +37,7 @@ from tests.simulator.shadowing import Shadowing
 from tests.simulator.surroundings import Surroundings
 
 PATH = "/etcdserverpb.Cluster/Member"
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 CALM_SECONDS = 10.0  # the longest wait for the faults to end
 NEVER_PROPOSED = ("connection refused", "unhealthy cluster", "not supported for learner")
 REFUSED_AT_APPLY = (
@@ -63,7 +63,7 @@ class Staffing:
     async def run(self) -> None:
         cluster = self._cluster
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             cluster.look()
             for machine in () if cluster.is_abandoned else cluster.pool:
                 self._tend(machine, cluster.listed(machine))
@@ -155,7 +155,7 @@ class Reconfiguring:
             cluster.is_changing = False
         while learners := self._learners():
             await self._promote(learners[0])
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         self.has_ended = True
 
     async def _pause(self, seconds: float) -> None:
@@ -249,7 +249,7 @@ class Reconfiguring:
         cluster.is_spared = True
         end = cluster.world.now + CALM_SECONDS
         while not cluster.is_calm() and cluster.world.now < end:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         if cluster.is_calm():
             await self._remove(id)
             await asyncio.sleep(1.0)
@@ -329,7 +329,7 @@ class Reconfiguring:
                 may_be_logged = may_have_happened(error) and not error.message.endswith(NEVER_PROPOSED)
                 cluster.journal.doubtful_changes += is_refused or may_be_logged
                 is_unknown = (is_unknown or may_be_logged) and "too many learner" not in error.message
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             cluster.look()
             if is_done is None or is_done() or not is_unknown:
                 return False

@@ -147,7 +147,7 @@ async def _compact_once_seen(writes: Writes, revision: int) -> None:
     """Delay the autopilot's compaction until the checks have seen the history, as a slow link might."""
     machine = current().machine
     while machine.compactable() < revision:
-        await asyncio.sleep(space.LOOK_SECONDS)
+        await asyncio.sleep(space.POLL_SECONDS)
     await compact_at(writes, revision)
 
 

@@ -16,7 +16,7 @@ from tests.simulator.damage import NOTICE_SECONDS, compact, oldest_record, spoil
 from tests.simulator.machine import Machine
 from tests.simulator.surroundings import Surroundings
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 COMPARED_SECONDS = 5.0  # by then the leader has compared the hashes, with any of the `DETECTORS`
 
 
@@ -32,7 +32,7 @@ class Shadowing:
         """Return whether `has_ended()` came true within `seconds`."""
         cluster, end = self._cluster, self._cluster.world.now + seconds
         while not has_ended() and cluster.world.now < end:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             if cluster.is_voter(self._shadow):
                 raise Violation(f"a shadow is promoted unasked: {self._shadow.name}, {cluster.world.now:.3f}")
             if cluster.is_alarmed():
@@ -48,7 +48,7 @@ class Shadowing:
         self._cluster.journal.is_damaged = True
         sound = oldest_record(shadow.member)
         shadow.around.loop.call_soon(spoil_a_value, shadow.member)
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         if restarts:
             shadow.stop()
             self._cluster.start(shadow)

@@ -15,7 +15,7 @@ from pyetcd.member.member import Member
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmMember, AlarmRequest
 
-LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.5
 REST_FACTOR = 3  # hashing takes at most a quarter of the time
 
 
@@ -23,7 +23,7 @@ async def clear_alarms(member: Member, logbook: Logbook) -> None:
     """Clear outdated alarms whenever this member leads. Runs until it is cancelled."""
     clock = asyncio.get_running_loop().time
     while True:
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         began = clock()
         try:
             if member.consensus.node.is_leader:

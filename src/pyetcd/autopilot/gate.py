@@ -28,7 +28,7 @@ from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest
 from pyetcd.proto.splice import view
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 REST_FACTOR = 10  # reading keys takes at most a tenth of the time
 MEASURE_SECONDS = 60.0  # at the latest, because a snapshot changes the keys without any put
 SURVEYING_LEVEL = 0.5
@@ -72,7 +72,7 @@ class Gate:
             self._quota_bytes = member.config.quota_limit_bytes or 0
         self._prefix_quotas = [_PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
         self._filling_prefix: bytes | None = None  # by the latest survey
-        # Writes that were admitted in the last two periods of LOOK_SECONDS may not be committed yet.
+        # Writes that were admitted in the last two periods of POLL_SECONDS may not be committed yet.
         self._period = 0
         self._period_bytes = 0
         self._previous_period_bytes = 0
@@ -145,13 +145,13 @@ class Gate:
                 began -= MEASURE_SECONDS
             else:
                 await asyncio.sleep(REST_FACTOR * (self._clock() - began))
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             while self._clock() < began + MEASURE_SECONDS:
                 grown = max(store.counts.put_bytes - put_bytes, bound.admitted_bytes)
                 is_stale = store.revision != revision or bound.admitted_bytes
                 if is_stale and bound.measured_bytes + grown > decisions.CROWDED_LEVEL * bound.limit_bytes:
                     break
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_SECONDS)
 
     # Near the quota
 
@@ -195,7 +195,7 @@ class Gate:
     def _expire_counts(self) -> None:
         """Reset the counts of admitted bytes whose period or second is over."""
         now = self._clock()
-        period = int(now / LOOK_SECONDS)
+        period = int(now / POLL_SECONDS)
         if period != self._period:
             if period == self._period + 1:
                 self._previous_period_bytes = self._period_bytes
@@ -228,7 +228,7 @@ class Gate:
         quota = self._quota_bytes
         surveyed = 0
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             used = self._backend.size_in_use_bytes
             began = self._clock()
             if used < SURVEYING_LEVEL * quota:

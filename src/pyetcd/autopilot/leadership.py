@@ -16,7 +16,7 @@ from pyetcd.member.member import Member
 from pyetcd.proto.errors import EtcdError
 
 PAUSE_SECONDS = 0.5  # between probes
-LOOK_SECONDS = 0.02  # the resolution of a probe
+POLL_SECONDS = 0.02  # the resolution of a probe
 IDLE_SECONDS = 10.0  # so long a probe waits for an entry
 REST_SECONDS = 120.0  # after an attempt to move
 
@@ -71,7 +71,7 @@ async def _probe(member: Member) -> Probe | None:
         before = clock()
         if before > end or not node.is_leader:
             return None
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
     # The leader's time is rounded down and the others' up, so that a late poll blames no disk.
     seen = clock()
     own_seconds = 0.0
@@ -86,4 +86,4 @@ async def _probe(member: Member) -> Probe | None:
         if progress[node.id].match > last:
             return Probe(own_seconds, others)
         own_seconds = clock() - seen
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)

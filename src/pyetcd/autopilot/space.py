@@ -19,7 +19,7 @@ from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import AlarmRequest
 from pyetcd.storage._free_space import more_space
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 FOLLOWER_LEVEL = 0.75  # a follower compacts here, in case its leader has a larger quota or no autopilot
 
 _log = logs.get("autopilot")
@@ -79,7 +79,7 @@ class Space:
             fits=self._copy_fits,
             is_learner=lambda: member.is_learner,
         )
-        seconds = LOOK_SECONDS if member.config.autopilot else DISARM_CHECK_SECONDS
+        seconds = POLL_SECONDS if member.config.autopilot else DISARM_CHECK_SECONDS
         crowded_bytes = CROWDED_LEVEL * self._quota_bytes if averts_alarm else math.inf
         return disarming.for_ever(seconds, crowded_bytes)
 
@@ -93,7 +93,7 @@ class Space:
             limit_bytes=int(COMPACTING_LEVEL * self._quota_bytes),
             urgent_bytes=int(CROWDED_LEVEL * self._quota_bytes),
         )
-        return compactor.run(LOOK_SECONDS)
+        return compactor.run(POLL_SECONDS)
 
     def _is_responsible(self) -> bool:
         """Return whether this member may have to compact. This spares a measurement, which commits."""

@@ -28,8 +28,10 @@ NAMES: dict[str, dict[str, str]] = {
         "Read.caller": "_caller",
         "Read.request": "_request",
     },
+    "pyetcd.api.services.reply_in_pieces": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.api.telemetry.audit": {"Lines": "AuditLines"},
     "pyetcd.api.telemetry.grpc_metrics": {"CODES": "pyetcd.proto.errors:CODE_NAMES"},
+    "pyetcd.api.tls.expiry": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.api.tls.self_signed": {"CannotSign": "CannotGenerate"},
     "pyetcd.archive.batches": {"Batch": "AppliedEntries"},
     "pyetcd.archive.catalog": {"Target": "RestorePoint"},
@@ -46,12 +48,16 @@ NAMES: dict[str, dict[str, str]] = {
         "Rsa": "pyetcd.former_names.retired.auth:Rsa",
         "Secret": "pyetcd.former_names.retired.auth:Secret",
     },
+    "pyetcd.autopilot.alarms": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.autopilot.decisions": {
         "differs_alone": "pyetcd.member.admin.corruption:differs_alone",
         "heir": "choose_transferee",
         "is_replaced": "pyetcd.former_names.retired.autopilot:is_replaced",
         "serving": "pyetcd.former_names.retired.autopilot:serving",
     },
+    "pyetcd.autopilot.gate": {"LOOK_SECONDS": "POLL_SECONDS"},
+    "pyetcd.autopilot.leadership": {"LOOK_SECONDS": "POLL_SECONDS"},
+    "pyetcd.autopilot.space": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.cli.command": {"FlagError": "BadCommandFlag", "HelpWanted": "CommandHelpWanted"},
     "pyetcd.cli.etcdctl.commands.snapshot": {"HASH_BYTES": "pyetcd.cli.etcdutl.mangled:HASH_BYTES"},
     "pyetcd.cli.etcdctl.commands.watch": {"Wanted": "WatchCommand"},
@@ -198,6 +204,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.admin.reconfigure": {"Connections": "PeerActivity"},
     "pyetcd.member.admin.transfer": {"Transfer.look": "wake"},
     "pyetcd.member.applying.apply": {
+        "Applier.cease": "stop",
         "Applier.applied_index": "_state.applied_index",
         "NOTHING": "pyetcd.member.applying.state:NOTHING",
         "OWN_FAULTS": "pyetcd.former_names.retired.constants:OWN_FAULTS",
@@ -227,16 +234,22 @@ NAMES: dict[str, dict[str, str]] = {
         "Waiters.outlast": "keep_after_failure",
     },
     "pyetcd.member.client_requests.token_waits": {"TokenWaits.hold": "defer"},
-    "pyetcd.member.client_requests.writes": {"Writes.end_late": "expire"},
+    "pyetcd.member.client_requests.writes": {
+        "QUEUE_LOOK_SECONDS": "QUEUE_POLL_SECONDS",
+        "Writes.end_late": "expire",
+    },
     "pyetcd.member.jobs": {
+        "LOOK_SECONDS": "POLL_SECONDS",
         "Handle": "JobHandle",
         "Jobs.is_full_for": "pyetcd.former_names.retired.member:is_full_for",
     },
     "pyetcd.member.leasing.leases": {
+        "Leases.cease": "fail_waiting",
         "Backend": "CommittingBackend",
         "Leases.keys_of": "pyetcd.former_names.retired.member:keys_of",
         "Log": "LogIndexes",
     },
+    "pyetcd.member.lost_files": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.member.member": {
         "ADVANCE_CHECKS": "pyetcd.member.replication.ticker:ADVANCE_CHECKS",
         "ADVANCE_CHECK_SECONDS": "pyetcd.member.replication.ticker:ADVANCE_CHECK_SECONDS",
@@ -283,6 +296,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.metrics.histogram": {
         "Histogram.observe_since": "pyetcd.former_names.retired.metrics:observe_since"
     },
+    "pyetcd.mvcc.compaction": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.mvcc.hash": {
         "Database": "HashSource",
         "hash_database": "pyetcd.former_names.retired.mvcc:hash_database",
@@ -355,6 +369,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.server.host": {"OwnProcess.begins": "pyetcd.former_names.retired.logs:attach_to"},
     "pyetcd.server.refusals": {"told": "log_fields"},
     "pyetcd.server.run": {"SETUP_FAILED": "pyetcd.former_names.retired.constants:SETUP_FAILED"},
+    "pyetcd.server.taking_over": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.storage.backend": {
         "Backend.close_now": "pyetcd.former_names.retired.storage:close_now",
         "Backend.hold": "pause_commits",
@@ -369,7 +384,11 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.storage.files": {"OsFiles.grow_map": "pyetcd.former_names.retired.storage:grow_map"},
     "pyetcd.storage.inspection": {"FREE": "pyetcd.former_names.retired.constants:FREE"},
     "pyetcd.storage.packing": {"TooDeep": "BucketsTooDeep"},
-    "pyetcd.storage.paging": {"Backend": "PagedBackend"},
+    "pyetcd.storage.paging": {
+        "LOOK_SECONDS_MIN": "POLL_SECONDS_MIN",
+        "LOOK_PAGES": "POLL_PAGES",
+        "Backend": "PagedBackend",
+    },
     "pyetcd.storage.received": {"WRITE_BACK_BYTES": "pyetcd.storage.streaming:WRITE_BACK_BYTES"},
     "pyetcd.storage.schema": {
         "CLUSTER_VERSION": "pyetcd.cluster.membership:_VERSION",

@@ -36,7 +36,7 @@ Job = Generator[None, None, Result]
 
 MAX_RUNNING = 8  # parked jobs of one sender that go on in one turn
 TURN_SECONDS = 0.003
-LOOK_SECONDS = 0.005  # between two looks at connections without room
+POLL_SECONDS = 0.005  # between two looks at connections without room
 
 _OWN = -1  # the sender of the member's own jobs
 
@@ -199,7 +199,7 @@ class Jobs:
             if self._next or self._turns:
                 self._schedule()
             elif self._parked and self._poll_timer is None:
-                self._poll_timer = self._loop.call_later(LOOK_SECONDS, self._poll_parked)
+                self._poll_timer = self._loop.call_later(POLL_SECONDS, self._poll_parked)
 
     def _poll_parked(self) -> None:
         self._poll_timer = None

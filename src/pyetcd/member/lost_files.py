@@ -26,7 +26,7 @@ from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 RESTORE_SECONDS = 30.0  # Go etcd takes up to this long to miss its files
 
 _log = logs.get("member")
@@ -59,7 +59,7 @@ class FileWatch:
     async def run(self) -> None:
         loop, was_missing = asyncio.get_running_loop(), False
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             gone = await loop.run_in_executor(self._opened.executor, self._first_gone, self._watched())
             if gone is None or gone not in self._watched():  # the member went on while the thread looked
                 was_missing = False
@@ -96,10 +96,10 @@ async def await_restore(files: Files, place: DataDir, stop: asyncio.Event) -> No
     """
     fields = {"data-dir": place.path, "timeout": logs.duration(RESTORE_SECONDS)}
     _log.warn("waiting for the files to be put back or restored", fields)
-    for _ in range(round(RESTORE_SECONDS / LOOK_SECONDS)):
+    for _ in range(round(RESTORE_SECONDS / POLL_SECONDS)):
         before = _contents(files, place)
         with suppress(TimeoutError):
-            await asyncio.wait_for(stop.wait(), LOOK_SECONDS)
+            await asyncio.wait_for(stop.wait(), POLL_SECONDS)
         if stop.is_set() or (before is not None and before == _contents(files, place)):
             return
 

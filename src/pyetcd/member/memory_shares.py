@@ -10,7 +10,8 @@ class MemoryShares:
     """Sizes in bytes. Those of requests count each once, as it is on the wire."""
 
     def __init__(self, budget_bytes: int) -> None:
-        # Beyond it, heavy senders wait. As much again is for what they have sent by then.
+        # Beyond it, heavy senders wait. With its copies, it takes a quarter of the budget. A second quarter
+        # is left for the bytes that are already on their way when the senders are stopped.
         self.requests = budget_bytes // 4 // REQUEST_COPIES
         # Beyond it, the wire ends streams that are not read.
         self.responses = int(budget_bytes * RESPONSE_SHARE)

@@ -51,7 +51,7 @@ SLEEP_SECONDS = 0.010
 SLICE_RECORDS = 500  # about 2 ms
 DURATIONS_KEPT = 10_000
 PATIENCE_SECONDS = 60.0  # between log lines of a waiting compaction
-LOOK_SECONDS = 0.01  # between two looks at the watchers
+POLL_SECONDS = 0.01  # between two looks at the watchers
 GRACE_LOOKS = 200  # looks, not seconds: a member that is paused sends nothing either
 READING_LOOKS = 30_000  # beyond those, while clients read
 
@@ -194,7 +194,7 @@ class Compactor:
                 if self._looks >= grace + (READING_LOOKS if watchers.hasten(revision) else 0):
                     return
                 self._looks += 1
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def _pass(self, previous: int, revision: int) -> KeyValueHash:
         """Remove the obsolete records up to `revision`, and return the hash of the records read."""

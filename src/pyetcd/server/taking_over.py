@@ -15,7 +15,7 @@ from pyetcd.storage.wal import WalLocked
 
 T = TypeVar("T")
 
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 PATIENCE_SECONDS = 10.0  # the wait before a warning, as in etcd
 LOG_SECONDS = 3.0  # a stopping process releases the log shortly after the database
 
@@ -48,4 +48,4 @@ async def once_free(open: Callable[[], T], data_dir: str) -> T:
                     "another process has the files of this data directory; waiting until it has ended",
                     {"data-dir": data_dir, "took": f"{waited:.1f}s", "error": error},
                 )
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)

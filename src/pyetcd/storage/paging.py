@@ -24,9 +24,9 @@ from pyetcd.storage.bolt.database import Database, Pin
 from pyetcd.storage.bolt.page import HEADER_SIZE, header
 from pyetcd.storage.bolt.tree import Pages
 
-LOOK_PAGES: Final = 8192  # 0.05 ms, or 0.4 ms where none was touched yet
+POLL_PAGES: Final = 8192  # 0.05 ms, or 0.4 ms where none was touched yet
 ROUND_SECONDS: Final = 1.0
-LOOK_SECONDS_MIN: Final = 0.005
+POLL_SECONDS_MIN: Final = 0.005
 TAIL_PAGES_MAX: Final = 1024  # that one read takes beyond the pages that were asked for
 
 
@@ -112,20 +112,20 @@ class Paging:
         """Check whether the next part of the map is in memory."""
         database = self._backend.database
         pages, count = database.pages, database.state.meta.high_water
-        committed = max(0, min(LOOK_PAGES, count - self._next))  # later pages may not be written yet
+        committed = max(0, min(POLL_PAGES, count - self._next))  # later pages may not be written yet
         free = database.free.marks
         if not self._some_missing and not pages.map.has(self._next, committed, pages.page_size, free):
             self._some_missing = True
             self._backend.paging = self
-        self._next += LOOK_PAGES
+        self._next += POLL_PAGES
         if self._next >= count:
             if not self._some_missing:
                 self._backend.paging = None
             self._next, self._some_missing = 0, False
             self._read = {page: reading for page, reading in self._read.items() if not reading.done()}
-        parts = -(-count // LOOK_PAGES)
+        parts = -(-count // POLL_PAGES)
         self._timer = self._loop.call_later(
-            max(ROUND_SECONDS / parts, LOOK_SECONDS_MIN), self._check_residency
+            max(ROUND_SECONDS / parts, POLL_SECONDS_MIN), self._check_residency
         )
 
 

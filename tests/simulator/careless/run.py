@@ -27,7 +27,7 @@ from tests.simulator.story import story
 from tests.simulator.surroundings import Surroundings
 from tests.simulator.world import World
 
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 class CarelessRun:
@@ -60,7 +60,7 @@ class CarelessRun:
         """Run the simulation and its checks. Raises Violation."""
         self._around.loop.call_soon(self._begin)
         while not (self._tasks and self._tasks[0].done()):
-            self.world.advance(self.world.now + LOOK_SECONDS)
+            self.world.advance(self.world.now + POLL_SECONDS)
             self._rules.check()
             for task in self._tasks:
                 if task.done():

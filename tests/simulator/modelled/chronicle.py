@@ -22,7 +22,7 @@ from tests.simulator.modelled.store import NO_END, Store
 from tests.simulator.surroundings import Surroundings
 
 SILENCE_SECONDS = 1.5  # then it tries another member
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 class Chronicle:
@@ -58,7 +58,7 @@ class Chronicle:
         while self.store.revision < newest:
             if self._around.world.now > end:
                 raise CallFailed(UNAVAILABLE, f"a watch came to {self.store.revision} instead of {newest}")
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def run(self) -> None:
         """Follow the history for ever."""
@@ -68,7 +68,7 @@ class Chronicle:
                 await (self._follow(machine) if self.is_open else self._open(machine))
             except CallFailed:
                 pass
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     async def _open(self, machine: Machine) -> None:
         request = RangeRequest(key=NO_END, range_end=NO_END, revision=self.store.first)

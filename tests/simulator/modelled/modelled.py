@@ -26,7 +26,7 @@ from tests.simulator.modelled.store import NO_END
 from tests.simulator.modelled.watching import Watching
 from tests.simulator.surroundings import Surroundings
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 FINISH_SECONDS = 10.0
 SHARE = 0.5  # of the clients take part in a run
 
@@ -125,7 +125,7 @@ class Modelled:
         await self._pause()
 
     async def _pause(self) -> None:
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         if self._failure is not None:
             raise self._failure
 
@@ -161,7 +161,7 @@ class Modelled:
             return
         wanted, pause_seconds = self._judge.chronicle.newest + 2, 0.0005
         while min(self.seen, self.compactable()) < wanted:
-            if pause_seconds > LOOK_SECONDS:
+            if pause_seconds > POLL_SECONDS:
                 return
             await asyncio.sleep(pause_seconds)
             pause_seconds *= 1.3

@@ -28,7 +28,7 @@ OVERTAKEN_WATCHERS = 16
 REFUSALS = 100
 HITCH_EVENTS = 10  # a response with more takes a prompt client a moment
 HITCH_SECONDS = 0.1
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 PROGRESS = WatchRequest(progress_request=WatchProgressRequest())
 
 
@@ -176,7 +176,7 @@ class Watching:
         It finds them waiting for a round, in one, or stalled, and the last ones come too late.
         """
         stream, draw = self.open(), self._draw
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         unread_seconds = self._choice.choice((0.0, 0.0, 0.5, PATIENCE_SECONDS + 1))
         if unread_seconds:
             stream.call.dawdle(unread_seconds)
@@ -216,6 +216,6 @@ class Watching:
                     break
                 if world.now > end:
                     raise CallFailed(UNAVAILABLE, f"on a watch stream opened {stream.call}: {lacking}")
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_SECONDS)
             stream.close()
             self._open.pop(stream).cancel()

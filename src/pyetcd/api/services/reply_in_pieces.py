@@ -21,7 +21,7 @@ from pyetcd.mvcc.listing import LeftOut
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
-LOOK_SECONDS = 0.25  # between two looks for a compaction
+POLL_SECONDS = 0.25  # between two looks for a compaction
 URGENT_LOOKS = 120  # for which even a nearly full database waits
 _FILLER: Final = bytes(LIGHT_BYTES)
 _UNKNOWN_FIELD: Final = b"\x7a"  # field 15, length-delimited
@@ -108,7 +108,7 @@ class ReplyInPieces:
         is_delaying = self._left_out.delays_compaction
         readers = self._slow_readers
         delays_now = delays + 1 if is_delaying else delays
-        self._timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._check_reader, delays_now)
+        self._timer = asyncio.get_running_loop().call_later(POLL_SECONDS, self._check_reader, delays_now)
         if self._sends_ahead():
             self._resume(queues=False)
         elif is_delaying:

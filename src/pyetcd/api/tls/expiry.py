@@ -28,7 +28,7 @@ from pyetcd.metrics import Registry
 
 DAY_SECONDS: Final = 86400
 WARNING_SECONDS: Final = 30 * DAY_SECONDS
-LOOK_SECONDS: Final = 5.0  # a connection that is shorter may go unnoticed
+POLL_SECONDS: Final = 5.0  # a connection that is shorter may go unnoticed
 NAMES_MAX: Final = 10  # in one line of the log
 
 _BLOCK: Final = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
@@ -82,7 +82,7 @@ class Expiry:
 
     def start(self, loop: asyncio.AbstractEventLoop) -> None:
         """Call `warn` now, and again and again until `stop`."""
-        self._timer = loop.call_later(LOOK_SECONDS, self.start, loop)
+        self._timer = loop.call_later(POLL_SECONDS, self.start, loop)
         self.warn()
 
     def stop(self) -> None:

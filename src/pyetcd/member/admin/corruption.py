@@ -118,7 +118,7 @@ class Corruption:
         self._hash_kv = hash_kv
         self._revision = revision
         self._hashes = hashes
-        self._current = current
+        self._read_barrier = current
         self._is_leader = is_leader
         self._raise_alarm = raise_alarm
         self._timeout_seconds = timeout_seconds
@@ -295,7 +295,7 @@ class Corruption:
         """Return the IDs of the members that look corrupt."""
         before = await self._hash_kv(0)
         pairs = await asyncio.gather(*(self._comparable(member, before) for member in self._others()))
-        await self._current()
+        await self._read_barrier()
         now = await self._hash_kv(0)
         blamed = [self._cluster.local_id] if _changed(before, now) else []
         answered = [pair for pair in pairs if pair is not None]

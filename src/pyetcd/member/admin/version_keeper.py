@@ -74,7 +74,7 @@ class VersionKeeper:
         self._node = node
         self._calls = calls
         self._request = request
-        self._current = current
+        self._read_barrier = current
         self._entries = entries
         self._timeout_seconds = timeout_seconds
         self._downgrade_check_seconds = downgrade_check_seconds
@@ -178,7 +178,7 @@ class VersionKeeper:
     async def cancel_downgrade(self) -> Version:
         """Cancel the downgrade. As in etcd, a failure is only logged."""
         try:
-            await self._current()
+            await self._read_barrier()
             if not self._cluster.downgrade.enabled:
                 raise errors.NO_INFLIGHT_DOWNGRADE
             await self._set_downgrade(None)
@@ -194,7 +194,7 @@ class VersionKeeper:
         return self._cluster.version
 
     async def _check_downgrade(self, target: Version) -> None:
-        await self._current()
+        await self._read_barrier()
         check_downgrade(self._known_version(), target, self._cluster.downgrade)
 
     async def _set_downgrade(self, target: Version | None) -> None:

@@ -132,7 +132,7 @@ class Applier:
             return self._end(None, error)
         return True
 
-    def cease(self) -> None:
+    def stop(self) -> None:
         """Fail the waiter of the unfinished entry, because the member stops before that entry ends."""
         running, self._unfinished = self._unfinished, None
         if running is not None and running.waiter is not None:

@@ -48,7 +48,7 @@ from pyetcd.runtime._outcome import Outcome
 MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
 MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
-QUEUE_LOOK_SECONDS: Final = 0.5
+QUEUE_POLL_SECONDS: Final = 0.5
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
@@ -293,7 +293,7 @@ class Writes:
     def expire(self) -> None:
         """Fail the requests that have timed out, and withdraw those still queued."""
         now = self._clock()
-        if now >= self._progress_checked_at + QUEUE_LOOK_SECONDS:
+        if now >= self._progress_checked_at + QUEUE_POLL_SECONDS:
             if self._position.index > self._progress_index:
                 self._note_progress(now)
             self._progress_checked_at = now

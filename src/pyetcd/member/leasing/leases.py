@@ -183,7 +183,7 @@ class Leases:
         while self._holds and self._holds[0].since + self._config.request_timeout_seconds <= now:
             self.release(self._holds[0])
 
-    def cease(self) -> None:
+    def fail_waiting(self) -> None:
         """Fail all waiting requests with STOPPED."""
         for parked in self._all_parked():
             parked.fail(errors.STOPPED())

@@ -26,7 +26,7 @@ from log import logging_failure, say
 from stopping import Departure
 
 IDLE_SECONDS = 5.0
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 STOP_SECONDS = 30.0  # for the member's own shutdown
 FILES_SECONDS = 0.2  # the member itself needs more than a second to miss its files
 PASSED_SIGNALS = (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
@@ -65,7 +65,7 @@ def end_when_wiped(founder: subprocess.Popen[bytes]) -> None:
 
 def attend(member: subprocess.Popen[bytes], told_to_stop: threading.Event) -> None:
     has_served = False
-    while not told_to_stop.wait(IDLE_SECONDS if has_served else LOOK_SECONDS):
+    while not told_to_stop.wait(IDLE_SECONDS if has_served else POLL_SECONDS):
         with logging_failure("record that the cluster has served"):
             has_served = has_served or members.is_ready()
             if has_served and "served" not in kubernetes.record().entries:
@@ -74,7 +74,7 @@ def attend(member: subprocess.Popen[bytes], told_to_stop: threading.Event) -> No
     departure = Departure()
     while not departure.is_due():
         shrinking.step()
-        time.sleep(LOOK_SECONDS)
+        time.sleep(POLL_SECONDS)
     member.terminate()
     with suppress(subprocess.TimeoutExpired):
         member.wait(STOP_SECONDS)
