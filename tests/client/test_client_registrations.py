@@ -32,6 +32,8 @@ def test_the_key_comes_back_with_its_latest_value_until_the_block_ends(client, o
     assert not other.exists("k")
     with pytest.raises(RuntimeError, match="is closed"):
         registration.update("late")
+    with pytest.raises(RuntimeError, match="is closed"), registration:
+        pass
     client.register("k", "v", ttl=LONG)
     client.close()
     assert not other.exists("k")
@@ -95,6 +97,17 @@ def test_an_update_outlasts_an_outage_but_not_a_refusal(connect, relay, other):
             registration.update(bytes(1600_000))
         other.delete("k")
         assert until(lambda: other.get_text("k")) == "second"
+
+
+@pytest.mark.parametrize("size", [1600_000, 3000_000], ids=["for etcd", "for gRPC"])
+def test_a_postponed_value_that_is_too_large_does_not_keep_the_key_away(size, client, other, caplog):
+    with client.register("k", "first", ttl=LONG) as registration:
+        assert registration.update("second")
+        other.put("k", "theirs")
+        assert not registration.update(bytes(size))
+        other.delete("k")
+        assert until(lambda: other.get_text("k")) == "second"
+        assert "keeps its former value" in caplog.text
 
 
 @only_pyetcd

@@ -18,12 +18,13 @@ from pyetcd.client.aio._feed import Feed, repeat
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import ENDED, AsyncLease
+from pyetcd.client.aio.watch_stream import TOO_LARGE
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_seconds
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX
 from pyetcd.client.results import KeyValue
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto.errors import ABORTED, CANCELED_CODE, UNAVAILABLE
+from pyetcd.proto.errors import ABORTED, CANCELED_CODE, REQUEST_TOO_LARGE, UNAVAILABLE
 
 CHECK_SECONDS = 1.0  # how soon the background notices a lost lease or an unwritten value
 ATTEMPT_SECONDS_MIN = 1.0  # a shorter attempt would report an outage where there is none
@@ -53,7 +54,7 @@ class AsyncRegistration(runtime.Startable):
         self.key = to_key(key)
         self._client = client
         self._connection = client._connection
-        self._value = to_bytes(value, "value")
+        self._value = self._accepted_value = to_bytes(value, "value")
         self._ttl = to_integer(ttl, "ttl", 1)
         self._timeout = self._connection.config.timeout + ttl if timeout is None else to_seconds(timeout)
         self._leases: list[AsyncLease] = []  # those that may have the key, with the current one last
@@ -81,14 +82,11 @@ class AsyncRegistration(runtime.Startable):
         If the cluster is away or the key is taken, the value is written as soon as possible. If the server
         refuses it, the error is raised and the former value stays.
         """
-        forks.notice()
         value, deadline = to_bytes(value, "value"), self._connection.deadline(timeout)
-        self._connection.check_open()
-        if self._ended.is_set():
-            raise RuntimeError(
-                f"the registration of {self.key!r} is closed, or belongs to the parent process"
-            )
         await self._start()
+        if not await self._writing.acquire(deadline.left()):
+            self._value = value
+            return False
         former, self._value, self._written_value = self._value, value, None
         try:
             return await self._settle(deadline)
@@ -98,6 +96,8 @@ class AsyncRegistration(runtime.Startable):
             if self._value is value:
                 self._value = former
             raise
+        finally:
+            self._writing.release()
 
     async def close(self) -> None:
         """Remove the key if it is still ours. If etcd is unreachable, it expires."""
@@ -115,6 +115,11 @@ class AsyncRegistration(runtime.Startable):
         await self.close()
 
     async def _start(self) -> Self:
+        self._connection.check_open()
+        if self._ended.is_set():
+            raise RuntimeError(
+                f"the registration of {self.key!r} is closed, or belongs to the parent process"
+            )
         if not self._has_started:
             self._has_started = True
             self._connection.adopt(self)
@@ -131,7 +136,7 @@ class AsyncRegistration(runtime.Startable):
         while not self._ended.is_set():
             seconds = max(deadline.cap(self._connection.config.timeout), ATTEMPT_SECONDS_MIN)
             try:
-                if await self._settle(Deadline(seconds)):
+                if await self._settle_in_turn(Deadline(seconds)):
                     return
                 if deadline.passed():
                     cause = f"{self.key!r} belongs to someone else, and was not free within {self._timeout} s"
@@ -153,26 +158,41 @@ class AsyncRegistration(runtime.Startable):
             while not (feed.closed or self._ended.is_set()):
                 link = feed.link
                 if is_due:
-                    await self._settle(self._connection.deadline())
+                    await self._settle_in_turn(self._connection.deadline())
                 events = await feed.step(CHECK_SECONDS)
                 is_settled = self._is_taken or (self.registered and self._written_value == self._value)
                 is_due = bool(events) or feed.link != link or not is_settled
 
-    async def _settle(self, deadline: Deadline) -> bool:
-        """Give the key our value and a live lease. Return False if it is taken, or we have closed."""
+    async def _settle_in_turn(self, deadline: Deadline) -> bool:
+        """Settle after any other write. Drop a postponed value that would keep the key away for ever."""
         if not await self._writing.acquire(deadline.left()):
             raise errors.Unavailable("etcd is unavailable: an earlier write has not finished", UNAVAILABLE)
+        value = self._value
         try:
-            while not self._ended.is_set():
-                item = (await self._client.range(self.key, timeout=deadline.left())).first
-                self._note_owner(item)
-                if self._is_taken:
-                    break
-                if self._is_current(item) or await self._write(item.mod_revision if item else 0, deadline):
-                    return True
-            return False
+            return await self._settle(deadline)
+        except errors.InvalidRequest as error:
+            is_too_large = error.message == REQUEST_TOO_LARGE.message or TOO_LARGE in error.message
+            if not (is_too_large and self._value == value != self._accepted_value):
+                raise
+            self._value = self._accepted_value
+            logger().error("the registration of %r keeps its former value: %s", self.key, error)
+            return await self._settle(deadline)
         finally:
             self._writing.release()
+
+    async def _settle(self, deadline: Deadline) -> bool:
+        """Give the key our value and a live lease. Return False if it is taken, or we have closed.
+
+        The caller holds `_writing`.
+        """
+        while not self._ended.is_set():
+            item = (await self._client.range(self.key, timeout=deadline.left())).first
+            self._note_owner(item)
+            if self._is_taken:
+                break
+            if self._is_current(item) or await self._write(item.mod_revision if item else 0, deadline):
+                return True
+        return False
 
     def _note_owner(self, item: KeyValue | None) -> None:
         self._holder = next((lease for lease in self._leases if item and lease.id == item.lease), None)
@@ -202,7 +222,8 @@ class AsyncRegistration(runtime.Startable):
             return False
         if result:
             self._leases, self._holder = [lease], lease
-            self._written_value, self._written_revision = value, result.revision
+            self._written_value = self._accepted_value = value
+            self._written_revision = result.revision
         return bool(result)
 
     def _abandon(self) -> None:

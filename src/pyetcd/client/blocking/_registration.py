@@ -20,11 +20,12 @@ from pyetcd.client.blocking._feed import Feed, repeat
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import ENDED, Lease
+from pyetcd.client.blocking.watch_stream import TOO_LARGE
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX
 from pyetcd.client.results import KeyValue
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto.errors import ABORTED, CANCELED_CODE, UNAVAILABLE
+from pyetcd.proto.errors import ABORTED, CANCELED_CODE, REQUEST_TOO_LARGE, UNAVAILABLE
 
 CHECK_SECONDS = 1.0  # how soon the background notices a lost lease or an unwritten value
 ATTEMPT_SECONDS_MIN = 1.0  # a shorter attempt would report an outage where there is none
@@ -52,7 +53,7 @@ class Registration(runtime.Startable):
         self.key = to_key(key)
         self._client = client
         self._connection = client._connection
-        self._value = to_bytes(value, "value")
+        self._value = self._accepted_value = to_bytes(value, "value")
         self._ttl = to_integer(ttl, "ttl", 1)
         self._timeout = self._connection.config.timeout + ttl if timeout is None else to_seconds(timeout)
         self._leases: list[Lease] = []  # those that may have the key, with the current one last
@@ -80,14 +81,11 @@ class Registration(runtime.Startable):
         If the cluster is away or the key is taken, the value is written as soon as possible. If the server
         refuses it, the error is raised and the former value stays.
         """
-        forks.notice()
         value, deadline = to_bytes(value, "value"), self._connection.deadline(timeout)
-        self._connection.check_open()
-        if self._ended.is_set():
-            raise RuntimeError(
-                f"the registration of {self.key!r} is closed, or belongs to the parent process"
-            )
         self._start()
+        if not self._writing.acquire(deadline.left()):
+            self._value = value
+            return False
         former, self._value, self._written_value = self._value, value, None
         try:
             return self._settle(deadline)
@@ -97,6 +95,8 @@ class Registration(runtime.Startable):
             if self._value is value:
                 self._value = former
             raise
+        finally:
+            self._writing.release()
 
     def close(self) -> None:
         """Remove the key if it is still ours. If etcd is unreachable, it expires."""
@@ -114,6 +114,11 @@ class Registration(runtime.Startable):
         self.close()
 
     def _start(self) -> Self:
+        self._connection.check_open()
+        if self._ended.is_set():
+            raise RuntimeError(
+                f"the registration of {self.key!r} is closed, or belongs to the parent process"
+            )
         if not self._has_started:
             self._has_started = True
             self._connection.adopt(self)
@@ -130,7 +135,7 @@ class Registration(runtime.Startable):
         while not self._ended.is_set():
             seconds = max(deadline.cap(self._connection.config.timeout), ATTEMPT_SECONDS_MIN)
             try:
-                if self._settle(Deadline(seconds)):
+                if self._settle_in_turn(Deadline(seconds)):
                     return
                 if deadline.passed():
                     cause = f"{self.key!r} belongs to someone else, and was not free within {self._timeout} s"
@@ -152,26 +157,41 @@ class Registration(runtime.Startable):
             while not (feed.closed or self._ended.is_set()):
                 link = feed.link
                 if is_due:
-                    self._settle(self._connection.deadline())
+                    self._settle_in_turn(self._connection.deadline())
                 events = feed.step(CHECK_SECONDS)
                 is_settled = self._is_taken or (self.registered and self._written_value == self._value)
                 is_due = bool(events) or feed.link != link or not is_settled
 
-    def _settle(self, deadline: Deadline) -> bool:
-        """Give the key our value and a live lease. Return False if it is taken, or we have closed."""
+    def _settle_in_turn(self, deadline: Deadline) -> bool:
+        """Settle after any other write. Drop a postponed value that would keep the key away for ever."""
         if not self._writing.acquire(deadline.left()):
             raise errors.Unavailable("etcd is unavailable: an earlier write has not finished", UNAVAILABLE)
+        value = self._value
         try:
-            while not self._ended.is_set():
-                item = (self._client.range(self.key, timeout=deadline.left())).first
-                self._note_owner(item)
-                if self._is_taken:
-                    break
-                if self._is_current(item) or self._write(item.mod_revision if item else 0, deadline):
-                    return True
-            return False
+            return self._settle(deadline)
+        except errors.InvalidRequest as error:
+            is_too_large = error.message == REQUEST_TOO_LARGE.message or TOO_LARGE in error.message
+            if not (is_too_large and self._value == value != self._accepted_value):
+                raise
+            self._value = self._accepted_value
+            logger().error("the registration of %r keeps its former value: %s", self.key, error)
+            return self._settle(deadline)
         finally:
             self._writing.release()
+
+    def _settle(self, deadline: Deadline) -> bool:
+        """Give the key our value and a live lease. Return False if it is taken, or we have closed.
+
+        The caller holds `_writing`.
+        """
+        while not self._ended.is_set():
+            item = (self._client.range(self.key, timeout=deadline.left())).first
+            self._note_owner(item)
+            if self._is_taken:
+                break
+            if self._is_current(item) or self._write(item.mod_revision if item else 0, deadline):
+                return True
+        return False
 
     def _note_owner(self, item: KeyValue | None) -> None:
         self._holder = next((lease for lease in self._leases if item and lease.id == item.lease), None)
@@ -201,7 +221,8 @@ class Registration(runtime.Startable):
             return False
         if result:
             self._leases, self._holder = [lease], lease
-            self._written_value, self._written_revision = value, result.revision
+            self._written_value = self._accepted_value = value
+            self._written_revision = result.revision
         return bool(result)
 
     def _abandon(self) -> None:
