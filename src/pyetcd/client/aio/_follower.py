@@ -25,6 +25,7 @@ from pyetcd.proto.errors import CANCELED_CODE, OUT_OF_RANGE
 
 PROGRESS_SECONDS = 0.1  # between requests for progress, while somebody waits for a revision
 SILENCE_SECONDS = 1.0  # how long events get to bring that revision, if the server reports no progress
+PAGE_GROWTH = 4  # of a load that a compaction has overtaken
 
 
 class Follower:
@@ -50,7 +51,7 @@ class Follower:
         """Open the watch, and load the keys for the first time."""
         try:
             while not self.replica.revision:
-                with suppress(errors.Compacted, errors.FutureRevision):  # between two pages
+                with suppress(errors.FutureRevision):  # a restore between two pages
                     await self._open(timeout)
         except BaseException:
             await self._close_feed()
@@ -131,24 +132,31 @@ class Follower:
             self._silence = Deadline(SILENCE_SECONDS)
 
     async def _load(self, timeout: float | None = None) -> None:
-        items: dict[bytes, KeyValue] = {}
-        async for page in self._pages(0, timeout):
-            items.update((item.key, item) for item in page.items)
-        self.replica.replace(page.revision, items)
+        """Load the current keys. If compactions are faster, the pages grow, at worst until one holds all."""
+        size = self._page_size
+        while True:
+            items: dict[bytes, KeyValue] = {}
+            try:
+                async for page in self._pages(size, 0, timeout):
+                    items.update((item.key, item) for item in page.items)
+            except errors.Compacted:
+                size *= PAGE_GROWTH
+            else:
+                self.replica.replace(page.revision, items)
+                return
 
     async def _compare(self, revision: int) -> None:
         """Raise unless the store has the replica's state at `revision`."""
         items = self.replica.items
         stored = equal = 0
-        async for page in self._pages(revision, None):
+        async for page in self._pages(self._page_size, revision, None):
             stored += len(page.items)
             equal += sum(items.get(item.key) == item for item in page.items)
         if not stored == equal == len(items):
             cause = f"the cluster now has other keys at revision {revision}: it was restored or replaced"
             raise errors.ClusterChanged(cause, OUT_OF_RANGE)
 
-    async def _pages(self, revision: int, timeout: float | None) -> AsyncGenerator[RangeResult]:
-        size = self._page_size
+    async def _pages(self, size: int, revision: int, timeout: float | None) -> AsyncGenerator[RangeResult]:
         async for page in self._client.pages(
             self._prefix, page_size=size, revision=revision, timeout=timeout
         ):
