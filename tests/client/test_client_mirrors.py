@@ -9,11 +9,13 @@ import pickle
 import queue
 import random
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
 import pyetcd
+from pyetcd.client._mirrored import difference
 from pyetcd.client.blocking._replica import Replica
 from pyetcd.client.txn import delete, put, when
 from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd
@@ -161,6 +163,21 @@ def test_a_load_starts_again_after_a_compaction_between_its_pages(other, monkeyp
     assert [item.text for item in other.mirror("a/", page_size=1).values()] == ["new", "v"]
 
 
+@only_pyetcd
+def test_a_load_ends_although_a_compaction_follows_each_page(other, monkeypatch):
+    read, pages = other.range, []
+
+    def range_and_compact(*arguments, **options):
+        pages.append(read(*arguments, **options))
+        assert len(pages) < 10
+        other.compact(other.put("b", "v").revision)
+        return pages[-1]
+
+    other.txn(when().then(*[put(f"a/{number}", "v") for number in range(20)]))
+    monkeypatch.setattr(other, "range", range_and_compact)
+    assert len(other.mirror("a/", page_size=1)) == 20
+
+
 @pytest.mark.parametrize("later_writes", [0, 5], ids=["still behind", "ahead again"])
 def test_a_mirror_follows_a_restore_that_keeps_the_cluster_id(
     later_writes, connect, relay, other, server, tmp_path
@@ -206,18 +223,60 @@ def test_a_mirror_waits_for_the_cluster_as_long_as_it_is_told(connect, relay, ot
 
 
 @only_pyetcd
-def test_a_callback_that_raises_is_logged_and_gets_the_next_change(client, caplog):
+@pytest.mark.parametrize(
+    ("connect", "error"),
+    [
+        ("blocking", ValueError),
+        ("blocking", SystemExit),
+        ("asyncio", ValueError),
+        ("asyncio", asyncio.CancelledError),
+    ],
+    indirect=["connect"],
+)
+def test_a_callback_that_raises_is_logged_and_gets_the_next_change(error, client, caplog):
     seen = []
 
     def fail(change):
         seen.append(summary(change))
-        raise ValueError("a bug")
+        raise error("a bug")
 
     client.mirror(on_change=fail)
     revision = client.put("k", "v").revision
     until(lambda: f"has failed at revision {revision}" in caplog.text)
     assert seen == [[], [("put", "k", "v")]]
-    assert "ValueError: a bug" in caplog.text
+    assert f"{error.__name__}: a bug" in caplog.text
+
+
+@only_pyetcd
+def test_the_end_of_the_event_loop_cancels_a_callback(server, caplog):
+    async def main():
+        async def stall(change):
+            tasks.put_nowait(asyncio.current_task())
+            await asyncio.Event().wait()
+
+        tasks = asyncio.Queue()
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            await client.mirror(on_change=stall)
+            return await tasks.get()
+
+    assert asyncio.run(main()).cancelled()
+    assert "has failed" not in caplog.text
+
+
+@only_pyetcd
+def test_a_new_reader_does_not_hold_the_mirror_up_and_a_closed_one_keeps_nothing(other, monkeypatch):
+    def after_a_change(*arguments):
+        monkeypatch.undo()
+        assert mirror.wait_revision(other.put("k", "v").revision, PATIENCE)
+        return difference(*arguments)
+
+    mirror = other.mirror()
+    monkeypatch.setattr("pyetcd.client.blocking._replica.difference", after_a_change)
+    changes = mirror.changes()
+    assert [summary(changes.next(PATIENCE)) for _ in range(2)] == [[], [("put", "k", "v")]]
+    backlog = weakref.ref(changes._backlog)
+    changes.close()
+    until(lambda: backlog() is None)
 
 
 @only_pyetcd

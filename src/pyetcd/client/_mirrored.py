@@ -86,19 +86,20 @@ def _cost(change: Change) -> int:
 
 
 class Backlog:
-    """One reader's unread changes. Beyond `BACKLOG_BYTES_MAX`, it keeps one event for each key.
+    """One reader's unread changes. Beyond `BACKLOG_BYTES_MAX`, it keeps one event for each key."""
 
-    The first change holds all keys, which the mirror has anyway, so it does not count.
-    """
-
-    def __init__(self, first: Change) -> None:
-        self._changes = deque([(first, 0)])  # each with its cost
+    def __init__(self) -> None:
+        self._changes: deque[tuple[Change, int]] = deque()  # each with its cost
         self._size_bytes = 0
         self._overflow: dict[bytes, Event] = {}
         self._overflow_revision = 0  # 0 while nothing has overflowed
 
     def __bool__(self) -> bool:
         return bool(self._changes or self._overflow_revision)
+
+    def put_first(self, change: Change) -> None:
+        """Add the change that holds all keys. The mirror has them anyway, so they do not count."""
+        self._changes.appendleft((change, 0))
 
     def put(self, change: Change) -> None:
         if self._size_bytes < BACKLOG_BYTES_MAX and not self._overflow_revision:

@@ -148,7 +148,9 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         async for change in changes:
             try:
                 await runtime.invoke(on_change, change)
-            except Exception:
+            except BaseException as error:
+                if runtime._must_propagate(error):
+                    raise
                 logger().exception(
                     "on_change of the mirror of %r has failed at revision %d", self._prefix, change.revision
                 )

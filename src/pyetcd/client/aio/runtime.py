@@ -274,6 +274,18 @@ def is_cancellation(error: BaseException) -> bool:
     return isinstance(error, asyncio.CancelledError)
 
 
+def _must_propagate(error: BaseException) -> bool:
+    """Return whether an error out of a callback is meant for its task or the program.
+
+    A CancelledError is not if the callback has only awaited something else that was cancelled.
+    """
+    import asyncio
+
+    if isinstance(error, asyncio.CancelledError) and (task := asyncio.current_task()):
+        return task.cancelling() > 0
+    return not isinstance(error, Exception)
+
+
 def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
     """Run `work` in the background."""
     reactor = _reactor()

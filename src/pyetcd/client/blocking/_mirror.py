@@ -149,7 +149,9 @@ class Mirror(KeyMapping, runtime.Startable):
         for change in changes:
             try:
                 runtime.invoke(on_change, change)
-            except Exception:
+            except BaseException as error:
+                if runtime._must_propagate(error):
+                    raise
                 logger().exception(
                     "on_change of the mirror of %r has failed at revision %d", self._prefix, change.revision
                 )

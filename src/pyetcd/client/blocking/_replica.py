@@ -92,9 +92,11 @@ class Changes:
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
         self._closed = False
+        self._backlog = Backlog()
         with replica.lock:
-            self._backlog = Backlog(difference({}, replica.items, replica.revision))
+            start = replica.snapshot()
             replica.backlogs.add(self._backlog)
+        self._backlog.put_first(difference({}, start._items, start.revision))  # too slow for the lock
 
     def next(self, timeout: float | None = None) -> Change | None:
         """Return the next change, or None after `timeout` seconds or once this or the mirror is closed."""
@@ -113,7 +115,7 @@ class Changes:
 
     def close(self) -> None:
         """End the iteration, but not the mirror. This also wakes a reader that is waiting."""
-        self._closed = True
+        self._closed, self._backlog = True, Backlog()  # the replica holds the former one only weakly
         self._replica.wake_readers()
 
     def __iter__(self) -> Self:

@@ -253,6 +253,11 @@ def is_cancellation(error: BaseException) -> bool:
     return False
 
 
+def _must_propagate(error: BaseException) -> bool:
+    """Return False for any error out of a callback. Even SystemExit would only end its thread, in silence."""
+    return False
+
+
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
     threading.Thread(target=work, name=name, daemon=True).start()
