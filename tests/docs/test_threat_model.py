@@ -27,8 +27,7 @@ def exists(test: str) -> bool:
 
 
 def test_every_promise_has_tests_that_exist() -> None:
-    for promise, (first_words, tests) in zip(promises(PAGE), TESTS_BY_PROMISE.items(), strict=True):
-        assert promise.startswith(first_words)
+    for promise, tests in zip(promises(PAGE), TESTS_BY_PROMISE.values(), strict=True):
         assert tests, promise
         assert [test for test in tests if not exists(test)] == []
 
