@@ -16,6 +16,7 @@ settings.register_profile(
     "pyetcd", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("pyetcd")
+pytest.register_assert_rewrite("tests.support")
 
 
 def pytest_configure() -> None:

@@ -20,8 +20,8 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, GO36, OURS
 from tests.clusters.proxies import State
-from tests.clusters.test_corruption import changed_behind_its_back
 from tests.support.certificates import Authority
+from tests.support.clusters.corruption import changed_behind_its_back
 from tests.support.ports import free_port
 
 SECONDS = 90

@@ -23,7 +23,7 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import BUILD_SECONDS, SEED
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OTHER_RELEASE, OURS, RELEASE_FOLDER
-from tests.clusters.test_faults import Fault, cut, freeze, kill, recover, stall
+from tests.support.clusters.faults import Fault, cut, freeze, kill, recover, stall
 
 FAULT_COUNT = int(os.environ.get("CLUSTERS_FAULTS", "3"))
 SECONDS_PER_FAULT = 60

@@ -32,12 +32,11 @@ from tests.clusters.conftest import Start
 from tests.clusters.examining import shell
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.clusters.test_peer_tls import Secured
 from tests.support.certificates import Authority
+from tests.support.clusters.autopilot import SECONDS, VALUE, is_healed, refusal
+from tests.support.clusters.secured import Secured
 
 QUOTA_BYTES = 16 << 20
-VALUE = bytes(100_000)
-SECONDS = 90.0
 GAP_SECONDS = float(os.environ.get("AUTOPILOT_GAP_SECONDS", math.inf))
 FAILURES_MAX = 10  # in a row
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
@@ -91,14 +90,6 @@ def done(member: Member, action: str) -> list[str]:
         for row in json.loads(fetch(member.client_url + "/pyetcd/autopilot/actions"))["actions"]
         if row["action"] == action
     ]
-
-
-def refusal(member: Member, key: bytes, value: bytes = VALUE) -> str:
-    try:
-        member.client.put(key, value)
-    except grpc.RpcError as error:
-        return error.details()
-    return ""
 
 
 @pytest.fixture(scope="module")
@@ -160,15 +151,6 @@ def test_a_plea_that_the_member_does_not_confirm_removes_nobody(cluster: Cluster
     ).encoded()
     until(lambda: "does not reach" in fetch(cluster.leader().peer_url + PLEA, plea), "a refusal", SECONDS)
     assert {each.ID for each in follower.client.members().members} == ids
-
-
-def is_healed(cluster: Cluster, member: Member, old_id: int, witness: Member) -> None:
-    def votes() -> bool:
-        listed = witness.client.members(linearizable=False).members
-        return any(each.name == member.name and old_id != each.ID and not each.isLearner for each in listed)
-
-    until(votes, f"a new voter for {member!r}", SECONDS)
-    assert len(witness.client.members().members) == len(cluster.members)
 
 
 def damage_page(member: Member) -> None:

@@ -27,12 +27,12 @@ from tests.clusters.conftest import Start
 from tests.clusters.examining import BIN, FOUND_SECONDS, found, report_on, shell
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, GO35, OURS
-from tests.clusters.test_autopilot import refusal
-from tests.clusters.test_corruption import changed_behind_its_back, with_history
-from tests.clusters.test_peer_tls import Secured
 from tests.go_programs import go_program
 from tests.interop.tls_servers import TlsServer
 from tests.support.certificates import Authority
+from tests.support.clusters.autopilot import refusal
+from tests.support.clusters.corruption import changed_behind_its_back, with_history
+from tests.support.clusters.secured import Secured
 from tests.support.missing import missing, need_program
 from tests.support.ports import free_port
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import random
 import signal
-from collections.abc import Callable
 
 import pytest
 
@@ -14,24 +13,7 @@ from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import ROUNDS, SEED, Start
 from tests.clusters.members import Member
 from tests.clusters.proxies import State
-
-Fault = Callable[[Cluster, Member], None]
-
-
-def kill(cluster: Cluster, member: Member) -> None:
-    member.kill()
-
-
-def freeze(cluster: Cluster, member: Member) -> None:
-    member.freeze()
-
-
-def cut(cluster: Cluster, member: Member) -> None:
-    cluster.isolate(member, State.CUT)
-
-
-def stall(cluster: Cluster, member: Member) -> None:
-    cluster.isolate(member, State.STALLED)
+from tests.support.clusters.faults import Fault, cut, freeze, kill, recover, stall
 
 
 def lose(cluster: Cluster, member: Member) -> None:
@@ -44,17 +26,6 @@ def hush(cluster: Cluster, member: Member) -> None:
 
 def deafen(cluster: Cluster, member: Member) -> None:
     cluster.deafen(member, State.LOSSY)
-
-
-def recover(cluster: Cluster, member: Member, *, wait: bool = True) -> None:
-    if not member.running:
-        cluster.begin_restart(member)
-        if wait:
-            member.wait_ready()
-    elif not member.answering:
-        member.thaw()
-    if cluster.network is not None:
-        cluster.heal()
 
 
 FAULTS = (kill, freeze, cut, stall, lose, hush, deafen)

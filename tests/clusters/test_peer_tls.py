@@ -14,17 +14,9 @@ from tests.clusters.cluster_load import Load
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
 from tests.support.certificates import Authority
+from tests.support.clusters.secured import Secured
 
 REJECTED = "rejected connection on peer endpoint"
-
-
-class Secured(Cluster):
-    """A cluster whose members' URLs are https."""
-
-    def _make(self, kind: str) -> Member:
-        member = super()._make(kind)
-        member.peer_url = member.listen_peer_url = f"https://127.0.0.1:{member.peer_port}"
-        return member
 
 
 @pytest.fixture

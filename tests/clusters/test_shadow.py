@@ -5,20 +5,12 @@ from __future__ import annotations
 import re
 
 import pyetcd
-from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster import until
 from tests.clusters.conftest import Start
 from tests.clusters.examining import found, report_on
-from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.clusters.test_corruption import alarms, changed_behind_its_back
-
-ROOT = "root:secret"
-
-
-def announced(cluster: Cluster, *, learner: bool = True, **flags: str) -> Member:
-    shadow = cluster.announce(OURS, learner=learner)
-    shadow.flags |= {"shadow": "true", **flags}
-    return shadow
+from tests.support.clusters.corruption import alarms, changed_behind_its_back
+from tests.support.clusters.shadows import ROOT, announced
 
 
 def test_a_shadow_that_is_full_or_differs_raises_no_alarm_in_a_go_cluster(start: Start) -> None:

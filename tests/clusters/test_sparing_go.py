@@ -16,15 +16,15 @@ from tests.clusters.conftest import Start
 from tests.clusters.examining import report_on
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.clusters.test_autopilot import is_healed
-from tests.clusters.test_corruption import (
+from tests.support.certificates import Authority
+from tests.support.clusters.autopilot import is_healed
+from tests.support.clusters.corruption import (
     ask_to_compare,
     changed_behind_its_back,
     compact_everywhere,
     hashes_computed,
 )
-from tests.clusters.test_shadow import ROOT, announced
-from tests.support.certificates import Authority
+from tests.support.clusters.shadows import ROOT, announced
 from tests.support.ports import free_port
 
 SECONDS = 120

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.test_named_sources import PAGES, ROOT
+from tests.support.pages import PAGES, ROOT
 
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.DOTALL | re.MULTILINE)
 HEADING = re.compile(r"^#+ (.*)", re.MULTILINE)

@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.pages import FOLDERS, PAGES, ROOT
+
 PACKAGE = ROOT / "src" / "pyetcd"
-FOLDERS = ("src", "native/src", "tests", "scripts", "bench", "docs", "examples", "packaging", ".ci")
-PAGES = sorted([*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))])
 SUFFIXES = (".py", ".pyi", ".rs", ".go", ".proto", ".md", ".toml", ".yml", ".sh", "/")
 # A relative path in backticks. A line number or a name may follow after a colon.
 QUOTED = re.compile(r"`((?:\w|\.ci/)[\w./*{},-]*)(?::[^`/\s]*)?`")

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.interop.servers import Etcd
-from tests.interop.test_leases import grant, time_to_live
+from tests.support.server_calls import grant, time_to_live
 
 SECONDS = 20
 

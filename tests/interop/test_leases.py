@@ -15,16 +15,12 @@ from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     DeleteRangeResponse,
-    LeaseGrantRequest,
-    LeaseGrantResponse,
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
     LeaseLeasesRequest,
     LeaseLeasesResponse,
     LeaseRevokeRequest,
     LeaseRevokeResponse,
-    LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
     RequestOp,
@@ -39,6 +35,7 @@ from pyetcd.storage.files import OsFiles
 from tests.interop.servers import Etcd, GoEtcd, Server
 from tests.support.direct_storage import close_now
 from tests.support.real_time import again_if_late, within
+from tests.support.server_calls import grant, time_to_live
 from tests.support.waiting import until
 
 DEADLINE_SECONDS = 20.0
@@ -72,23 +69,10 @@ class KeepAlive:
         assert self.call.code() is grpc.StatusCode.OK
 
 
-def grant(server: Server, ttl: int, lease: int = 0) -> LeaseGrantResponse:
-    answer = server.call("Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl, ID=lease), LeaseGrantResponse)
-    assert isinstance(answer, LeaseGrantResponse)
-    return answer
-
-
 def revoke(server: Server, lease: int) -> int:
     answer = server.call("Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
     assert isinstance(answer, LeaseRevokeResponse)
     return answer.header.revision
-
-
-def time_to_live(server: Server, lease: int, keys: bool = False) -> LeaseTimeToLiveResponse:
-    request = LeaseTimeToLiveRequest(ID=lease, keys=keys)
-    answer = server.call("Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse)
-    assert isinstance(answer, LeaseTimeToLiveResponse)
-    return answer
 
 
 def leases(server: Server) -> list[int]:

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.auth import passwords
 from pyetcd.proto.rpc_pb2 import AuthUserChangePasswordRequest
 from tests.crash.crash_member import Crashable
-from tests.interop.test_request_limits import SECONDS, authenticate, locked
+from tests.support.server_calls import SECONDS, authenticate, locked
 
 COST = 5
 

@@ -12,38 +12,13 @@ from collections.abc import Iterator, Sequence
 import grpc
 import pytest
 
-from pyetcd.proto import rpc_pb2
-from pyetcd.proto.rpc_pb2 import (
-    AuthenticateRequest,
-    AuthenticateResponse,
-    LeaseKeepAliveRequest,
-    RangeRequest,
-)
+from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd
+from tests.support.server_calls import SECONDS, locked
 
 A_SECOND = 20
-SECONDS = 10.0
 RANGE = RangeRequest(key=b"k").SerializeToString()
 Metadata = Sequence[tuple[str, str]]
-
-
-def locked(etcd: Etcd, *names: str) -> dict[str, str]:
-    """Authentication on, all of them root; their tokens."""
-    etcd.call("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="root"), rpc_pb2.AuthRoleAddResponse)
-    for name in names:
-        added = rpc_pb2.AuthUserAddRequest(name=name, password="p")
-        etcd.call("Auth/UserAdd", added, rpc_pb2.AuthUserAddResponse)
-        granted = rpc_pb2.AuthUserGrantRoleRequest(user=name, role="root")
-        etcd.call("Auth/UserGrantRole", granted, rpc_pb2.AuthUserGrantRoleResponse)
-    etcd.call("Auth/AuthEnable", rpc_pb2.AuthEnableRequest(), rpc_pb2.AuthEnableResponse)
-    return {name: authenticate(etcd, name, "p") for name in names}
-
-
-def authenticate(etcd: Etcd, name: str, password: str) -> str:
-    request = AuthenticateRequest(name=name, password=password)
-    answer = etcd.call("Auth/Authenticate", request, AuthenticateResponse)
-    assert isinstance(answer, AuthenticateResponse)
-    return answer.token
 
 
 def ranges(channel: grpc.Channel, count: int, metadata: Metadata = ()) -> list[tuple[str, str]]:

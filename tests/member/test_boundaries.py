@@ -31,8 +31,8 @@ from pyetcd.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from tests.member.admin.test_reconfiguration import LEARNER, World
 from tests.member.small_cluster import Buckets, member
+from tests.support.member.reconfiguration import LEARNER, World
 
 
 @pytest.mark.parametrize("setting", ["listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"])

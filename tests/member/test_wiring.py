@@ -15,7 +15,6 @@ from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
 from pyetcd.raft import EntryType, MessageType
-from tests.member.bootstrap.test_old_members import OTHER, OWN, THIRD, write
 from tests.member.driven_members import Log, bare, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run
@@ -30,6 +29,7 @@ from tests.member.whole_members import (
     until,
     voting,
 )
+from tests.support.member.old_directories import OTHER, OWN, THIRD, write
 
 
 def test_a_forced_snapshot_is_taken_though_no_entry_follows(tmp_path: Path) -> None:

@@ -15,7 +15,8 @@ from pyetcd.peer.wire import REQUEST_BYTES
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
 from tests.native.wire_harness import refusing_address
-from tests.peer.test_peer_sockets import CLUSTER_ID, Member, free_port, until
+from tests.peer.go_cluster import free_port
+from tests.support.peer.sockets import CLUSTER_ID, Member, until
 
 MEGABYTE = bytes(1 << 20)
 LONG = 1 << 30

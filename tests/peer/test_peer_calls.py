@@ -22,12 +22,13 @@ from pyetcd.peer.calls import (
     Versions,
     parse_id,
 )
-from pyetcd.peer.endpoints import LeaseLife, NotPrimary, PeerHandlers
+from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import BATCH_MAX
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from tests.peer.fake_calls import URL, Answer, FakeMember, Straight, Wire, says, silent, unknown_error
+from tests.peer.fake_calls import URL, Answer, FakeMember, Wire, says, silent, unknown_error
+from tests.support.peer.exchanges import straight
 
 IN = ("x-etcd-cluster-id", "c1")
 
@@ -37,10 +38,6 @@ def run(call: Awaitable[object]) -> object:
         return await call
 
     return asyncio.run(wait())
-
-
-def straight(member: FakeMember) -> Calls:
-    return Calls(Straight(PeerHandlers(member)))
 
 
 # One side asks the other

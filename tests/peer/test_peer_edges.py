@@ -22,11 +22,8 @@ from pyetcd.raft.codec import read_entry
 from tests.member.virtual_time import run
 from tests.peer.fake_calls import URL, Answer, FakeMember, Request
 from tests.peer.memory_network import Data, FakeRequest, Member, Net, pair
-from tests.peer.test_peer_calls import straight
-from tests.peer.test_peer_endpoints import ask
-from tests.peer.test_peer_served import GOOD, asked
-from tests.peer.test_peer_snapshots import snapshot
-from tests.peer.test_peer_streams import heartbeat
+from tests.support.peer.exchanges import ask, heartbeat, snapshot, straight
+from tests.support.peer.served import GOOD, asked
 
 
 @pytest.mark.parametrize(

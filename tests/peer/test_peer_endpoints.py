@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from unittest.mock import AsyncMock
 
 import pytest
@@ -13,20 +12,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
-from pyetcd.peer.endpoints import MEMBERS_BEHIND, NotPrimary, PeerHandlers, Response
+from pyetcd.peer.endpoints import MEMBERS_BEHIND, NotPrimary, Response
 from pyetcd.peer.place_release import PLACE_RELEASE
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveRequest
-from tests.peer.fake_calls import FakeMember, Meta, Request, unknown_error
+from tests.peer.fake_calls import FakeMember, Request, unknown_error
+from tests.support.peer.exchanges import ask
 
 CLUSTER = ("X-Etcd-Cluster-Id", "c1")
 TEXT = (("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff"))
 ALL = ["/members", "/version", "/members/promote/1", "/members/hashkv", "/leases", "/leases/internal"]
-
-
-def ask(member: FakeMember, request: Request) -> Response:
-    return asyncio.run(PeerHandlers(member).handle(request, Meta()))  # type: ignore[arg-type]
 
 
 def promotion(error: Exception | None) -> Response:

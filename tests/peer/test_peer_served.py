@@ -4,60 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 
 import pytest
 
-from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE, HttpRequest, Meta
+from pyetcd._native import CANCEL, HttpRequest, Meta
 from pyetcd.peer.port import Handler, PeerPort
 from pyetcd.peer.seams import PeerRefusal
-from pyetcd.peer.wire import STREAMED_PATHS
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
 from tests.member.virtual_time import run
 from tests.peer.memory_network import CLUSTER_ID, FakeRequest, Member, Net
+from tests.support.peer.served import asked
 
 CLUSTER = ("X-Etcd-Cluster-ID", f"{CLUSTER_ID:x}")
-GOOD = {
-    "x-server-from": "2",
-    "x-server-version": "3.7.4",
-    "x-min-cluster-version": "3.0.0",
-    "x-etcd-cluster-id": f"{CLUSTER_ID:x}",
-    "x-raft-to": "1",
-    "x-peerurls": "http://10.0.0.2:2380,http://10.0.1.2:2380",
-}
 HEARTBEAT = encode_message(Message(MessageType.MsgHeartbeat, to=1, from_=2, term=3))
-
-
-def ask(
-    member: Member, method: str, path: str, body: bytes = b"", **changed: str | None
-) -> Callable[[], tuple[int, dict[str, str], bytes]]:
-    """Send a request; returns how to get the answer."""
-    headers = dict(GOOD)
-    for name, value in changed.items():
-        if value is None:
-            del headers[name.replace("_", "-")]
-        else:
-            headers[name.replace("_", "-")] = value
-    call = member.server.request(FakeRequest(method, path, list(headers.items())))
-    if path in STREAMED_PATHS:
-        member.server.push(MESSAGE, call, body)
-        member.server.push(HALF_CLOSE, call)
-
-    def answer() -> tuple[int, dict[str, str], bytes]:
-        found = member.server.answered[call]
-        return found.status, dict(found.headers), found.body
-
-    return answer
-
-
-async def asked(
-    member: Member, method: str, path: str, body: bytes = b"", **changed: str | None
-) -> tuple[int, dict[str, str], bytes]:
-    answer = ask(member, method, path, body, **changed)
-    await asyncio.sleep(0.001)
-    return answer()
 
 
 def test_a_message_is_processed_and_acknowledged(net: Net) -> None:

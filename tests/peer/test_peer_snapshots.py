@@ -14,16 +14,12 @@ from pyetcd.metrics import Registry
 from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.seams import PeerRefusal
-from pyetcd.raft import ConfState, InvalidMessage, Message, MessageType, Snapshot, SnapshotMetadata
+from pyetcd.raft import InvalidMessage, Message, MessageType
 from tests.member.virtual_time import run
 from tests.peer.memory_network import Data, FakeRequest, Member, Net, Sink, pair
+from tests.support.peer.exchanges import snapshot
 
 SIZE = 5_000_003
-
-
-def snapshot(from_: int = 1, to: int = 2, index: int = 7, data: bytes = b"{}") -> Message:
-    metadata = SnapshotMetadata(index, 3, ConfState((1, 2)))
-    return Message(MessageType.MsgSnap, to=to, from_=from_, term=3, snapshot=Snapshot(metadata, data))
 
 
 def framed(message: Message) -> bytes:

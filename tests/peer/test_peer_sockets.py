@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,43 +22,7 @@ from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, Snapsh
 from tests.native.wire_harness import refusing_address
 from tests.peer.go_cluster import free_port
 from tests.peer.memory_network import Data, FakeRaft
-from tests.support.waiting import until_async
-
-CERTS = Path(__file__).parents[1] / "native" / "certs"
-CLUSTER_ID = 0xCDF818194E3A8C32
-HANG_SECONDS = 20.0
-TIMEOUTS = Timeouts()
-
-
-def pem(name: str) -> bytes:
-    return (CERTS / name).read_bytes()
-
-
-async def _hello(request: HttpRequest, meta: Meta) -> tuple[int, Sequence[tuple[str, str]], bytes]:
-    return 200, (("Content-Type", "text/plain"),), b"hello"
-
-
-class Member:
-    def __init__(self, id: int, url: Url, secure: bool = False, timeouts: Timeouts = TIMEOUTS) -> None:
-        loop = asyncio.get_running_loop()
-        tls = ClientTls(ca=pem("ca.pem"), cert=pem("client.pem"), key=pem("client.key")) if secure else None
-        self.id, self.url, self.raft = id, url, FakeRaft()
-        self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
-        self.transport = Transport(id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts)
-        self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
-        served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None
-        self.port.listen(Sockets().bind([url], served, grpc=False))
-        self.wire.run_turn = lambda handle_events: (handle_events(), self.transport.flush())
-        self.wire.start()
-
-    async def close(self) -> None:
-        await self.transport.stop()
-        await self.port.close()
-        await self.wire.close()
-
-
-until = partial(until_async, seconds=HANG_SECONDS, pause_seconds=0.005)
-
+from tests.support.peer.sockets import CLUSTER_ID, Member, _hello, pem, until
 
 Work = Callable[[Member, Member], Coroutine[Any, Any, None]]
 

@@ -17,6 +17,7 @@ from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import Entry, Message, MessageType, ProposalDropped
 from tests.member.virtual_time import run
 from tests.peer.memory_network import FakeRequest, Member, Net, pair
+from tests.support.peer.exchanges import heartbeat
 
 PIPELINE = ("10.0.0.2:2380", "POST", "/raft")
 
@@ -26,10 +27,6 @@ def append(index: int, count: int = 3, size: int = 10, to: int = 2, from_: int =
     return Message(
         MessageType.MsgApp, to=to, from_=from_, term=3, log_term=3, index=index, entries=entries, commit=index
     )
-
-
-def heartbeat(commit: int = 0, to: int = 2, from_: int = 1) -> Message:
-    return Message(MessageType.MsgHeartbeat, to=to, from_=from_, term=3, commit=commit)
 
 
 def scene(work: Coroutine[Any, Any, None]) -> None:

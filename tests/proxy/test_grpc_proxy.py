@@ -34,6 +34,7 @@ from tests.clusters.programs import GO, executable
 from tests.interop.servers import Server, free_port
 from tests.native.wire_harness import refusing_address
 from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, health, proxy
+from tests.support.member_metrics import member_metric
 
 Requests = queue.SimpleQueue[WatchRequest | None]
 
@@ -89,12 +90,6 @@ class Watching:
 
 def metric(address: str, name: str) -> float:
     with urllib.request.urlopen(f"{address}/proxy/metrics", timeout=SECONDS) as answer:
-        text = answer.read().decode()
-    return float(next(line.split()[1] for line in text.splitlines() if line.startswith(name + " ")))
-
-
-def member_metric(server: Server, name: str) -> float:
-    with urllib.request.urlopen(f"{server.client_url}/metrics", timeout=SECONDS) as answer:
         text = answer.read().decode()
     return float(next(line.split()[1] for line in text.splitlines() if line.startswith(name + " ")))
 

@@ -19,7 +19,7 @@ from pyetcd.proxy.watch import UNSENT_BYTES_MAX, WatchStream
 from pyetcd.proxy.watch_line import WATCH
 from tests.interop.servers import Etcd, Server
 from tests.proxy.running import SECONDS, proxy
-from tests.proxy.test_grpc_proxy import member_metric
+from tests.support.member_metrics import member_metric
 from tests.support.waiting import until
 
 MEGABYTE = b"x" * (1 << 20)

@@ -20,7 +20,7 @@ from pyetcd.raft import (
     codec,
 )
 from pyetcd.raft.types import new_entries
-from tests.raft.test_node import VOTERS, Lines, Server
+from tests.support.raft_server import VOTERS, Lines, Server
 
 
 @pytest.mark.parametrize("index", [4, 5])

@@ -8,7 +8,7 @@ from pyetcd.raft import MessageType as M
 from pyetcd.raft import Progress, ProposalDropped
 from pyetcd.raft.inflights import Inflights
 from pyetcd.raft.types import encoded_size
-from tests.raft.test_node import VOTERS, Lines, Server
+from tests.support.raft_server import VOTERS, Lines, Server
 
 
 def established(voters: tuple[int, ...] = VOTERS, **settings: object) -> Server:

@@ -16,7 +16,7 @@ from pyetcd.raft import (
 )
 from pyetcd.raft import MessageType as M
 from pyetcd.raft.codec import conf_change_of, encode_conf_change
-from tests.raft.test_node import VOTERS, Server
+from tests.support.raft_server import VOTERS, Server
 
 ADD_LEARNER = ConfChange(ConfChangeType.ConfChangeAddLearnerNode, 4)
 REMOVE_LEARNER = ConfChange(ConfChangeType.ConfChangeRemoveNode, 4)

@@ -7,6 +7,7 @@ import os
 import pytest
 
 from tests.raft.raft_sim import World
+from tests.support.raft_elections import electing
 
 SCHEDULES = int(os.environ.get("RAFT_SCHEDULES", "120"))
 BATCH = 20
@@ -27,30 +28,6 @@ def test_no_schedule_violates_safety_and_every_cluster_converges(first: int) -> 
     assert stuck <= 1, "that is to be rare: three in 9,000 schedules"
     assert applied > BATCH * 20, "the schedules hardly got anything done, so they say nothing"
     assert reads > BATCH, "hardly a read was served, so they say nothing about reads"
-
-
-def electing(seed: int) -> World:
-    """Nothing but elections, without what makes them rare (pre-vote, quorum checks), among members that crash
-    again and again: where a forgotten vote would show."""
-    world = World(seed)
-    world.pre_vote = world.check_quorum = False
-    for member in world.members.values():
-        member.start()
-
-    def crash_and_restart() -> None:
-        if member := world.somebody():
-            member.crash()
-            member.start()
-
-    world.actions = (
-        (world.deliver, 40),
-        (world.work, 50),
-        (world.write, 40),
-        (world.tick, 20),
-        (crash_and_restart, 5),
-        (world.lose, 2),
-    )
-    return world
 
 
 def test_members_that_crash_in_elections_never_elect_two() -> None:

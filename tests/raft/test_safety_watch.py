@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.raft import HardState, InvalidMessage, Ready
 from tests.raft.raft_sim import Disk, Member, Violation, World
-from tests.raft.test_safety import electing
+from tests.support.raft_elections import electing
 
 SCHEDULES = 400
 STEPS = 3000

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from pathlib import Path
 
 import pytest
@@ -16,13 +15,7 @@ from pyetcd.member.client_requests.writes import MAX_APPLY_GAP
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.reader import MissingRecord
 from pyetcd.proto import errors
-from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import (
-    AuthEnableRequest,
-    AuthRoleAddRequest,
-    AuthRoleGrantPermissionRequest,
-    AuthUserAddRequest,
-    AuthUserGrantRoleRequest,
     Compare,
     DeleteRangeRequest,
     LeaseGrantRequest,
@@ -36,6 +29,7 @@ from pyetcd.raft import EntryType
 from tests.member import virtual_time
 from tests.member.driven_members import FedMember, Log, fed, leases_of
 from tests.member.whole_members import content
+from tests.support.member.users import allow
 
 MANY = 3000  # keys, more than one step of the loop looks at
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
@@ -45,18 +39,6 @@ PUT = RequestOp(request_put=PutRequest(key=b"new", value=b"v"))
 def many_keys(log: Log) -> None:
     puts = [RequestOp(request_put=PutRequest(key=b"many %04d" % number)) for number in range(MANY)]
     log.ask(TxnRequest(success=puts))
-
-
-def allow(log: Log, user: str, prefix: bytes) -> None:
-    """Turn authentication on, with a user who may read and write what begins with `prefix`."""
-    hashed = b64encode(b"no password").decode()
-    for name in ("root", user):
-        log.ask(AuthRoleAddRequest(name=name))
-        log.ask(AuthUserAddRequest(name=name, hashedPassword=hashed))
-        log.ask(AuthUserGrantRoleRequest(user=name, role=name))
-    permission = Permission(permType=Permission.READWRITE, key=prefix, range_end=prefix + b"\xff")
-    log.ask(AuthRoleGrantPermissionRequest(name=user, perm=permission))
-    log.ask(AuthEnableRequest())
 
 
 def state(fed: FedMember) -> tuple[object, ...]:

@@ -8,8 +8,8 @@ from pyetcd.auth.caller import Caller
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import AuthUserRevokeRoleRequest, PutRequest
 from tests.member import virtual_time
-from tests.member.applying.test_applied_alike import allow
 from tests.member.driven_members import Log, fed
+from tests.support.member.users import allow
 
 
 def test_a_write_fails_if_its_role_is_revoked_before_it_is_applied(tmp_path: Path) -> None:

@@ -21,10 +21,10 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage import wal
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import OsFiles
-from tests.member.bootstrap.test_opening_several import CLUSTER, NAMES, URLS, config, stop, trio
 from tests.member.driven_members import BareMember, bare, elect, settle
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import serving
+from tests.support.member.opening import CLUSTER, NAMES, URLS, config, stop, trio
 from tests.support.power_loss import Image, place
 from tests.support.recording_files import RecordingFiles
 

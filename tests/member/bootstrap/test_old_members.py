@@ -15,83 +15,22 @@ import pytest
 
 from pyetcd.cli.etcdutl.check import look_at
 from pyetcd.cluster import changes
-from pyetcd.cluster.bootstrap import metadata
-from pyetcd.cluster.datadir import DataDir, DataDirError, make_directory
-from pyetcd.cluster.members import Member, to_json
-from pyetcd.cluster.membership import CLUSTER, MEMBERS, REMOVED, Membership
+from pyetcd.cluster.datadir import DataDir, DataDirError
+from pyetcd.cluster.members import Member
+from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import ConfState, Entry, EntryType
-from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.backend import Backend
-from pyetcd.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
-from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.wal import HardState, Marker, Wal
-from tests.member.bootstrap.test_opening import everything
+from pyetcd.storage.schema import CONF_STATE, META
 from tests.member.driven_members import bare
-from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, put, serving
-from tests.support.direct_storage import DirectAppender, close_now
+from tests.support.member.old_directories import FILES, FORMER, OTHER, OWN, THIRD, ids, write
+from tests.support.member.opening import everything
 
-FILES = UnsyncedFiles()
-OWN, OTHER, THIRD, FORMER = (Member(id, (f"http://m{id}:2380",)) for id in (1, 2, 3, 9))
 LEARNER, SECOND_LEARNER = (member._replace(is_learner=True) for member in (OTHER, THIRD))
-MARKED = 10  # the index of every marker
 PROMOTION = (changes.add(1, LEARNER), changes.promote(2, OTHER.id))
-
-
-def ids(members: Sequence[Member]) -> ConfState:
-    voters, learners = (
-        tuple(each.id for each in members if each.is_learner is kind) for kind in (False, True)
-    )
-    return ConfState(voters, learners)
-
-
-def write(
-    directory: Path,
-    version: str,
-    *,
-    bucket: Sequence[Member],
-    v2: Sequence[Member],
-    in_raft: Sequence[Member] | None = None,
-    log: Sequence[bytes | Entry] = (),
-    applied: int | None = None,
-    stored: Sequence[Member] | None = None,
-    removed: Sequence[Member] = (),
-    term: int = 2,
-) -> None:
-    """Write the directory of `OWN`. At the marker the v2 store has `v2`, and raft the same or `in_raft`.
-
-    `log` follows; the database has `applied` that many entries of it, by default all."""
-    place = DataDir(str(directory))
-    make_directory(FILES, place.snap)
-    backend = Backend.open(FILES, place.database, None)
-    create_buckets(backend)
-    for member in bucket:
-        backend.put(MEMBERS, member.hex_id.encode(), to_json(member))
-    for member in removed:
-        backend.put(REMOVED, member.hex_id.encode(), b"removed")
-    backend.put(CLUSTER, b"clusterVersion", f"{version}.0".encode())
-    index = MARKED + (len(log) if applied is None else applied)
-    backend.put(META, CONSISTENT_INDEX, index.to_bytes(8, "big"))
-    if stored is not None:
-        state = {"voters": ids(stored).voters, "learners": ids(stored).learners}
-        backend.put(META, CONF_STATE, json.dumps(state).encode())
-        backend.put(META, TERM, term.to_bytes(8, "big"))
-    close_now(backend)
-    Path(place.database + ".sum").unlink()
-    conf_state = encode_conf_state(ids(v2 if in_raft is None else in_raft))
-    Snapshots(FILES, place.snap).save(Snapshot(MARKED, term, conf_state, membership_json(v2, (), None)))
-    entries = [
-        Entry(term, at, 0, each.data) if isinstance(each, Entry) else Entry(term, at, 1, each)
-        for at, each in enumerate(log, MARKED + 1)
-    ]
-    wal = Wal.create(FILES, place.wal, metadata(OWN.id, 77), DirectAppender(FILES), segment_bytes=1 << 16)
-    # The markers of 3.4 have no configuration. This one reads as an empty one.
-    marker = Marker(MARKED, term, b"\x28\x00" if version == "3.4" else conf_state)
-    wal.save_now(HardState(term, 0, MARKED + len(log)), entries, marker)
-    wal.close()
 
 
 def members(directory: Path) -> Sequence[Member]:

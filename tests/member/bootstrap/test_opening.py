@@ -19,18 +19,11 @@ from pyetcd.storage.wal import WalCorrupt
 from pyetcd.storage.wal.segments import FIRST_NAME
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, opened, put, serving
-
-Found = dict[str, bytes]
+from tests.support.member.opening import everything
 
 
 def config(directory: Path, **settings: object) -> ServerConfig:
     return configured(directory, **{"snapshot_count": 20, **settings})
-
-
-def everything(directory: Path) -> Found:
-    """All files, without what is zero at their ends."""
-    files = (path for path in directory.rglob("*") if path.is_file())
-    return {str(path.relative_to(directory)): path.read_bytes().rstrip(b"\0") for path in files}
 
 
 def database(directory: Path) -> Path:

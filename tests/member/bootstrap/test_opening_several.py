@@ -8,42 +8,14 @@ import pytest
 
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
-from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.opening import CannotOpen
-from pyetcd.net.urls import parse_urls
 from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import WalCorrupt
 from tests.member.driven_members import BareMember, bare, elect, settle
-from tests.member.whole_members import configured
 from tests.support.direct_storage import close_now
-
-NAMES = ("a", "b", "c")
-URLS = {name: f"http://127.0.0.1:{2380 + number}" for number, name in enumerate(NAMES)}
-CLUSTER = ",".join(f"{name}={url}" for name, url in URLS.items())
-
-
-def config(directory: Path, name: str, **settings: object) -> ServerConfig:
-    own = {
-        "name": name,
-        "initial_cluster": CLUSTER,
-        "initial_advertise_peer_urls": parse_urls([URLS.get(name, "http://127.0.0.1:2390")]),
-    }
-    return configured(directory / name, **{**own, **settings})
-
-
-def member(directory: Path, name: str, **settings: object) -> BareMember:
-    return bare(config(directory, name, **settings))
-
-
-def trio(directory: Path) -> list[BareMember]:
-    return [member(directory, name) for name in NAMES]
-
-
-def stop(members: list[BareMember]) -> None:
-    for each in members:
-        each.stop()
+from tests.support.member.opening import NAMES, config, member, stop, trio
 
 
 def test_three_members_that_start_apart_are_one_cluster(tmp_path: Path) -> None:

@@ -22,9 +22,9 @@ from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
-from tests.member.replication.test_whose_word import LOCAL, OTHER, THIRD, World
 from tests.member.small_cluster import member
 from tests.member.whole_members import configured, opened, serving
+from tests.support.member.peers import LOCAL, OTHER, THIRD, World
 
 M = MessageType
 TERM, LAST = 5, 50

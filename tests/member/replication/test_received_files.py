@@ -22,8 +22,8 @@ from pyetcd.storage.bolt.meta import NO_FREELIST, SIZE, Meta, encode
 from pyetcd.storage.files import Data, OsFiles
 from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
 from tests.member.member_seams import Network, UnsyncedFiles
-from tests.member.replication.test_received_snapshots import fall_behind, installed, same, with_two, write
 from tests.member.whole_members import configured, leading, learner_of, level, running, until
+from tests.support.member.snapshots import fall_behind, installed, same, with_two, write
 
 EVENT_SECONDS = 20.0
 PAGE = 4096

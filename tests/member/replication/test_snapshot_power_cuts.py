@@ -21,8 +21,8 @@ from pyetcd.storage.bolt import database
 from pyetcd.storage.files import Data
 from tests.member import member_seams
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
-from tests.member.replication.test_received_snapshots import BEHIND, Journal, State, fall_behind, same, write
 from tests.member.whole_members import configured, content, leading, learner_of, level, running, until
+from tests.support.member.snapshots import BEHIND, Journal, State, fall_behind, same, write
 from tests.support.power_loss import Image, place
 from tests.support.recording_files import Operation, RecordingFiles
 

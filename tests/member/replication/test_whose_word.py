@@ -3,148 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
 
 from pyetcd.cluster import changes
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.members import Member, to_json
+from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Applied
-from pyetcd.member.replication.amnesia import Amnesia
-from pyetcd.member.replication.peers import INTRODUCTION_SECONDS, Peers
-from pyetcd.net.urls import Url
-from pyetcd.peer.calls import Calls
+from pyetcd.member.replication.peers import INTRODUCTION_SECONDS
 from pyetcd.peer.seams import PeerRefusal
-from pyetcd.peer.wire import Unreachable
-from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message, MessageType
+from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message
 from pyetcd.raft.codec import decode_message, encode_message
 from tests.member import virtual_time
-from tests.member.member_seams import UnsyncedFiles
-from tests.member.small_cluster import CLUSTER_ID, member, membership
-from tests.peer.fake_calls import Answer, Request, Wire
-
-M = MessageType
-LOCAL, OTHER, THIRD, NEW, GONE = 1, 2, 3, 0xAB, 0xDEAD
-
-
-class FakeNode:
-    def __init__(self) -> None:
-        self.stepped: list[Message] = []
-        self.error: Exception | None = None
-        self.lead = THIRD
-        self.term = 1
-
-    def step(self, message: Message) -> None:
-        if self.error is not None:
-            raise self.error
-        self.stepped.append(message)
-
-
-class FakeTransport:
-    """Refuses what the real one must not be given."""
-
-    def __init__(self) -> None:
-        self.peers: dict[int, list[str]] = {}
-        self.remotes: dict[int, list[str]] = {}
-        self.sent: list[Message] = []
-        self.unreachable: set[int] = set()
-
-    def add_peer(self, id: int, urls: Sequence[Url]) -> None:
-        assert urls
-        assert id not in self.peers
-        self.peers[id] = [url.text for url in urls]
-
-    def update_peer(self, id: int, urls: Sequence[Url]) -> None:
-        assert urls
-        assert id in self.peers
-        self.peers[id] = [url.text for url in urls]
-
-    def remove_peer(self, id: int) -> None:
-        self.peers.pop(id, None)
-
-    def add_remote(self, id: int, urls: Sequence[Url]) -> None:
-        assert urls
-        self.remotes[id] = [url.text for url in urls]
-
-    def has_peer(self, id: int) -> bool:
-        return id in self.peers
-
-    def has_remote(self, id: int) -> bool:
-        return id in self.remotes
-
-    def active_since(self, id: int) -> float | None:
-        return 1.0 if id in self.peers and id not in self.unreachable else None
-
-    def send(self, messages: Sequence[Message]) -> None:
-        self.sent += messages
-
-
-class FakeOutgoing:
-    def __init__(self) -> None:
-        self.sent: list[Message] = []
-
-    def send(self, message: Message) -> None:
-        self.sent.append(message)
-
-
-class World:
-    """Member 1 of a cluster of three. `known`: what other members answer when they are asked for the members;
-    None where they cannot be reached."""
-
-    def __init__(self, directory: str = "/nowhere") -> None:
-        self.cluster = membership(member(LOCAL), member(OTHER), member(THIRD))
-        self.cluster.removed.add(GONE)
-        self.known: dict[str, list[Member] | None] = {}
-        self.their_cluster = CLUSTER_ID
-        self.node = FakeNode()
-        self.transport = FakeTransport()
-        self.outgoing = FakeOutgoing()
-        self.failures: list[BaseException] = []
-        self.removals = 0
-        self.now = 100.0
-        self.wire = Wire(self._answer)
-        self.tasks: list[asyncio.Task[None]] = []
-        self.peers = Peers(
-            self.cluster,
-            self.node,  # type: ignore[arg-type]
-            Calls(self.wire),
-            None,  # type: ignore[arg-type]
-            lambda: self.now,
-            self._spawn,
-            self.node.step,
-            self._removed,
-            self.failures.append,
-            Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True),
-        )
-        self.peers.connect(self.transport, self.outgoing)  # type: ignore[arg-type]
-        self.peers.begin((), ())
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        self.tasks.append(asyncio.get_running_loop().create_task(work))
-
-    def _removed(self) -> None:
-        self.removals += 1
-
-    def _answer(self, url: Url, request: Request) -> Answer | Exception:
-        members = self.known.get(url.text)
-        if members is None:
-            return Unreachable("connection refused")
-        body = b"[" + b",".join(map(to_json, members)) + b"]\n"
-        return Answer(200, (("x-etcd-cluster-id", f"{self.their_cluster:x}"),), body)
-
-    async def introduced(self, id: int, url: str = "http://anywhere:1") -> None:
-        self.peers.stranger(id, [url])
-        await asyncio.gather(*self.tasks)
-
-    def hears(self, sender: int) -> bool:
-        """Whether raft hears a message of this sender's."""
-        before = len(self.node.stepped)
-        with suppress(PeerRefusal):
-            self.peers.process(Message(M.MsgHeartbeat, to=LOCAL, from_=sender, term=1))
-        return len(self.node.stepped) > before
+from tests.member.small_cluster import member
+from tests.support.member.peers import GONE, LOCAL, NEW, OTHER, THIRD, M, World
 
 
 def play(scenario: Callable[[World], Coroutine[Any, Any, None]]) -> None:

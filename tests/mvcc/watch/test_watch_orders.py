@@ -10,7 +10,7 @@ from itertools import product
 import pytest
 
 from pyetcd.mvcc.watch.group import Shape
-from tests.mvcc.watch.test_watch_model import Twin, small_limits
+from tests.support.watch_model import Twin, small_limits
 
 STEPS = 5
 ONE = Shape(b"a", None)

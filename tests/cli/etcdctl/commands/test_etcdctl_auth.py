@@ -23,9 +23,9 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
-from tests.cli.etcdctl.formats.test_etcdctl_same_answers import every_format, header, same
 from tests.cli.etcdctl.scripted import Scripted, scripted
 from tests.interop.servers import Etcd
+from tests.support.etcdctl_answers import every_format, header, same
 
 PERMISSIONS = [
     Permission(permType=Permission.READ, key=b"a"),

@@ -19,24 +19,11 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveResponse,
     MemberUpdateResponse,
     MoveLeaderResponse,
-    ResponseHeader,
     StatusResponse,
 )
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.scripted import Scripted, scripted
-
-LEADER, FOLLOWER = 0x8E9E05C52164694D, 0xFF  # one of all digits, one that wants padding
-FORMATS = [
-    ["-w", format, *hexadecimal]
-    for format in ("simple", "table", "json", "fields", "protobuf")
-    for hexadecimal in ([], ["--hex"])
-]
-every_format = pytest.mark.parametrize("format", FORMATS, ids=" ".join)
-
-
-def header(member: int = LEADER) -> ResponseHeader:
-    return ResponseHeader(cluster_id=0xABC, member_id=member, revision=7, raft_term=3)
-
+from tests.support.etcdctl_answers import FOLLOWER, LEADER, every_format, header, same
 
 VOTER = Member(
     ID=LEADER, name="one", peerURLs=["http://a:1", "unix://p:1"], clientURLs=["http://a:2", "http://[::1]:2"]
@@ -89,18 +76,6 @@ def leader() -> Iterator[Scripted]:
 def follower() -> Iterator[Scripted]:
     with scripted(OF_FOLLOWER) as server:
         yield server
-
-
-def same(both: Both, args: list[str], *servers: Scripted) -> None:
-    """The same questions to each of the servers, and the same shown of the answers."""
-    asked: list[object] = []
-    shown = []
-    for run in (both.real, both.ours):
-        shown.append(run(*args, f"--endpoints={','.join(server.endpoint for server in servers)}"))
-        asked.append([server.take_asked() for server in servers])
-    assert shown[1] == shown[0], args
-    assert asked[1] == asked[0], args
-    assert any(asked[0]), "the server was not asked at all"  # type: ignore[arg-type]
 
 
 @every_format

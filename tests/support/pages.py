@@ -1,0 +1,9 @@
+"""The repository's Markdown pages."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+FOLDERS = ("src", "native/src", "tests", "scripts", "bench", "docs", "examples", "packaging", ".ci")
+PAGES = sorted([*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))])

@@ -1,0 +1,27 @@
+"""Messages and calls for peers on the network in memory."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyetcd.peer.calls import Calls
+from pyetcd.peer.endpoints import PeerHandlers, Response
+from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
+from tests.peer.fake_calls import FakeMember, Meta, Request, Straight
+
+
+def straight(member: FakeMember) -> Calls:
+    return Calls(Straight(PeerHandlers(member)))
+
+
+def ask(member: FakeMember, request: Request) -> Response:
+    return asyncio.run(PeerHandlers(member).handle(request, Meta()))  # type: ignore[arg-type]
+
+
+def snapshot(from_: int = 1, to: int = 2, index: int = 7, data: bytes = b"{}") -> Message:
+    metadata = SnapshotMetadata(index, 3, ConfState((1, 2)))
+    return Message(MessageType.MsgSnap, to=to, from_=from_, term=3, snapshot=Snapshot(metadata, data))
+
+
+def heartbeat(commit: int = 0, to: int = 2, from_: int = 1) -> Message:
+    return Message(MessageType.MsgHeartbeat, to=to, from_=from_, term=3, commit=commit)
