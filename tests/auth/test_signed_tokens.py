@@ -27,14 +27,14 @@ KEYS: dict[str, object] = {
 
 
 def private(key: object) -> bytes:
-    encoded: bytes = key.private_bytes(  # type: ignore[attr-defined]
+    encoded: bytes = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     return encoded
 
 
 def public(key: object) -> bytes:
-    encoded: bytes = key.public_key().public_bytes(  # type: ignore[attr-defined]
+    encoded: bytes = key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     return encoded

@@ -47,7 +47,7 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
         process = Path("/proc") / str(server.process.pid)
         assert (process / "comm").read_text() == "etcd\n"
         arguments = (process / "cmdline").read_bytes().rstrip(b"\0").split(b"\0")
-        assert arguments == [b"etcd", *map(os.fsencode, server.process.args[1:])]  # type: ignore[index]
+        assert arguments == [b"etcd", *map(os.fsencode, server.process.args[1:])]
         for name in NOT_LISTENED_FOR:
             server.process.send_signal(signal.Signals[f"SIG{name}"])
         assert server.put(b"k", b"v") == 2

@@ -201,10 +201,7 @@ class Worker(threading.Thread):
 
 
 def _states(kvs: object) -> tuple[KeyState, ...]:
-    return tuple(
-        KeyState(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version)
-        for kv in kvs  # type: ignore[attr-defined]
-    )
+    return tuple(KeyState(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version) for kv in kvs)
 
 
 def _put(member: Member, operation: Operation) -> None:
@@ -297,7 +294,7 @@ class Watcher(threading.Thread):
 def _revisions(events: object) -> Iterator[tuple[int, Changes]]:
     """Group events by revision. A revision split over two responses appears twice, which `merge` reports."""
     last: tuple[int, Changes] | None = None
-    for event in events:  # type: ignore[attr-defined]
+    for event in events:
         kv: KeyValue = event.kv
         if last is None or last[0] != kv.mod_revision:
             if last is not None:

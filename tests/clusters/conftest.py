@@ -66,7 +66,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
         def started(mixture: str | Sequence[str], size: int, **options: object) -> Cluster:
             kinds = kinds_of(mixture, size)
-            return stack.enter_context(Cluster(tmp_path, kinds, **options))  # type: ignore[arg-type]
+            return stack.enter_context(Cluster(tmp_path, kinds, **options))
 
         yield started
 

@@ -62,7 +62,7 @@ def snapshot_at(scene: Scene, index: int, term: int = 0) -> Snapshot:
 
 
 def to_member(type: MessageType, scene: Scene, sender: int, **fields: object) -> Message:
-    return Message(type, to=scene.id, from_=sender, **{"term": scene.term, **fields})  # type: ignore[arg-type]
+    return Message(type, to=scene.id, from_=sender, **{"term": scene.term, **fields})
 
 
 def _proposal(*entries: tuple[int, bytes]) -> Telling:

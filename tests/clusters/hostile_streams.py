@@ -116,7 +116,7 @@ LIES: dict[str, Lie] = {
         lambda scene: to_member(M.MsgProp, scene, scene.removed, term=0),
     ),
     "local messages": _told(
-        *[lambda scene, type=type: to_member(type, scene, scene.learner, index=LAST) for type in LOCAL]  # type: ignore[misc]
+        *[lambda scene, type=type: to_member(type, scene, scene.learner, index=LAST) for type in LOCAL]
     ),
 }
 

@@ -33,7 +33,7 @@ class PostedCluster(Cluster):
     def __init__(self, directory: Path, kinds: Sequence[str], **flags: object) -> None:
         self.fate: Callable[[Message], Fate] = lambda message: Fate.ARRIVES
         self._proxies: list[_Proxy] = []
-        super().__init__(directory, kinds, **flags)  # type: ignore[arg-type]
+        super().__init__(directory, kinds, **flags)
 
     def _make(self, kind: str) -> Member:
         member = super()._make(kind)

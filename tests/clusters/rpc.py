@@ -155,7 +155,7 @@ class Client:
         return self.ask("Maintenance/MoveLeader", MoveLeaderRequest(targetID=id), MoveLeaderResponse)
 
 
-class Disconnected(grpc.RpcError):  # type: ignore[misc]  # grpc has no types
+class Disconnected(grpc.RpcError):
     """Our own side closed the connection while a call was being made; nothing is known of the call."""
 
     def code(self) -> grpc.StatusCode:

@@ -18,7 +18,7 @@ def told(kind: Kind, key: bytes, at: float, revision: int, value: bytes = b"", *
     """An answered operation, which took from `at` to `at` + 0.5."""
     operation = Operation(kind, key, at, value, outcome=Outcome.OK, returned=at + 0.5, revision=revision)
     operation.changed = kind in (Kind.PUT, Kind.DELETE, Kind.SWAP)
-    return replace(operation, **more)  # type: ignore[arg-type]
+    return replace(operation, **more)
 
 
 def a_history() -> dict[str, Operation]:
@@ -61,7 +61,7 @@ Forgery = Callable[[dict[str, Operation]], None]
 
 def altered(name: str, **changes: object) -> Forgery:
     def forge(history: dict[str, Operation]) -> None:
-        history[name] = replace(history[name], **changes)  # type: ignore[arg-type]
+        history[name] = replace(history[name], **changes)
 
     return forge
 

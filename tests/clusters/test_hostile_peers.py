@@ -197,7 +197,7 @@ def test_a_malformed_stream_is_dropped_and_redialled(name: str, worlds: list[Wor
     for world in worlds:
         led = world.led()
         scenes = {scene.id: scene for scene in map(world.scene, world.cluster.members)}
-        world.fake.say(lambda kind, to, of=scenes: lie(kind, of[to]), scenes, (MESSAGE, MSGAPP))  # type: ignore[misc]
+        world.fake.say(lambda kind, to, of=scenes: lie(kind, of[to]), scenes, (MESSAGE, MSGAPP))
         world.fake.be_quiet()
         for member in world.cluster.members:
             world.serves(member)

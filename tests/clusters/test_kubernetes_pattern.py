@@ -154,7 +154,7 @@ def first_end(client: Client, prefix: bytes, revision: int) -> WatchResponse:
     create = WatchCreateRequest(key=prefix, range_end=end_of(prefix), start_revision=revision)
     asked = threading.Event()
 
-    def requests():  # type: ignore[no-untyped-def]
+    def requests():
         yield WatchRequest(create_request=create)
         asked.wait(20)
 

@@ -46,7 +46,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
 def test_srv_discovered_members_are_verified_by_domain_or_with_a_ca_by_host(
     tmp_path: Path, kinds: list[str], made_out_to: str
 ) -> None:
-    names, rejected = scene(tmp_path, made_out_to, kinds)  # type: ignore[misc]
+    names, rejected = scene(tmp_path, made_out_to, kinds)
     assert names == ["m1", "m2", "m3"]
     assert not any(rejected)
 
@@ -54,7 +54,7 @@ def test_srv_discovered_members_are_verified_by_domain_or_with_a_ca_by_host(
 @pytest.mark.timeout(900)
 def test_a_member_whose_certificate_does_not_bear_the_domain_is_no_member(tmp_path: Path) -> None:
     """Both kinds of member say the same of it, and it hears the same of both."""
-    seen, heard = scene(tmp_path, "another name", [OURS, GO, OURS])  # type: ignore[misc]
+    seen, heard = scene(tmp_path, "another name", [OURS, GO, OURS])
     assert heard == ["remote error: tls: bad certificate"]
     why = "certificate is valid for m3.example.test, not example.test"
     assert seen == [f"tls: failed to verify certificate: x509: {why}"]
@@ -62,7 +62,7 @@ def test_a_member_whose_certificate_does_not_bear_the_domain_is_no_member(tmp_pa
 
 @pytest.mark.timeout(900)
 def test_a_peers_address_must_match_its_certificate(tmp_path: Path) -> None:
-    ours, theirs = scene(tmp_path, "who comes", [OURS, GO])  # type: ignore[misc]
+    ours, theirs = scene(tmp_path, "who comes", [OURS, GO])
     assert ours == theirs
     refused = {name for name, why in ours.items() if why}
     elsewhere = {"away", "unknown", "wild elsewhere", "neither", "comment in the hosts file"}

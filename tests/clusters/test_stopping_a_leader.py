@@ -71,7 +71,7 @@ def streams_outlast_the_leader(cluster: Cluster) -> None:
             assert watches[member].seen == [b"before", b"after"]
             alive[member].wait(moved)
         for stream in (watches[leader], alive[leader]):
-            until(lambda of=stream: of.ended is not None, "what the leader served has ended")  # type: ignore[misc]
+            until(lambda of=stream: of.ended is not None, "what the leader served has ended")
         ended = b"leased/" + leader.name.encode()
         until(lambda: others[0].client.get(ended) is None, "a lease that nobody keeps alive ends")
         for member in others:

@@ -154,7 +154,7 @@ def test_learners_are_promoted_automatically(start: Start) -> None:
         cluster.leader().client.put(b"%d" % number, b"x")
     added = [cluster.add(OURS, learner=True) for _ in range(2)]
     for member in added:
-        until(lambda member=member: not member.client.status().isLearner, "it votes")  # type: ignore[misc]
+        until(lambda member=member: not member.client.status().isLearner, "it votes")
     until(lambda: any(each.output.has("auto-promoted a learner") for each in cluster.members), "its log line")
     cluster.same_hashes()
 

@@ -63,7 +63,7 @@ def etcd(
     monkeypatch.chdir(tmp_path)
     runner = Etcd(capfd)
     module = ModuleType("pyetcd.server.run")
-    module.run = runner.run  # type: ignore[attr-defined]
+    module.run = runner.run
     monkeypatch.setitem(sys.modules, "pyetcd.server.run", module)
     logs.setup("info", "json", [DescriptorSink(2)])
     yield runner

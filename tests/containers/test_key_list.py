@@ -55,35 +55,35 @@ def test_a_key_list_does_what_a_sorted_list_does(
     keys = KeyList(model)
     for name, value in steps:
         if name == "add" and value not in model:
-            model = sorted([*model, value])  # type: ignore[list-item]
-            keys.add(value)  # type: ignore[arg-type]
+            model = sorted([*model, value])
+            keys.add(value)
         elif name == "remove" and model:
-            keys.remove(model.pop(value % len(model)))  # type: ignore[operator]
+            keys.remove(model.pop(value % len(model)))
         elif name == "merge":
-            fresh = sorted(value - set(model))  # type: ignore[operator]
+            fresh = sorted(value - set(model))
             keys.merge(fresh)
             model = sorted(model + fresh)
         elif name == "discard":
-            gone = sorted(value & set(model))  # type: ignore[operator]
+            gone = sorted(value & set(model))
             keys.discard_many(gone)
             model = [key for key in model if key not in gone]
         elif name == "cut":
-            start, end = value  # type: ignore[misc]
+            start, end = value
             expected = inside(model, start, end)
             block = keys.cut(start, end)
             assert [key for chunk in block.chunks for key in chunk] == expected
             check_block(block, expected)
             model = [key for key in model if key not in expected]
         elif name == "part":
-            others = KeyList(sorted(value))  # type: ignore[call-overload]
+            others = KeyList(sorted(value))
             common, left = finish(keys.parted(others))
             assert list(keys) == model
-            assert list(others) == sorted(value)  # type: ignore[call-overload]
-            check_block(common, [key for key in model if key in value])  # type: ignore[operator]
-            model = [key for key in model if key not in value]  # type: ignore[operator]
+            assert list(others) == sorted(value)
+            check_block(common, [key for key in model if key in value])
+            model = [key for key in model if key not in value]
             keys = left
         elif name == "look":
-            start, end, limit = value  # type: ignore[misc]
+            start, end, limit = value
             found = inside(model, start, end)
             assert keys.count(start, end) == len(found)
             assert keys.slice(start, end, limit) == found[:limit]

@@ -102,7 +102,7 @@ class Client(ABC):
             response_deserializer=response.FromString,
         )
         answer: Message = method(request, timeout=30)
-        revision = answer.header.revision  # type: ignore[attr-defined]
+        revision = answer.header.revision
         with self.lock:
             self.ledger.seen = max(self.ledger.seen, revision)
         return answer
@@ -112,7 +112,7 @@ class Client(ABC):
         with self.lock:
             self.ledger.unknown_effects.append(effect)
         answer = self.call(path, request, response)
-        revision = answer.header.revision  # type: ignore[attr-defined]
+        revision = answer.header.revision
         with self.lock:
             self.ledger.unknown_effects.remove(effect)
             assert revision not in self.ledger.effects, "two writes were told the same revision"

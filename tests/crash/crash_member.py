@@ -70,7 +70,7 @@ class Crashable(Etcd):
     def begin(self, prepare: Prepare | None = None, *values: object) -> None:
         """Start the process without waiting for it."""
         command = [*self.command(), *(f"--{name}={value}" for name, value in self.flags.items())]
-        self.process: subprocess.Popen[str] | ForkedProcess  # type: ignore[assignment]
+        self.process: subprocess.Popen[str] | ForkedProcess
         if self._forked:
             self.process = ForkedProcess(command, prepare, *values)
         else:
@@ -78,7 +78,7 @@ class Crashable(Etcd):
             self.process = subprocess.Popen(
                 command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
             )
-        self.printed = Printed(self.process)  # type: ignore[arg-type]
+        self.printed = Printed(self.process)
         self._started = True
 
     def refused(self, prepare: Prepare | None = None, *values: object) -> Refusal:

@@ -73,7 +73,7 @@ def failing_syncs(begun: Path, after: int) -> None:
             raise OSError(errno.EIO, "Input/output error")
         os.fdatasync(fd)
 
-    OsFiles.fdatasync = fdatasync  # type: ignore[method-assign]
+    OsFiles.fdatasync = fdatasync
 
 
 def enlarge(disk: Path) -> None:

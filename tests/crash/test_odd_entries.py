@@ -66,11 +66,11 @@ def request(**fields: Message) -> bytes:
 
 
 def put(**fields: object) -> RequestOp:
-    return RequestOp(request_put=PutRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_put=PutRequest(**fields))
 
 
 def delete(**fields: object) -> RequestOp:
-    return RequestOp(request_delete_range=DeleteRangeRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_delete_range=DeleteRangeRequest(**fields))
 
 
 def txn(*operations: RequestOp, compare: Sequence[Compare] = ()) -> bytes:
@@ -122,7 +122,7 @@ ODD = {
         fails=False,
     ),
     "a compare of unknown kind": Odd(
-        txn(put(key=b"compared", value=b"v"), compare=[Compare(key=b"a", result=9, target=9)]),  # type: ignore[arg-type]
+        txn(put(key=b"compared", value=b"v"), compare=[Compare(key=b"a", result=9, target=9)]),
         leaves=(b"compared", b"v"),
         fails=False,
     ),
@@ -139,19 +139,19 @@ ODD = {
         fails=False,
     ),
     "an alarm of unknown kind": Odd(
-        request(alarm=AlarmRequest(action=1, memberID=7, alarm=99)),  # type: ignore[arg-type]
+        request(alarm=AlarmRequest(action=1, memberID=7, alarm=99)),
         fails=False,
     ),
-    "an alarm with an unknown action": Odd(request(alarm=AlarmRequest(action=99)), fails=False),  # type: ignore[arg-type]
+    "an alarm with an unknown action": Odd(request(alarm=AlarmRequest(action=99)), fails=False),
     "a change of members that is garbage": Odd(b"\xff\xff\xff", CHANGE),
     "a change of members of unknown kind": Odd(b"\x08\x01\x10\x09\x18\x07", CHANGE),
     "a member is added with a context that is no JSON": Odd(
         ConfChange(type=0, node_id=7, context=b"no JSON").SerializeToString(),
-        CHANGE,  # type: ignore[arg-type]
+        CHANGE,
     ),
     "a member that is not there is removed": Odd(
         ConfChange(type=1, node_id=7).SerializeToString(),
-        CHANGE,  # type: ignore[arg-type]
+        CHANGE,
     ),
     "a joint change that is garbage": Odd(b"\xff\xff\xff", CHANGE_V2),
     "a joint change of nothing": Odd(b"", CHANGE_V2),

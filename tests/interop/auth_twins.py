@@ -53,7 +53,7 @@ class MainGoEtcd(GoEtcd):
     """Real etcd's own executable, with all its flags."""
 
     def command(self) -> list[str]:
-        return [str(self.executable), *Etcd.command(self)[1:]]  # type: ignore[arg-type]
+        return [str(self.executable), *Etcd.command(self)[1:]]
 
 
 class AuthTwins(Twins):

@@ -189,12 +189,12 @@ class Requests:
             max_create_revision=self._filter_revision(),
         )
         if chance.random() < 0.5:
-            request.sort_order = chance.randrange(3)  # type: ignore[assignment]
-            request.sort_target = chance.randrange(5)  # type: ignore[assignment]
+            request.sort_order = chance.randrange(3)
+            request.sort_target = chance.randrange(5)
         if self._once_in(50):
-            request.sort_order = chance.choice((-1, 3, 99))  # type: ignore[assignment]
+            request.sort_order = chance.choice((-1, 3, 99))
         if self._once_in(50):
-            request.sort_target = chance.choice((-1, 5, 99))  # type: ignore[assignment]
+            request.sort_target = chance.choice((-1, 5, 99))
         return request
 
     def stream(self) -> RangeRequest:
@@ -238,8 +238,8 @@ class Requests:
         compare = Compare(
             key=key,
             range_end=end,
-            target=chance.randrange(5) if not self._once_in(40) else chance.choice((5, -1, 77)),  # type: ignore[arg-type]
-            result=chance.randrange(4) if not self._once_in(40) else chance.choice((4, -1, 77)),  # type: ignore[arg-type]
+            target=chance.randrange(5) if not self._once_in(40) else chance.choice((5, -1, 77)),
+            result=chance.randrange(4) if not self._once_in(40) else chance.choice((4, -1, 77)),
         )
         union = compare.target if not self._once_in(8) else chance.randrange(6)
         if union == Compare.VALUE:

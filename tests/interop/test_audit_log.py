@@ -161,7 +161,7 @@ def test_a_transaction_is_audited_with_all_its_operations_at_any_depth(server: A
     many = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=b"own"))] * 100)
     server.ask("KV/Txn", many, "low")
     line = server.of("KV/Txn", operations_left_out=36)
-    assert len(line["operations"]) == 64  # type: ignore[arg-type]
+    assert len(line["operations"]) == 64
 
 
 def test_a_long_key_is_cut_and_its_length_logged(server: Audited) -> None:

@@ -223,7 +223,7 @@ def test_leases_lie_on_disk_as_real_etcd_writes_them_and_each_goes_on_with_the_o
             put(server, b"key of %d" % lease, lease)
         revoke(server, 77)
         short_lease(server, b"key of 1", ttl=1, lease=1)  # last, so that it ends at the same revision on both
-        until(lambda server=server: 1 not in leases(server), seconds=DEADLINE_SECONDS)  # type: ignore[misc]
+        until(lambda server=server: 1 not in leases(server), seconds=DEADLINE_SECONDS)
     ours, theirs = two
     assert ours.hash() == theirs.hash()
     for server in two:

@@ -40,7 +40,7 @@ def settle(twins: Twins, version: str) -> None:
 
 def test_requests_get_the_same_answers_before_and_during_a_downgrade(goetcd: Path, tmp_path: Path) -> None:
     def ask(action: int, version: str) -> None:
-        twins.ask(DowngradeRequest(action=action, version=version))  # type: ignore[arg-type]
+        twins.ask(DowngradeRequest(action=action, version=version))
         twins.same("Status", *(downgrade_told_by(server)[:2] for server in (twins.ours, twins.theirs)))
 
     with closing(Twins(goetcd, tmp_path)) as twins:

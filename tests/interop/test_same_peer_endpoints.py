@@ -208,7 +208,7 @@ def test_the_cluster_a_hash_is_asked_of_matters(go: GoEtcd, cluster_id: str) -> 
 
 
 def check(go: GoEtcd, serving: SameAs, request: Request) -> None:
-    ours = asyncio.run(PeerHandlers(serving).handle(request, Meta()))  # type: ignore[arg-type]
+    ours = asyncio.run(PeerHandlers(serving).handle(request, Meta()))
     theirs = ask_go(go, request)
     if request.method == "HEAD":
         ours = (*ours[:2], b"")

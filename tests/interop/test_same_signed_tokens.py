@@ -53,10 +53,10 @@ def keys() -> dict[str, object]:
 
 def pem(key: object) -> tuple[bytes, bytes]:
     """Private and public."""
-    private: bytes = key.private_bytes(  # type: ignore[attr-defined]
+    private: bytes = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    public: bytes = key.public_key().public_bytes(  # type: ignore[attr-defined]
+    public: bytes = key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     return private, public

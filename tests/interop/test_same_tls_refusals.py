@@ -22,7 +22,7 @@ LOCKED = serialization.BestAvailableEncryption(b"x")
 
 
 def pem(key: object, encryption: serialization.KeySerializationEncryption = PLAIN) -> bytes:
-    encoded: bytes = key.private_bytes(  # type: ignore[attr-defined]
+    encoded: bytes = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption
     )
     return encoded

@@ -442,7 +442,7 @@ def test_an_observer_hears_of_every_leader_and_proclamation(both: Both) -> None:
         client.ask(CampaignRequest(name=b"e", lease=3, value=b"three"))
         hear()
         for each in (stream, late):
-            each.cancel()  # type: ignore[attr-defined]
+            each.cancel()
         return [*said, answer]
 
     said = both.same(watch_leaders)
@@ -484,7 +484,7 @@ def test_a_member_with_waiting_callers_stops_and_starts(tmp_path: Path) -> None:
     try:
         etcd.stop()
         assert isinstance(client.end(waiting), tuple)
-        assert not list(_until_error(watching))  # type: ignore[arg-type]
+        assert not list(_until_error(watching))
         etcd.start()
         assert b"a/1" in Client(etcd).keys("a/")
         assert isinstance(Client(etcd).ask(LockRequest(name=b"a", lease=1)), LockResponse)

@@ -58,7 +58,7 @@ def stream(twins: Twins) -> Iterator[TwinStreams]:
 
 
 def all_keys(**options: object) -> WatchCreateRequest:
-    return WatchCreateRequest(key=b"\0", range_end=b"\0", **options)  # type: ignore[arg-type]
+    return WatchCreateRequest(key=b"\0", range_end=b"\0", **options)
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEQUENCES))

@@ -144,7 +144,7 @@ def test_a_client_that_reads_slowly_or_goes_costs_neither_memory_nor_the_pages(e
     etcd.put(b"meanwhile", b"served")
     assert resident() - before < 48 << 20, "four slow clients of a database of 40 MB"
     for stream in streams[1:]:
-        stream.cancel()  # type: ignore[attr-defined]
+        stream.cancel()
     rest = list(streams[0])
     assert rest[-1].remaining_bytes == 0
     until(lambda: pins(etcd) <= 1, "the member notices that its clients have left", 20)

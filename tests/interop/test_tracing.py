@@ -67,7 +67,7 @@ class FullGoEtcd(GoEtcd):
     """Started as ours."""
 
     def command(self) -> list[str]:
-        return [str(self.executable), *Etcd.command(self)[1:]]  # type: ignore[arg-type]
+        return [str(self.executable), *Etcd.command(self)[1:]]
 
 
 @pytest.fixture

@@ -49,12 +49,12 @@ REFUSED = {
     },
     "alarm action": (
         "Maintenance/Alarm",
-        AlarmRequest(action=3, alarm=1).SerializeToString(),  # type: ignore[arg-type]
+        AlarmRequest(action=3, alarm=1).SerializeToString(),
         grpc.StatusCode.INVALID_ARGUMENT,
     ),
     "alarm action below zero": (
         "Maintenance/Alarm",
-        AlarmRequest(action=-1, alarm=1).SerializeToString(),  # type: ignore[arg-type]
+        AlarmRequest(action=-1, alarm=1).SerializeToString(),
         grpc.StatusCode.INVALID_ARGUMENT,
     ),
     "put of 65 bits": ("KV/Put", b"\n\x01b\x18" + TOO_BIG, grpc.StatusCode.INTERNAL),

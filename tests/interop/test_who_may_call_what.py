@@ -282,7 +282,7 @@ def test_a_transaction_bypasses_no_permission(locked: Locked, hole: str) -> None
     ids=repr,
 )
 def test_what_an_unprivileged_user_may_not_do(locked: Locked, path: str, request_: object) -> None:
-    payload = request_.SerializeToString()  # type: ignore[attr-defined]
+    payload = request_.SerializeToString()
     assert locked.ask(f"/etcdserverpb.{path}", payload, "low").details == DENIED
 
 

@@ -148,8 +148,8 @@ class Author:
             range_end=range_end,
             revision=self._revision(),
             limit=chance.choice((0, 0, 1, 700)),
-            sort_order=chance.randrange(3),  # type: ignore[arg-type]
-            sort_target=chance.randrange(5),  # type: ignore[arg-type]
+            sort_order=chance.randrange(3),
+            sort_target=chance.randrange(5),
             count_only=self._flag(8),
             keys_only=self._flag(8),
             min_mod_revision=chance.choice((0, 0, 5)),

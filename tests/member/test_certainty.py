@@ -31,7 +31,7 @@ class Gate:
         self.is_shut = True
         self._jobs = member.jobs
         self._slice = member.jobs._slice
-        member.jobs._slice = self._pass  # type: ignore[method-assign]
+        member.jobs._slice = self._pass
 
     def _pass(self, running: Any) -> None:
         if self.is_shut:
@@ -66,7 +66,7 @@ async def turns() -> None:
 
 def value(member: Member, key: bytes) -> bytes:
     work = member.store.range(RangeRequest(key=key))
-    kvs = RangeResponse.FromString(b"".join(work.body)).kvs  # type: ignore[union-attr]
+    kvs = RangeResponse.FromString(b"".join(work.body)).kvs
     return kvs[0].value if kvs else b""
 
 

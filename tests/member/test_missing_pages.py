@@ -124,7 +124,7 @@ async def read(member: Member, request: RangeRequest | TxnRequest) -> Answer:
 
 
 async def write(member: Member, request: Message) -> Answer:
-    return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)  # type: ignore
+    return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)
 
 
 def test_while_a_read_waits_for_the_disk_others_are_answered(filled: Path) -> None:
@@ -214,7 +214,7 @@ def op(request: Message) -> RequestOp:
         RangeRequest: "request_range",
         DeleteRangeRequest: "request_delete_range",
     }
-    return RequestOp(**{name[type(request)]: request})  # type: ignore[arg-type, index]
+    return RequestOp(**{name[type(request)]: request})
 
 
 ALL = {"key": b"\0", "range_end": b"\0"}

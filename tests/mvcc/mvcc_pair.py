@@ -75,7 +75,7 @@ def decode(kind: type[Message], work: Answer | Job[Answer] | Unfinished) -> Mess
         work = finish(work.steps)
     answer = work if isinstance(work, Answer) else finish(work)
     response = kind.FromString(b"".join(answer.body))
-    response.header.revision = answer.revision  # type: ignore[attr-defined]
+    response.header.revision = answer.revision
     return response
 
 

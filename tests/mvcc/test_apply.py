@@ -51,7 +51,7 @@ class Member:
 
 
 def put(key: bytes, **options: object) -> RequestOp:
-    return RequestOp(request_put=PutRequest(key=key, **options))  # type: ignore[arg-type]
+    return RequestOp(request_put=PutRequest(key=key, **options))
 
 
 def delete(key: bytes, end: bytes = b"") -> RequestOp:
@@ -201,10 +201,10 @@ def test_a_condition_over_many_keys_is_looked_at_in_slices_before_anything_is_ap
     applied = member.store.txn(TxnRequest(compare=[everywhere], success=[put(b"x")]))
     assert not isinstance(applied, Answer)
     before = member.store.revision
-    steps: Callable[[], object] = applied.steps.__next__  # type: ignore[union-attr]
+    steps: Callable[[], object] = applied.steps.__next__
     steps()
     assert member.store.revision == before
-    answer = finish(applied.steps)  # type: ignore[union-attr]
+    answer = finish(applied.steps)
     assert isinstance(answer, Answer)
     assert TxnResponse.FromString(b"".join(answer.body)).succeeded
     assert answer.revision == member.store.revision == before + 1

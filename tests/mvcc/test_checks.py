@@ -13,7 +13,7 @@ from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RangeR
 
 
 def put(key: bytes, **options: object) -> RequestOp:
-    return RequestOp(request_put=PutRequest(key=key, **options))  # type: ignore[arg-type]
+    return RequestOp(request_put=PutRequest(key=key, **options))
 
 
 def delete(key: bytes, end: bytes = b"") -> RequestOp:
@@ -21,7 +21,7 @@ def delete(key: bytes, end: bytes = b"") -> RequestOp:
 
 
 def get(key: bytes, **options: object) -> RequestOp:
-    return RequestOp(request_range=RangeRequest(key=key, **options))  # type: ignore[arg-type]
+    return RequestOp(request_range=RangeRequest(key=key, **options))
 
 
 def nested(*then: RequestOp, otherwise: tuple[RequestOp, ...] = ()) -> RequestOp:
@@ -41,9 +41,9 @@ def refusal(check: Callable[[], None]) -> type[EtcdError] | None:
     [
         (RangeRequest(key=b"k"), None),
         (RangeRequest(), errors.EMPTY_KEY),
-        (RangeRequest(key=b"k", sort_order=3), errors.INVALID_SORT_OPTION),  # type: ignore[arg-type]
-        (RangeRequest(key=b"k", sort_target=5), errors.INVALID_SORT_OPTION),  # type: ignore[arg-type]
-        (RangeRequest(key=b"k", sort_target=-1), errors.INVALID_SORT_OPTION),  # type: ignore[arg-type]
+        (RangeRequest(key=b"k", sort_order=3), errors.INVALID_SORT_OPTION),
+        (RangeRequest(key=b"k", sort_target=5), errors.INVALID_SORT_OPTION),
+        (RangeRequest(key=b"k", sort_target=-1), errors.INVALID_SORT_OPTION),
     ],
 )
 def test_a_range_needs_a_key_and_a_known_order(request_: RangeRequest, error: type[EtcdError] | None) -> None:

@@ -59,10 +59,10 @@ def test_a_job_that_is_given_up_pins_nothing(name: str, is_closed: bool) -> None
         if isinstance(work, Unfinished):
             work = finish(work.steps)
         assert not isinstance(work, Answer), "there are enough keys for a job"
-        goes_on = runs_on(work, slices)  # type: ignore[arg-type]
+        goes_on = runs_on(work, slices)
         assert bool(store._reader.pins.below(2 * KEYS)) == goes_on
         if is_closed:
-            work.close()  # type: ignore[attr-defined]
+            work.close()
         del work
         assert not store._reader.pins.below(2 * KEYS), f"after {slices} slices"
         slices += 3

@@ -84,7 +84,7 @@ def test_the_counts_start_at_zero_and_go_on_after_a_snapshot() -> None:
     store.put_simple(b"key", b"value")
     store.delete_keys([b"00", b"01"])
     store.replace(finish(restore(backend)))
-    finish(store.delete_keys(KeyList([b"02", b"03"])))  # type: ignore[arg-type]
+    finish(store.delete_keys(KeyList([b"02", b"03"])))
     assert (store.counts.puts, store.counts.put_bytes, store.counts.transactions) == (1, 8, 2)
 
 
@@ -93,8 +93,8 @@ def test_the_pause_of_a_compaction_is_the_time_that_its_batch_held_the_loop() ->
         backend, store = written()
         loop, scan = asyncio.get_running_loop(), backend.scan
         scans: list[object] = []
-        backend.scan = lambda *asked: scans.append(asked) or scan(*asked)  # type: ignore[method-assign]
-        loop.time = lambda: float(len(scans))  # type: ignore[method-assign]  # a second for each scan
+        backend.scan = lambda *asked: scans.append(asked) or scan(*asked)
+        loop.time = lambda: float(len(scans))  # a second for each scan
         store.compact(10)
         await store.compacted()
         assert store.compactions.pauses == [1.0, 1.0]
@@ -144,7 +144,7 @@ def requests(key: bytes) -> list[Request]:
 def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
     backend, store = written()
     store.get(b"01")
-    disk = backend.paging = Disk()  # type: ignore[assignment]
+    disk = backend.paging = Disk()
     assert all(map(store.waits_for, requests(b"00")))
     assert not any(map(store.waits_for, requests(b"01") + requests(b"absent")))
     disk.is_read = True

@@ -125,7 +125,7 @@ class Walk:
         if self.random.random() < 0.2:
             revision = self.random.randint(max(twin.compacted, 1), twin.revision)
             expected = twin.hash_kv(revision)
-            self.open.append((store.hash_kv(revision), lambda result: _same(result.hash, expected)))  # type: ignore[attr-defined]
+            self.open.append((store.hash_kv(revision), lambda result: _same(result.hash, expected)))
             return
         request: Message = self.range() if self.random.random() < 0.8 else self.reads()
         read, kind = (
@@ -134,8 +134,8 @@ class Walk:
             else (store.txn_read, TxnResponse)
         )
         ask = twin.range if isinstance(request, RangeRequest) else twin.txn
-        expected_answer = outcome(lambda: ask(request))  # type: ignore[arg-type]
-        work = outcome(lambda: read(request))  # type: ignore[operator]
+        expected_answer = outcome(lambda: ask(request))
+        work = outcome(lambda: read(request))
         if isinstance(work, tuple) and not isinstance(work, Answer):
             assert work == expected_answer
         elif isinstance(work, Answer):
@@ -148,7 +148,7 @@ class Walk:
                         result if not isinstance(result, Answer) else decode(kind, result), expected_answer
                     ),
                 )
-            )  # type: ignore[arg-type]
+            )
 
     def reads(self) -> TxnRequest:
         return TxnRequest(

@@ -62,7 +62,7 @@ def meet(
     """Both show this certificate. Why the client gives up; empty: it has its answer."""
     tls = Tls(shown.pem, shown.key_pem, roots, max_version=highest)
     port = listen_tcp(server.server, 0, tls)
-    trusting = ClientTls(ca=roots, cert=shown.pem, key=shown.key_pem, **options)  # type: ignore[arg-type]
+    trusting = ClientTls(ca=roots, cert=shown.pem, key=shown.key_pem, **options)
     call = client.server.dial(f"localhost:{port}", "GET", "/", [], tls=trusting)
     ends: list[Seen] = []
     while not ends:
@@ -94,7 +94,7 @@ def constrained(permitted: str) -> tuple[Issued, bytes]:
 
 
 def itself(**says: object) -> tuple[Issued, bytes]:
-    alone = issue(Form("alone", hosts=HOSTS, **says))  # type: ignore[arg-type]
+    alone = issue(Form("alone", hosts=HOSTS, **says))
     return alone, alone.pem
 
 

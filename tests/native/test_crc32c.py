@@ -50,4 +50,4 @@ def test_what_is_not_contiguous_bytes_is_refused():
     with pytest.raises(BufferError):
         crc32c(memoryview(bytes(10))[::2])
     with pytest.raises(TypeError):
-        crc32c("text")  # type: ignore[arg-type]
+        crc32c("text")

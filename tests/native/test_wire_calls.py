@@ -432,7 +432,7 @@ def test_bodies_must_be_bytes(harness):
     raw.request(1, "/test.Echo/Hold")
     call = harness.wait("UNARY")[0].call
     with pytest.raises(TypeError):
-        harness.server.reply_many([(call, ["text"])])  # type: ignore[list-item]
+        harness.server.reply_many([(call, ["text"])])
 
 
 def test_unknown_call_ids_are_ignored(harness):

@@ -95,7 +95,7 @@ class Straight:
     ) -> Answer:
         lower = [(name.lower(), value) for name, value in headers]
         request = Request(method, path, lower, body)
-        answer = await self._endpoints.handle(request, Meta())  # type: ignore[arg-type]
+        answer = await self._endpoints.handle(request, Meta())
         return Answer(*answer)
 
 

@@ -415,7 +415,7 @@ class Member:
         self.url: Url = parse_url(f"http://10.0.0.{id}:2380")
         self.raft = FakeRaft()
         self.wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)
-        self.server: FakeServer = self.wire.server  # type: ignore[assignment]
+        self.server: FakeServer = self.wire.server
         self.transport = Transport(id, cluster_id, [self.url.text], self.wire, self.raft, loop)
         self.port = PeerPort(self.wire, self.transport, {}, {})
         self.server.listen_at(self.url.host)

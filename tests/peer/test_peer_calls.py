@@ -107,7 +107,7 @@ def test_a_promotion_carries_the_clients_token() -> None:
 )
 def test_promotion_errors_survive_forwarding(error: type[EtcdError]) -> None:
     member = FakeMember()
-    member.error = error()  # type: ignore[call-arg]
+    member.error = error()
     with pytest.raises(error):
         run(straight(member).promote(URL, 5, 1))
 
@@ -143,8 +143,8 @@ def test_a_lease_is_renewed_and_looked_at() -> None:
     assert run(straight(member).renew(URL, 5, 1)) == 7
     for keys in (True, False):
         found = run(straight(member).time_to_live(URL, 5, keys, 1))
-        assert (found.ID, found.TTL, found.grantedTTL) == (5, 7, 10)  # type: ignore[attr-defined]
-        assert list(found.keys) == ([b"k1", b"k2"] if keys else [])  # type: ignore[attr-defined]
+        assert (found.ID, found.TTL, found.grantedTTL) == (5, 7, 10)
+        assert list(found.keys) == ([b"k1", b"k2"] if keys else [])
 
 
 def test_a_lease_that_is_not_there() -> None:
@@ -174,7 +174,7 @@ def test_many_keys_may_belong_to_a_lease() -> None:
     member = FakeMember()
     member.life = LeaseLife(1, 2, [b"%060d" % number for number in range(50_000)])
     found = run(straight(member).time_to_live(URL, 5, True, 1))
-    assert list(found.keys) == member.life.keys  # type: ignore[attr-defined]
+    assert list(found.keys) == member.life.keys
 
 
 def test_hashes() -> None:

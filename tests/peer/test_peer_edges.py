@@ -147,7 +147,7 @@ def test_the_rest_of_a_chunk_is_dropped_once_its_sender_is_removed(net: Net) -> 
             two.raft.got.append(message)
             two.transport.remove_peer(1)
 
-        two.raft.process = process  # type: ignore[method-assign]
+        two.raft.process = process
         net.whole = True
         chunk = b"".join(part for commit in (1, 2) for part in encode_framed(heartbeat(commit))[0])
         one.server.send_many([(one.transport._peers[2]._messages._call or 0, chunk)])
@@ -181,7 +181,7 @@ def test_half_a_message_is_freed_with_its_sender_and_needs_no_collection(net: Ne
 )
 def test_an_odd_answer_to_a_post_fails_with_etcds_text(status: int, text: str) -> None:
     with pytest.raises(PostFailed) as failed:
-        check_post_response(Answer(status, (), b"odd"), "http://a/raft", 2, 1)  # type: ignore[arg-type]
+        check_post_response(Answer(status, (), b"odd"), "http://a/raft", 2, 1)
     assert (str(failed.value), failed.value.removed) == (text, False)
 
 
@@ -202,8 +202,8 @@ def test_nothing_is_kept_of_a_snapshot_that_was_sent(net: Net) -> None:
 def test_a_member_with_certificates_dials_a_plain_url_without_them(net: Net) -> None:
     async def work() -> None:
         tls, used = object(), []
-        wire = PeerWire(asyncio.get_running_loop(), tls=tls, dial_timeout_seconds=1.0)  # type: ignore[arg-type]
-        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)  # type: ignore[method-assign]
+        wire = PeerWire(asyncio.get_running_loop(), tls=tls, dial_timeout_seconds=1.0)
+        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)
         for scheme in ("https", "http"):
             wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
         assert used == [tls, None]
@@ -219,7 +219,7 @@ def test_a_member_without_certificates_dials_a_secure_url_with_the_systems_autho
 
     async def work() -> None:
         wire = Member(1).wire
-        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)  # type: ignore[method-assign]
+        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)
         for scheme in ("https", "http"):
             wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
         assert used == [systems, None]

@@ -226,7 +226,7 @@ def test_a_member_that_cannot_read_a_strangers_urls_does_not_leave_it_waiting(ne
         def stranger(id: int, urls: Sequence[str]) -> None:
             raise ValueError("no URL")
 
-        one.raft.stranger = stranger  # type: ignore[method-assign]
+        one.raft.stranger = stranger
         status, _, _ = await asked(one, "POST", "/raft", HEARTBEAT)
         assert status == 500
 

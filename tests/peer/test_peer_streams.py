@@ -56,7 +56,7 @@ def test_a_turn_goes_to_the_wire_in_one_piece_and_soon_without_a_flush(net: Net)
         one, two = await pair()
         sent: list[int] = []
         real = one.server.send_many
-        one.server.send_many = lambda messages: sent.append(len(messages)) or real(messages)  # type: ignore[method-assign,func-returns-value]
+        one.server.send_many = lambda messages: sent.append(len(messages)) or real(messages)
         one.transport.send([append(10), heartbeat(), append(13)])
         assert sent == []
         await asyncio.sleep(0.01)

@@ -174,7 +174,7 @@ def test_a_write_that_another_proxy_lost_is_not_sent_again(tmp_path: Path) -> No
     lost = 'connection error: desc = "error reading from server: EOF"'
     asked: list[str] = []
 
-    class Losing(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
+    class Losing(grpc.GenericRpcHandler):
         def service(self, call: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
             if call.method != "/etcdserverpb.KV/Put":
                 return None

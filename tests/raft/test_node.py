@@ -366,4 +366,4 @@ def test_the_log_cache_knows_its_bytes_and_where_to_cut() -> None:
 )
 def test_settings_that_make_no_sense_are_refused(settings: dict[str, object], text: str) -> None:
     with pytest.raises(ValueError, match=text):
-        Server(**settings)  # type: ignore[arg-type]
+        Server(**settings)

@@ -284,14 +284,14 @@ def _blocks(scope: ast.AST) -> Iterator[list[ast.AST]]:
 
 
 def _line(node: ast.AST) -> int:
-    return int(getattr(node, "pattern", node).lineno)  # type: ignore[union-attr]
+    return int(getattr(node, "pattern", node).lineno)
 
 
 def _span(block: Sequence[ast.AST]) -> set[int]:
     if not block:
         return set()
     last = block[-1].body[-1] if isinstance(block[-1], ast.match_case) else block[-1]
-    return set(range(_line(block[0]), last.end_lineno + 1))  # type: ignore[attr-defined]
+    return set(range(_line(block[0]), last.end_lineno + 1))
 
 
 def _body(function: Function) -> set[int]:

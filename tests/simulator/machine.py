@@ -182,7 +182,7 @@ class Machine:
         )
         settings = self.shared_settings | self.own_settings | self.settings | {"wal_dir": self.wal_dir}
         settings |= {"shadow": True, "autopilot": False} if self.is_shadow else {}
-        return replace(config, **settings)  # type: ignore[arg-type]
+        return replace(config, **settings)
 
     def _run(self, around: Surroundings, config: ServerConfig) -> None:
         task = around.loop.create_task(run(config, _Host(self, around)))
@@ -305,7 +305,7 @@ class Machine:
         """Restore the power, which resets the connections left from before."""
         lost, self._lost = self._lost, []
         for connection, server in lost:
-            connection.broken(server)  # type: ignore[attr-defined]
+            connection.broken(server)
 
     def _cut(self) -> None:
         """The power has failed in the middle of a change to the disk."""

@@ -55,7 +55,7 @@ def watched_lookups() -> Iterator[None]:
 
     def watched(map: ColdMap, page_bytes: int, root: int, keys: Sequence[bytes], sums: object) -> object:
         map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
-        return find_many(map, page_bytes, root, keys, sums)  # type: ignore[arg-type]
+        return find_many(map, page_bytes, root, keys, sums)
 
     def watched_scan(map: ColdMap, page_bytes: int, root: int, range: tuple, *bounds: object) -> object:
         rows = scan_rows(map, page_bytes, root, range, *bounds)

@@ -258,7 +258,7 @@ async def paused_leader(stage: Stage) -> None:
     await asyncio.sleep(0.1)
     leader.around.resume()
     for found in await asyncio.gather(*reading, return_exceptions=True):
-        assert isinstance(found, CallFailed) or (found is not None and found.value == b"new")  # type: ignore[union-attr]
+        assert isinstance(found, CallFailed) or (found is not None and found.value == b"new")
     stage.cluster.network.mend(links)
 
 

@@ -86,19 +86,19 @@ def install(level: str = "warn") -> None:
     """Patch the production modules. Call once per Python process, before creating any member."""
     limits.real()
     os.cpu_count = lambda: CORES
-    run.processor_limit = server.processor_limit = lambda: CORES  # type: ignore[attr-defined, assignment]
-    run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
-    run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
-    run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]
-    run.Sockets = _Sockets  # type: ignore[attr-defined, misc]
-    run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
+    run.processor_limit = server.processor_limit = lambda: CORES
+    run.OsFiles = lambda: current().files
+    run.ThreadPoolExecutor = lambda *_: Threads(current())
+    run.Appender = lambda wake: Appender(current(), wake)
+    run.Sockets = _Sockets
+    run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)
     run._run_once = _run_once
-    HealingHost.failed = _failed  # type: ignore[method-assign]
-    run.open_member = _open_member  # type: ignore[attr-defined]
-    space.compact_at = _compact_once_seen  # type: ignore[attr-defined]
+    HealingHost.failed = _failed
+    run.open_member = _open_member
+    space.compact_at = _compact_once_seen
     space_rules.install()
-    loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
-    run.Member = _member  # type: ignore[attr-defined, assignment, misc]
+    loop_lag.INTERVAL_SECONDS = LAG_SECONDS
+    run.Member = _member
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)
     times = SimpleNamespace(
         time=lambda: current().unix_time(),
@@ -109,17 +109,17 @@ def install(level: str = "warn") -> None:
         strftime=real_time.strftime,
     )
     for module in (run, server):
-        module.random = chance  # type: ignore[attr-defined]
+        module.random = chance
     for module in (run, lines):
-        module.time = times  # type: ignore[attr-defined]
+        module.time = times
     for module in (run, peer_wire, server, metrics_port):
-        module.Wake = lambda: Wake(current())  # type: ignore[attr-defined]
-        module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
-    dispatch.HttpRequest = Request  # type: ignore[attr-defined, assignment, misc]
-    threads.time = SimpleNamespace(sleep=lambda seconds: None)  # type: ignore[attr-defined, assignment]
+        module.Wake = lambda: Wake(current())
+        module.Server = lambda *args, **settings: Server(current(), *args, **settings)
+    dispatch.HttpRequest = Request
+    threads.time = SimpleNamespace(sleep=lambda seconds: None)
     bcrypt.gensalt = _salt
-    bcrypt.hashpw = lru_cache(maxsize=64)(bcrypt.hashpw)  # type: ignore[assignment]
-    bcrypt.checkpw = lru_cache(maxsize=64)(bcrypt.checkpw)  # type: ignore[assignment]
+    bcrypt.hashpw = lru_cache(maxsize=64)(bcrypt.hashpw)
+    bcrypt.checkpw = lru_cache(maxsize=64)(bcrypt.checkpw)
     logs.aside = _aside
     logs.setup(level, "json", [_Sink()])
 
@@ -167,7 +167,7 @@ def _member(**arguments: Any) -> Member:
             around.machine.lacked_room_at[meta.peer] = around.world.now
         return waits
 
-    member.jobs.waits_for_room = noting  # type: ignore[method-assign]
+    member.jobs.waits_for_room = noting
     on_leader_found = member.consensus.on_leader_found
 
     def counting() -> None:

@@ -39,7 +39,7 @@ def watch_pins(member: Member, fail: Callable[[str], None]) -> None:
             listed = whole_main(owner._left_out._listing.bound)
         return start(_WatchedJob(job, store, listed, fail), done, *more, **options)
 
-    member.jobs.start = start_watched  # type: ignore[method-assign, assignment]
+    member.jobs.start = start_watched
 
 
 class _WatchedJob:

@@ -33,7 +33,7 @@ NO_REQUESTS = (
 
 def _invalid(to: int, sender: int, term: int) -> Sequence[Message]:
     def message(type: MessageType, **fields: object) -> Message:
-        return Message(type, **{"to": to, "from_": sender, "term": term, **fields})  # type: ignore[arg-type]
+        return Message(type, **{"to": to, "from_": sender, "term": term, **fields})
 
     def proposal(*entries: tuple[int, bytes]) -> Message:
         return message(M.MsgProp, term=0, entries=[Entry(0, 0, kind, data) for kind, data in entries])

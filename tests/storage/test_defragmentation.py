@@ -227,7 +227,7 @@ class FailingFiles(OsFiles):
             if self.left < 0:
                 raise OSError(28, "No space left on device")
 
-    def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+    def open(self, path: str, **how: bool) -> int:
         is_copy = "db.tmp" in path
         if is_copy:
             self._count()

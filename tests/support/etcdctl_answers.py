@@ -30,4 +30,4 @@ def same(both: Both, args: list[str], *servers: Scripted) -> None:
         asked.append([server.take_asked() for server in servers])
     assert shown[1] == shown[0], args
     assert asked[1] == asked[0], args
-    assert any(asked[0]), "the server was not asked at all"  # type: ignore[arg-type]
+    assert any(asked[0]), "the server was not asked at all"

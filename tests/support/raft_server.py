@@ -46,7 +46,7 @@ class Server:
             "async_storage": True,
             "random": Random(id),
         }
-        self.node = Node(Config(id=id, storage=self.storage, applied=1, **{**defaults, **settings}))  # type: ignore[arg-type]
+        self.node = Node(Config(id=id, storage=self.storage, applied=1, **{**defaults, **settings}))
         self.sent: list[Message] = []
         self.applied: list[Entry] = []
         self.reads: dict[bytes, int] = {}
@@ -78,7 +78,7 @@ class Server:
 
     def hear(self, type: MessageType, from_: int, **fields: object) -> None:
         term = fields.pop("term", self.node.term)
-        self.node.step(Message(type, to=self.node.id, from_=from_, term=term, **fields))  # type: ignore[arg-type]
+        self.node.step(Message(type, to=self.node.id, from_=from_, term=term, **fields))
 
     def sent_of(self, type: MessageType) -> list[Message]:
         found = [m for m in self.sent if m.type is type]

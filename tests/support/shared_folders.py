@@ -17,7 +17,7 @@ class SharedFolder(RecordingFiles):
         self._paths: dict[int, str] = {}
         self._renamed: set[int] = set()
 
-    def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+    def open(self, path: str, **how: bool) -> int:
         fd = super().open(path, **how)
         self._paths[fd] = path
         return fd

@@ -85,7 +85,7 @@ class Port:
         checks = HealthChecks(self.member, self.registry, self.passed, self.failed)
         options.setdefault("access", AllowedHosts())
         self.scrapes = Scrapes(self.registry)
-        self.routes = HttpRoutes(self.wire, self.member, checks, self.scrapes, **options)  # type: ignore[arg-type]
+        self.routes = HttpRoutes(self.wire, self.member, checks, self.scrapes, **options)
 
     def ask(
         self,
@@ -100,7 +100,7 @@ class Port:
         meta = SimpleNamespace(authority=host, is_secure=False, peer="127.0.0.1:40000")
 
         async def one() -> None:
-            self.routes.handle(1, request, meta)  # type: ignore[arg-type]
+            self.routes.handle(1, request, meta)
             await asyncio.gather(*self.routes._tasks)
 
         self.wire.answers.clear()

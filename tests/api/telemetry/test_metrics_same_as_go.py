@@ -47,19 +47,19 @@ STORE = (
 
 
 def put(**fields: object) -> RequestOp:
-    return RequestOp(request_put=PutRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_put=PutRequest(**fields))
 
 
 def get(**fields: object) -> RequestOp:
-    return RequestOp(request_range=RangeRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_range=RangeRequest(**fields))
 
 
 def delete(**fields: object) -> RequestOp:
-    return RequestOp(request_delete_range=DeleteRangeRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_delete_range=DeleteRangeRequest(**fields))
 
 
 def txn(**fields: object) -> RequestOp:
-    return RequestOp(request_txn=TxnRequest(**fields))  # type: ignore[arg-type]
+    return RequestOp(request_txn=TxnRequest(**fields))
 
 
 def unborn(key: bytes = b"z", range_end: bytes = b"") -> Compare:

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 HEALTH = "/grpc.health.v1.Health/Check"  # our client's connection probe, which is not recorded
 
 
-class Scripted(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
+class Scripted(grpc.GenericRpcHandler):
     """`answers` maps method names such as "MemberAdd" to responses. `asked` lists the requests in order."""
 
     def __init__(self, answers: Mapping[str, Message]) -> None:

@@ -140,7 +140,7 @@ def test_only_a_gain_near_the_quota_is_worth_an_early_defragmentation(
         in_use * MB,
         packed * MB,
     )
-    database.active = lambda kind: []  # type: ignore[method-assign]
+    database.active = lambda kind: []
     disarming = Disarming(1, 100 * MB, database, database, database.defragment, None, lambda: 0.0)
     run(for_seconds(600, disarming.for_ever(early_bytes=80 * MB)))
     assert len(database.starts) == count

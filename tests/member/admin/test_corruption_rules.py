@@ -50,7 +50,7 @@ class Compared:
         self.asked_of_own: list[int] = []
         self.corruption = Corruption(
             self.cluster,
-            self,  # type: ignore[arg-type]
+            self,
             self.hash_kv_of_own,
             lambda: REVISION,
             lambda: self.compactions,

@@ -54,7 +54,7 @@ class Asking:
     def __init__(self) -> None:
         self.node = FakeNode()
         self.cluster = membership(member(1), member(2, *URLS), member(3))
-        self.leader = Leader(self.cluster, self.node, TIMEOUT_SECONDS)  # type: ignore[arg-type]
+        self.leader = Leader(self.cluster, self.node, TIMEOUT_SECONDS)
         self.answers: dict[str, object] = {}
         self.asked: list[str] = []
 
@@ -238,10 +238,10 @@ def test_a_forwarded_request_is_answered_exactly_once(answer: object, told: str)
         heard: list[str] = []
         tasks: list[asyncio.Task[None]] = []
         elsewhere = LeaderLeases(
-            FakeLeases(),  # type: ignore[arg-type]
-            asking.node,  # type: ignore[arg-type]
+            FakeLeases(),
+            asking.node,
             asking.leader,
-            FakeCalls(answer),  # type: ignore[arg-type]
+            FakeCalls(answer),
             lambda work: tasks.append(asyncio.get_running_loop().create_task(work)),
         )
         elsewhere.renew(
@@ -267,10 +267,10 @@ class Forwarding:
         self.heard: list[tuple[int, object, float]] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._leases = LeaderLeases(
-            FakeLeases(),  # type: ignore[arg-type]
-            self.asking.node,  # type: ignore[arg-type]
+            FakeLeases(),
+            self.asking.node,
             self.asking.leader,
-            self,  # type: ignore[arg-type]
+            self,
             lambda work: self._tasks.append(asyncio.create_task(work)),
         )
 
@@ -365,7 +365,7 @@ class Moving:
         members = members or (member(1), member(2), member(3), member(9, learner=True))
         self.active: dict[int, float] = {2: 20.0, 3: 10.0}
         self.flushed = 0
-        self.transfer = Transfer(membership(*members), self, self, TIMEOUT_SECONDS)  # type: ignore[arg-type]
+        self.transfer = Transfer(membership(*members), self, self, TIMEOUT_SECONDS)
 
     def active_since(self, id: int) -> float | None:
         return self.active.get(id)

@@ -117,7 +117,7 @@ def test_learners_are_no_part_of_a_quorum() -> None:
 def test_an_addition_without_a_url_to_dial_is_refused() -> None:
     for urls in ([], ["nowhere"], [URL, "http://"], ["http://a:1/path"]):
         world = trio(strict=False)
-        assert outcome(lambda w=world, u=urls: w.changing.add(u, False, 1)) == errors.MEMBER_BAD_URLS.message  # type: ignore[misc]
+        assert outcome(lambda w=world, u=urls: w.changing.add(u, False, 1)) == errors.MEMBER_BAD_URLS.message
         assert world.proposed == []
 
 
@@ -185,9 +185,9 @@ def test_an_update_to_urls_that_cannot_be_dialled_is_refused() -> None:
     for strict in (True, False):
         for urls in ([], ["nowhere"], ["http://a:1", "garbage"]):
             world = trio(strict=strict)
-            told = outcome(lambda w=world, u=urls: w.changing.update(2, u))  # type: ignore[misc]
+            told = outcome(lambda w=world, u=urls: w.changing.update(2, u))
             assert told == errors.MEMBER_BAD_URLS.message
-            told = outcome(lambda w=world, u=urls: w.changing.update(9, u))  # type: ignore[misc]
+            told = outcome(lambda w=world, u=urls: w.changing.update(9, u))
             assert told == errors.MEMBER_NOT_FOUND.message
             assert world.proposed == []
 

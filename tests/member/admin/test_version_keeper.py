@@ -52,8 +52,8 @@ class Kept:
             self.cluster,
             self.buckets,
             Position(self.buckets),
-            self,  # type: ignore[arg-type]
-            self,  # type: ignore[arg-type]
+            self,
+            self,
             self.request,
             lambda: asyncio.sleep(0),
             lambda: self.find_entries(),

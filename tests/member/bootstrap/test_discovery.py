@@ -128,7 +128,7 @@ def test_of_members_that_come_at_once_the_first_ones_count() -> None:
         registry.set(f"{MEMBERS}/3", "c=http://c:1")  # a moment before
         await original(key, value)
 
-    registry.put = put  # type: ignore[method-assign]
+    registry.put = put
     with pytest.raises(DiscoveryFailed, match="discovery: cluster is full"):
         join(registry)
 
@@ -178,7 +178,7 @@ def test_the_backoff_is_reset_after_a_success() -> None:
         registry.failures = 1 if f"{MEMBERS}/1" not in registry.keys else 0
         return found
 
-    registry.get_prefix = get_prefix  # type: ignore[method-assign]
+    registry.get_prefix = get_prefix
     assert join(registry)[1] == [2.0, 4.0, 2.0]
 
 

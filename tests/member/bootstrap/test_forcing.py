@@ -86,7 +86,7 @@ def test_a_member_may_be_forced_twice(tmp_path: Path, keep: bool) -> None:
         last = alone.opened.position.index
         alone.stop(keep=keep)
         assert replay(tmp_path).last_index == last
-        assert replay(tmp_path).hard_state.commit == last  # type: ignore[union-attr]
+        assert replay(tmp_path).hard_state.commit == last
 
 
 def test_what_is_not_committed_is_dropped(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ def test_what_the_database_has_applied_is_committed(tmp_path: Path) -> None:
     index, term = members[0].opened.position.index, members[0].opened.position.term
     members[0].opened.wal.save(HardState(term, 0, index - 2), [], True)
     stop(members)
-    assert replay(tmp_path).hard_state.commit < index  # type: ignore[union-attr]
+    assert replay(tmp_path).hard_state.commit < index
     alone = forced(tmp_path)
     settle([alone])
     assert alone.opened.position.index == index + 2

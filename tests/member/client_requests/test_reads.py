@@ -39,8 +39,8 @@ class Asked:
     def add(self, *names: str) -> None:
         for name in names:
             self.reads.add(
-                lambda name=name: self.told.append(name),  # type: ignore[misc]
-                lambda error, name=name: self.told.append(f"{name}: {error.message}"),  # type: ignore[misc]
+                lambda name=name: self.told.append(name),
+                lambda error, name=name: self.told.append(f"{name}: {error.message}"),
             )
 
     def begin(self, *names: str) -> bytes:

@@ -54,7 +54,7 @@ def test_a_damaged_database_is_refused_and_the_next_one_taken(tmp_path: Path, ki
         def damage(offset: int, chunk: bytes) -> bytes:
             database = leader.backend._database
             root = database.state.buckets[schema.KEY].root
-            pages = {"root": [root], "leaf": [database.pages.branch(root)[1][0]], "meta": [0, 1]}[kind]  # type: ignore[index]
+            pages = {"root": [root], "leaf": [database.pages.branch(root)[1][0]], "meta": [0, 1]}[kind]
             for page in pages:
                 at = page * PAGE - offset
                 if len(damaged) < len(pages) and 0 <= at < len(chunk):
@@ -94,7 +94,7 @@ class Gated(UnsyncedFiles):
             assert self.gate.wait(EVENT_SECONDS)
         self.done.append(what)
 
-    def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+    def open(self, path: str, **how: bool) -> int:
         self._pass(f"open {path}")
         fd = super().open(path, **how)
         self.still_open[fd] = path
@@ -192,7 +192,7 @@ def two(
             with ThreadPoolExecutor(4) as executor:
                 async with running(network, places, files, beginning=beginning, executor=executor) as other:
                     await level(leader, other)
-                    await act(network, leader, other)  # type: ignore[misc]
+                    await act(network, leader, other)
                 network.is_open = True
                 async with running(
                     network, places, UnsyncedFiles(), beginning=beginning, executor=executor

@@ -146,7 +146,7 @@ class FailingFiles(UnsyncedFiles):
             self.failed_at = what
             raise OSError(5, "Input/output error", what)
 
-    def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+    def open(self, path: str, **how: bool) -> int:
         self._count(f"open {path}")
         return super().open(path, **how)
 

@@ -202,7 +202,7 @@ def test_idle_memory_is_never_negative(tmp_path: Path, in_ram_kb: int, idle_byte
         def exists(self, path: str) -> bool:
             return super().exists(f"{tmp_path}{path}")
 
-        def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+        def open(self, path: str, **how: bool) -> int:
             return super().open(f"{tmp_path}{path}", **how)
 
     registry = Registry()

@@ -12,7 +12,7 @@ from tests.support.clock import Clock
 def test_the_delay_of_a_timer_is_observed(capfd: pytest.CaptureFixture[str]) -> None:
     clock = Clock()
     histogram = Registry().histogram("lag", "Lag.", (0.01, 1))
-    lag = LoopLag(clock, histogram)  # type: ignore[arg-type]
+    lag = LoopLag(clock, histogram)
     lag.start()
     for late in (0.001, 0.5):
         clock.now += INTERVAL_SECONDS + late

@@ -103,9 +103,9 @@ class World:
         self.tasks: list[asyncio.Task[None]] = []
         self.peers = Peers(
             self.cluster,
-            self.node,  # type: ignore[arg-type]
+            self.node,
             Calls(self.wire),
-            None,  # type: ignore[arg-type]
+            None,
             lambda: self.now,
             self._spawn,
             self.node.step,
@@ -113,7 +113,7 @@ class World:
             self.failures.append,
             Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True),
         )
-        self.peers.connect(self.transport, self.outgoing)  # type: ignore[arg-type]
+        self.peers.connect(self.transport, self.outgoing)
         self.peers.begin((), ())
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:

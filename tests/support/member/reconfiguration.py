@@ -53,7 +53,7 @@ class World:
         self.changing = Reconfiguration(
             config,
             self.cluster,
-            self.node,  # type: ignore[arg-type]
+            self.node,
             self,
             lambda: 1000.0 + asyncio.get_running_loop().time(),
             self._next_id,

@@ -131,7 +131,7 @@ def with_two(
                 ) as other:
                     await write(leader, 100, seed=9)
                     await level(leader, other)
-                    await act(network, leader, other)  # type: ignore[misc]
+                    await act(network, leader, other)
 
     asyncio.run(work())
 

@@ -15,7 +15,7 @@ def straight(member: FakeMember) -> Calls:
 
 
 def ask(member: FakeMember, request: Request) -> Response:
-    return asyncio.run(PeerHandlers(member).handle(request, Meta()))  # type: ignore[arg-type]
+    return asyncio.run(PeerHandlers(member).handle(request, Meta()))
 
 
 def snapshot(from_: int = 1, to: int = 2, index: int = 7, data: bytes = b"{}") -> Message:

@@ -30,7 +30,7 @@ WAIT_SECONDS = 60
 COMPACTED = b"Error: etcdserver: mvcc: required revision has been compacted\n"
 
 
-class Destination(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
+class Destination(grpc.GenericRpcHandler):
     """Takes what it is told, and puts it in a queue with the token it came with."""
 
     def __init__(self) -> None:

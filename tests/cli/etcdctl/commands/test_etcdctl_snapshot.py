@@ -29,7 +29,7 @@ LINES = [
 ]
 
 
-class Backups(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
+class Backups(grpc.GenericRpcHandler):
     """Sends `blobs`, then ends with `status`."""
 
     def __init__(self) -> None:

@@ -133,7 +133,7 @@ def test_the_history_is_what_happened_as_far_as_it_is_kept(key: Key, seed: int) 
         if count:
             assert compacted == [happened[count][0]]
         shown = [
-            (record["revision"], record["change"], record.get("kv", {}).get("version", 0))  # type: ignore[attr-defined]
+            (record["revision"], record["change"], record.get("kv", {}).get("version", 0))
             for record in records
             if "revision" in record
         ]

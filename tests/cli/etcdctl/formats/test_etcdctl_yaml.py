@@ -134,9 +134,9 @@ VALUES = st.recursive(
 
 @given(VALUES)
 def test_whatever_is_written_is_read_again(value: object) -> None:
-    written = document(value)  # type: ignore[arg-type]
+    written = document(value)
     assert yaml.safe_load(written) == value
-    assert document(value) == written  # type: ignore[arg-type]
+    assert document(value) == written
 
 
 def test_etcdctl_writes_yaml(ctl: Etcdctl) -> None:
