@@ -9,8 +9,10 @@ from itertools import cycle, islice
 from pyetcd.config.features import FeatureGates
 from pyetcd.proto import errors
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse
-from pyetcd.proto.retries import ATTEMPTS_MAX, RETRY_SECONDS, TURNED_AWAY
+from pyetcd.proto.retries import ATTEMPTS_MAX, AUTHENTICATE, RETRY_SECONDS, TOO_LATE, TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
+    AuthenticateRequest,
+    AuthenticateResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
@@ -81,7 +83,8 @@ async def a_member_that_is_cut_off_turns_calls_away(stage: Stage) -> None:
     renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive")
     renewal.send(LeaseKeepAliveRequest(ID=7))
     waiting = stage.put(follower, KEY, seconds=2.2), stage.get(follower, KEY), renewal.receive(2.2)
-    assert await asyncio.gather(*map(failure_of, waiting)) == [TURNED_AWAY] * 3
+    login = stage.ask(follower, AUTHENTICATE, AuthenticateRequest(name="root"), AuthenticateResponse)
+    assert await asyncio.gather(*map(failure_of, (*waiting, login))) == [TURNED_AWAY] * 4
     await _check_stranded(stage, follower, watch)
     assert "request timed out" in await proposed
     stage.heal(follower, links)
@@ -102,6 +105,19 @@ async def a_member_whose_disk_hangs_turns_calls_away(stage: Stage) -> None:
         machine.disk.hangs = False
         await proposed
         await _check_recovered(stage, machine)
+
+
+async def a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy(stage: Stage) -> None:
+    follower = await _follower_of_go_clients(stage)
+    stage.around.agent = GO_CLIENT[:1]
+    older = Stream(stage.around, follower.client_address, WATCH, REQUIRE_LEADER)
+    follower.disk.hangs = True
+    await stage.put(await stage.leader(), KEY)
+    await asyncio.sleep(STRANDED_SECONDS)
+    assert not await _reports_serving(stage, follower)
+    for stream in (older, Stream(stage.around, follower.client_address, WATCH, REQUIRE_LEADER)):
+        assert await failure_of(stream.receive(0.1)) == TOO_LATE
+    follower.disk.hangs = False
 
 
 async def disks_that_all_hang_strand_nobody(stage: Stage) -> None:
@@ -161,6 +177,7 @@ async def without_the_gate_nobody_is_turned_away(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_member_that_is_cut_off_turns_calls_away),
     Schedule(a_member_whose_disk_hangs_turns_calls_away),
+    Schedule(a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy),
     Schedule(disks_that_all_hang_strand_nobody),
     Schedule(a_call_with_nowhere_else_to_go_waits_as_in_etcd),
     Schedule(equal_calls_of_a_poller_are_each_turned_away),

@@ -622,10 +622,10 @@ class Member:
         self.reads.refuse(applies, error)
         self.writes.refuse_queued(applies, error)
 
-    async def read_barrier(self, call: int | None = None) -> None:
+    async def read_barrier(self, call: int | None = None, meta: Meta | None = None) -> None:
         """Wait until every write acknowledged before now is applied here."""
         self.turn.soon()
-        await wait_for(lambda run, fail: self.reads.add(run, fail, call))
+        await wait_for(lambda run, fail: self.reads.add(run, fail, call, meta))
 
     @property
     def is_certain(self) -> bool:

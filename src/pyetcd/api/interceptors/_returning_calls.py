@@ -1,6 +1,6 @@
 """Recognises a call that keeps coming back after it was turned away, because no other member serves it.
 
-A client does not mark its retries. They are told by their connection, their request and their deadline. So
+A client does not mark its retries. They are told by their connection, request, token and deadline. So
 equal requests in quick succession look like one call if they share a deadline, or have none. A mistake either
 way costs only time or a retry, and never repeats a write.
 """
@@ -13,9 +13,8 @@ from typing import Final, NamedTuple
 from pyetcd._native import Meta
 
 CALLS_MAX: Final = 20_000  # about 8 MB
-DEADLINE_STEP_SECONDS: Final = (
-    0.2  # each attempt states the time that remains, so its deadline varies a little
-)
+# Each attempt states the time that remains, so its deadline varies a little.
+DEADLINE_STEP_SECONDS: Final = 0.2
 
 
 class _Visits(NamedTuple):
@@ -32,11 +31,11 @@ class ReturningCalls:
         self._timeout_seconds = timeout_seconds
         self._calls: OrderedDict[tuple[int, int, int], _Visits] = OrderedDict()
 
-    def insists(self, payload: bytes, meta: Meta, now: float) -> bool:
+    def insists(self, method: str, payload: bytes, meta: Meta, now: float) -> bool:
         """Record an attempt, and return whether its call insists on this member."""
         remaining = meta.timeout_seconds
         deadline = 0 if remaining is None else round((now + remaining) / DEADLINE_STEP_SECONDS)
-        key = (meta.connection, hash(payload), deadline)
+        key = (meta.connection, hash((method, payload, meta.token)), deadline)
         visits = self._calls.pop(key, None)
         first_at = visits.first_at if visits is not None and now <= visits.next_by else now
         insists = now - first_at >= self._patience_seconds

@@ -2,10 +2,14 @@
 
 * Only a call that has had no effect is turned away: one that no handler has seen, a read, a renewal, or a
   write that is still in the queue of proposals. Its client will send it again.
-* Only clients that are known to do so are turned away. All others get etcd's answers.
+* Only clients that are known to do so are turned away. All others get etcd's answers. So does a
+  RangeStream, which Go's client never repeats.
 * Each refusal is delayed, so that a client's limited attempts last as long as the call would have waited.
 * A call that keeps coming back has no other member to go to. It is let in, and fares as in etcd.
-* A member with a hung log still forwards requests about leases, because that needs no disk.
+* A member with a hung log still forwards requests about leases, because that needs no disk. It
+  keeps the streams of etcd's gRPC proxy, which refuses all renewals once its watch has met NO_LEADER.
+* A call that it could serve is turned away too if its token is newer than all that the member has applied.
+  Go's client gets a new token for each stream.
 """
 
 from __future__ import annotations
@@ -35,17 +39,40 @@ from pyetcd.proto.rpc_pb2 import MemberListRequest, RangeRequest, TxnRequest
 PATIENCE_ATTEMPTS: Final = 14
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 FORWARDED: Final = (KEEP_ALIVE, "/etcdserverpb.Lease/LeaseTimeToLive")
-OF_THIS_MEMBER: Final = ("/etcdserverpb.Maintenance/", "/grpc.health.", "/etcdserverpb.Lease/LeaseLeases")
+REOPENED: Final = (KEEP_ALIVE, "/etcdserverpb.Watch/Watch")  # the streams that clients open again
+MAINTENANCE: Final = "/etcdserverpb.Maintenance/"
+OF_THE_CLUSTER: Final = (MAINTENANCE + "Alarm", MAINTENANCE + "Downgrade")
 OWN_AGENT: Final = "grpc-pyetcd/"
 OWN_AGENTS_THAT_STAY: Final = (OWN_AGENT + "0.1.", OWN_AGENT + "0.2.", OWN_AGENT + "0.3.")
 
 
 def moves_on(call: int, meta: Meta) -> bool:
-    """Return whether the caller is etcd's Go client or ours, which repeat a call that is turned away."""
-    if call < 0 or meta.header(VERSION) is None:  # the JSON gateway, or a bare gRPC stub
+    """Return whether the caller repeats a call that is turned away. Those of the JSON gateway do not."""
+    return call >= 0 and _is_known_client(meta)
+
+
+def _is_known_client(meta: Meta) -> bool:
+    """Return whether the caller is etcd's Go client, or a release of ours that knows TURNED_AWAY."""
+    if meta.header(VERSION) is None:  # a bare gRPC stub, or etcd's gRPC proxy, which repeats nothing
         return False
     agent = meta.header("user-agent") or ""
     return "grpc-go/" in agent or (agent.startswith(OWN_AGENT) and not agent.startswith(OWN_AGENTS_THAT_STAY))
+
+
+def _may_be_go_proxy(meta: Meta) -> bool:
+    return meta.header(VERSION) is None and "grpc-go/" in (meta.header("user-agent") or "")
+
+
+def _knows_no_leader(meta: Meta) -> bool:
+    """Return whether the caller is our typed client, which also moves on after the clearer NO_LEADER."""
+    return requires_leader(meta) and (meta.header("user-agent") or "").startswith(OWN_AGENT)
+
+
+def _can_go_elsewhere(method: str) -> bool:
+    """Return whether a client would repeat such a call, and another member could answer it."""
+    if method in STREAMS:
+        return method in REOPENED
+    return method in OF_THE_CLUSTER or not method.startswith((MAINTENANCE, "/grpc.health."))
 
 
 def _ends_without_leader(method: str, meta: Meta) -> bool:
@@ -67,7 +94,7 @@ def _is_served(method: str, payload: bytes, cause: Cause | None) -> bool:
             return not MemberListRequest.FromString(payload).linearizable
     except DecodeError:
         return True  # the handler reports the error
-    return method in STREAMS or method.startswith(OF_THIS_MEMBER)
+    return method in STREAMS or method == "/etcdserverpb.Lease/LeaseLeases"
 
 
 class TurningAway:
@@ -107,9 +134,10 @@ class TurningAway:
             self._returning.clear()
             return
         self._member.refuse_waiting(moves_on, EtcdError(UNAVAILABLE, TURNED_AWAY))
+        self._member.token_waits.refuse(_is_known_client, EtcdError(UNAVAILABLE, TURNED_AWAY))
         renewing = {call: each for call, each in self._outbox.streams.items() if isinstance(each, KeepAlive)}
         if cause is Cause.HUNG_LOG:
-            self._leadership.end_streams(spared=renewing)
+            self._leadership.end_streams(lambda call, meta: call in renewing or _may_be_go_proxy(meta))
             return
         for call, stream in renewing.items():
             if moves_on(call, stream.meta) and not _ends_without_leader(KEEP_ALIVE, stream.meta):
@@ -123,14 +151,18 @@ class TurningAway:
 
     def _divert(self, call: int, method: str, payload: bytes, meta: Meta) -> bool:
         cause = self._member.stranding.cause
-        if _ends_without_leader(method, meta):
-            if cause is Cause.HUNG_LOG and method in (KEEP_ALIVE, SNAPSHOT):
-                return False
+        is_spared = cause is Cause.HUNG_LOG and (method in (KEEP_ALIVE, SNAPSHOT) or _may_be_go_proxy(meta))
+        if _ends_without_leader(method, meta) and not is_spared:
             raise errors.NO_LEADER
-        if not moves_on(call, meta) or _is_served(method, payload, cause):
+        if not moves_on(call, meta) or not _can_go_elsewhere(method):
+            return False
+        if cause is Cause.NO_LEADER and _knows_no_leader(meta):
+            raise errors.NO_LEADER
+        knows_token = self._member.identity.awaited_index(meta) <= self._member.applied_index
+        if knows_token and _is_served(method, payload, cause):
             return False
         is_too_late = meta.timeout_seconds is not None and meta.timeout_seconds < 2 * self._delay_seconds
-        if is_too_late or self._returning.insists(payload, meta, self._loop.time()):
+        if is_too_late or self._returning.insists(method, payload, meta, self._loop.time()):
             return False
         self._delayed.append(call)
         self._loop.call_later(self._delay_seconds, self._refuse_next)

@@ -42,7 +42,7 @@ class LeaderInterceptor:
             if name != SNAPSHOT and requires_leader(meta):
                 self._sweep()
                 self._wanting[call] = stream
-                self._leadership.keep(call, lambda error: self._end(name, call, error))
+                self._leadership.keep(call, lambda error: self._end(name, call, error), meta)
             return stream
 
         return open_stream

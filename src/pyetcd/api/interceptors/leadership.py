@@ -11,7 +11,7 @@ version is not valid UTF-8.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from typing import Protocol
 
 from google.protobuf.message import DecodeError
@@ -71,14 +71,14 @@ class Leadership:
 
     def __init__(self, raft: RaftState) -> None:
         self._raft = raft
-        self._streams: dict[int, End] = {}
+        self._streams: dict[int, tuple[End, Meta | None]] = {}
         self._leaderless = 0
 
     def admit(self, call: int, meta: Meta, end: End) -> None:
         """Check a new stream other than Snapshot. If it requires a leader, `keep` it."""
         self.check_stream("", meta)
         if requires_leader(meta):
-            self.keep(call, end)
+            self.keep(call, end, meta)
 
     def check_stream(self, method: str, meta: Meta) -> None:
         """Raise EtcdError if a new stream must be refused."""
@@ -89,9 +89,9 @@ class Leadership:
         if not self._raft.leader and requires_leader(meta):
             raise errors.NO_LEADER()
 
-    def keep(self, call: int, end: End) -> None:
+    def keep(self, call: int, end: End, meta: Meta | None = None) -> None:
         """Call `end` after a long time without a leader, unless `forget` is called first."""
-        self._streams[call] = end
+        self._streams[call] = (end, meta)
 
     def admission(self) -> Admit | None:
         """Return the check that unary calls must pass now. It is nearly always None."""
@@ -124,8 +124,8 @@ class Leadership:
         if self._leaderless >= LEADERLESS_CHECKS:
             self.end_streams()
 
-    def end_streams(self, spared: Container[int] = ()) -> None:
-        """End the kept streams with NO_LEADER, except for those of the calls in `spared`."""
-        ends = [self._streams.pop(call) for call in list(self._streams) if call not in spared]
-        for end in ends:
+    def end_streams(self, spares: Callable[[int, Meta], bool] = lambda call, meta: False) -> None:
+        """End the kept streams with NO_LEADER, except for those for which `spares` is true."""
+        calls = [call for call, (_, meta) in self._streams.items() if meta is None or not spares(call, meta)]
+        for end, _ in [self._streams.pop(call) for call in calls]:
             end(errors.NO_LEADER())

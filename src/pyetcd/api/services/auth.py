@@ -144,7 +144,7 @@ class Auth:
     async def authenticate(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(AuthenticateRequest, payload)
         if not self._member.reads_are_current:
-            await self._member.read_barrier()
+            await self._member.read_barrier(call, meta)
         while True:
             password = await self._check_password(request)
             entry = InternalAuthenticateRequest(name=request.name, simple_token=self._store.tokens.prefix())

@@ -61,7 +61,7 @@ class Cluster:
         """List the members, sorted by ID."""
         request = strict.parse(MemberListRequest, payload)
         if request.linearizable:
-            await self._member.read_barrier()
+            await self._member.read_barrier(call, meta)
         members = self._member.cluster.list()
         return self._answer(MemberListResponse(members=_messages(members)).SerializeToString())
 

@@ -17,8 +17,8 @@ WAITING_MAX = 1000
 
 Run = Callable[[], None]
 Fail = Callable[[Exception], None]
-Held = tuple[int, float, Run, Fail]
-"""A waiting call: the index it needs, its deadline and its callbacks."""
+Held = tuple[int, float, Run, Fail, Meta]
+"""A waiting call: the index it needs, its deadline, its callbacks and its metadata."""
 
 
 class TokenWaits:
@@ -49,7 +49,7 @@ class TokenWaits:
         seconds = self._timeout_seconds
         if meta.timeout_seconds is not None:
             seconds = min(seconds, meta.timeout_seconds)
-        self.waiting.append((index, self._clock() + seconds, run, fail))
+        self.waiting.append((index, self._clock() + seconds, run, fail, meta))
         return True
 
     def applied(self) -> None:
@@ -62,7 +62,7 @@ class TokenWaits:
 
     def _go_on(self, ready: list[Held]) -> None:
         now = self._clock()
-        for _, deadline, run, fail in ready:
+        for _, deadline, run, fail, _ in ready:
             if now < deadline:
                 run()
             else:
@@ -75,6 +75,13 @@ class TokenWaits:
             self.waiting = [held for held in self.waiting if held[1] > now]
             for held in late:
                 held[3](errors.INVALID_AUTH_TOKEN())
+
+    def refuse(self, applies: Callable[[Meta], bool], error: Exception) -> None:
+        """Fail the waiting calls for which `applies` is true."""
+        refused = [held for held in self.waiting if applies(held[4])]
+        self.waiting = [held for held in self.waiting if not applies(held[4])]
+        for held in refused:
+            held[3](error)
 
     def stop(self) -> None:
         waiting, self.waiting = self.waiting, []
