@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pyetcd.client import errors, policy
 from pyetcd.client.config import Config
 from pyetcd.proto import errors as status
+from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.splice import fields
 
 KEYS_SHOWN_MAX = 5
@@ -15,6 +16,7 @@ KEY_BYTES_SHOWN_MAX = 200
 _NOT_ETCD = "this may not be etcd's client port, or a proxy before it does not pass gRPC on"
 # The first row whose words occur in the text applies.
 _ALWAYS = (
+    (TURNED_AWAY, "the member cannot serve, probably because its disk hangs"),
     (f"{policy.HTTP_STATUS}5", "a proxy answered, and may reach no member"),
     (policy.HTTP_STATUS, _NOT_ETCD),
     ("unknown authority", "pass the authority that signed the server's certificate as cacert"),

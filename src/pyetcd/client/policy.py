@@ -29,6 +29,7 @@ _NOT_PROPOSED = (
     status.TOO_MANY_REQUESTS.message,
     status.NOT_SUPPORTED_FOR_LEARNER.message,
     "raft proposal dropped",
+    retries.TURNED_AWAY,
 )
 _INTERRUPTED = (status.CANCELED_CODE, status.DEADLINE_EXCEEDED_CODE, status.INTERNAL, status.UNAVAILABLE)
 _CONTEXT_ERRORS = (retries.TOO_LATE, "context canceled")  # older servers send these with the code Unknown

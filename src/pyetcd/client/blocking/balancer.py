@@ -149,7 +149,7 @@ class Balancer:
 
     def leave(self, endpoint: Endpoint, reason: str, channel: Channel | None = None) -> None:
         """Move on after a failure on `channel`, unless another call has done so."""
-        connection_works = reason.startswith("etcdserver: ")
+        connection_works = reason.startswith(("etcdserver: ", retries.TURNED_AWAY))
         is_too_new = connection_works and monotonic() - endpoint.opened_at < REDIAL_SECONDS
         if (channel is None or endpoint.uses(channel)) and not is_too_new:
             endpoint.reset()
