@@ -130,7 +130,8 @@ class EtcdRegistry:
                 await asyncio.sleep(RETRY_SECONDS)
 
     def _begin_watch(self, payload: bytes) -> ClientStream:
-        stream = self._channel().stream("/etcdserverpb.Watch/Watch", retries.metadata(self._token))
+        metadata = retries.metadata(self._token, has_leader=True)  # or it would stay at a stranded member
+        stream = self._channel().stream("/etcdserverpb.Watch/Watch", metadata)
         stream.send(payload)
         return stream
 

@@ -131,7 +131,11 @@ def _get_stream(session: Session, request: Message) -> Message:
 
     answer = Message("etcdserverpb.RangeResponse")
     for piece in receive_all(
-        session, "/etcdserverpb.KV/RangeStream", request, "etcdserverpb.RangeStreamResponse"
+        session,
+        "/etcdserverpb.KV/RangeStream",
+        request,
+        "etcdserverpb.RangeStreamResponse",
+        needs_leader=not request.flag("serializable"),
     ):
         answer.merge(piece.child("range_response"))
     return answer

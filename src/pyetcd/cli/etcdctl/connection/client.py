@@ -73,9 +73,13 @@ class Client:
         return self._token
 
     @property
+    def endpoint_count(self) -> int:
+        return len(self._balancer.targets)
+
+    @property
     def has_others(self) -> bool:
         """Whether there is another endpoint to fail over to."""
-        return len(self._balancer.targets) > 1
+        return self.endpoint_count > 1
 
     def next_endpoint(self) -> None:
         """Switch to the next endpoint after this thread's stream has failed."""
@@ -154,7 +158,7 @@ class Client:
         self._token = lite.decode("etcdserverpb.AuthenticateResponse", answer).text("token")
 
     def _note(self, path: str, attempt: int, failure: CallError) -> None:
-        if not self.logger:
+        if not self.logger or failure.message == retries.TURNED_AWAY:
             return
         notes.warn(
             "retrying of unary invoker failed",

@@ -14,6 +14,7 @@ from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
+from pyetcd.proto.retries import TURNED_AWAY
 
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
@@ -56,9 +57,11 @@ class Keeper:
                         return
                 finally:
                     stream.cancel()
-            except (RpcError, CallError, TimeoutError):
+            except (RpcError, CallError, TimeoutError) as error:
                 if not self._stopped.is_set():
                     self._session.client.next_endpoint()
+                if isinstance(error, RpcError) and error.message == TURNED_AWAY:
+                    continue  # the member has paused already
             self._pause(retry.left() or 0.0)
 
     def stop(self) -> None:

@@ -7,8 +7,10 @@ same keys and protocol, so they can share locks and elections with etcdctl.
 
 from __future__ import annotations
 
+import time
+
 from pyetcd.cli.etcdctl.connection.client import Client, Deadline
-from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
+from pyetcd.cli.etcdctl.connection.watcher import NO_LEADER, WatchRunner
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
@@ -19,6 +21,7 @@ ASCEND, DESCEND = 1, 2
 BY_CREATION = 2
 EQUAL, CREATE = 0, 1  # a comparison's result and target
 DELETED = 1
+_LEADERLESS_PAUSE_SECONDS = 0.25
 
 
 class LineBroken(Exception):
@@ -88,16 +91,20 @@ def wait_for_turn(client: Client, prefix: bytes, before: int) -> None:
         kvs = answer.children("kvs")
         if not kvs:
             return
-        _wait_for_deletion(client, kvs[0].data("key"), answer.child("header").number("revision"))
+        while not _wait_for_deletion(client, kvs[0].data("key"), answer.child("header").number("revision")):
+            time.sleep(_LEADERLESS_PAUSE_SECONDS)
 
 
-def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
+def _wait_for_deletion(client: Client, key: bytes, revision: int) -> bool:
+    """Return True once the key may be gone, or False if no endpoint has a leader."""
     request = Message("etcdserverpb.WatchCreateRequest", key=key, start_revision=revision)
-    watcher = WatchRunner(client, request, has_leader=False)
+    watcher = WatchRunner(client, request, has_leader=client.has_others)
     try:
         for answer in watcher.answers():
-            if any(event.number("type") == DELETED for event in answer.events):
-                return
+            if answer.compact_revision or any(event.number("type") == DELETED for event in answer.events):
+                return True
+            if answer.error == NO_LEADER:
+                return False
             if answer.error:
                 raise LineBroken(answer.error)
     finally:

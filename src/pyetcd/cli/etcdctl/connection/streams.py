@@ -6,31 +6,38 @@ from collections.abc import Iterator
 
 from pyetcd._native import RpcError
 from pyetcd.cli.etcdctl.connection.client import REDIAL_SECONDS, CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.watcher import NO_LEADER
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.net.dialing import NOT_CONNECTED
 from pyetcd.proto import lite
-from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, UNAVAILABLE
+from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, TURNED_AWAY, UNAVAILABLE
 
 
 def receive_all(
-    session: Session, path: str, request: lite.Message, answer_type: str
+    session: Session, path: str, request: lite.Message, answer_type: str, *, needs_leader: bool = False
 ) -> Iterator[lite.Message]:
     """Send the request and yield each decoded response. Raise Exit if the stream fails."""
     try:
-        for message in messages(session.client, path, request, session.deadline):
+        for message in messages(session.client, path, request, session.deadline, needs_leader=needs_leader):
             yield lite.decode(answer_type, message)
     except CallError as error:
         raise Exit(ERROR, str(error)) from None
 
 
-def messages(client: Client, path: str, request: lite.Message, deadline: Deadline) -> Iterator[bytes]:
-    """Send the request and yield each encoded response. Raise CallError if the stream fails."""
+def messages(
+    client: Client, path: str, request: lite.Message, deadline: Deadline, *, needs_leader: bool = False
+) -> Iterator[bytes]:
+    """Send the request and yield each encoded response. Raise CallError if the stream fails.
+
+    With `needs_leader`, members without a leader are passed over. If all lack one, the call waits at one.
+    """
+    refusals_left = client.endpoint_count if needs_leader and client.has_others else 0
     payload = request.encode()
     received = False
     while True:
         try:
-            stream = client.stream(path, deadline)
+            stream = client.stream(path, deadline, has_leader=refusals_left > 0)
             stream.send(payload)
             stream.half_close()
             while True:
@@ -46,8 +53,10 @@ def messages(client: Client, path: str, request: lite.Message, deadline: Deadlin
         if failure.code == DEADLINE_EXCEEDED and deadline.passed():
             raise CallError(DEADLINE_EXCEEDED, TOO_LATE)
         unreached = failure.code == UNAVAILABLE and failure.message.startswith(NOT_CONNECTED)
-        if received or not unreached:
+        is_leaderless = refusals_left > 0 and failure.message == NO_LEADER
+        if received or not (unreached or is_leaderless or failure.message == TURNED_AWAY):
             raise failure
+        refusals_left -= is_leaderless
         client.next_endpoint()
         deadline.sleep(REDIAL_SECONDS[0])
         if deadline.passed():

@@ -22,12 +22,13 @@ class WatchRunner:
     """Runs the watch that `request`, a WatchCreateRequest, describes."""
 
     def __init__(self, client: Client, request: Message, *, has_leader: bool = True) -> None:
-        """With `has_leader`, a member that has lost its leader ends the watch."""
+        """With `has_leader`, the watch leaves a member that has no leader, and ends if no other takes it."""
         self._client = client
         self._has_leader = has_leader
         self._request = request
         self._stream: ClientStream | None = None
         self._closed = False
+        self._refusals = 0  # the failed attempts in a row, from the first that met no leader
 
     def answers(self) -> Iterator[WatchAnswer]:
         """Yield responses until the watch is canceled or fails permanently."""
@@ -42,8 +43,13 @@ class WatchRunner:
                 failure = error
             if self._closed:
                 return
-            if not may_reopen(failure.code) or failure.message == NO_LEADER:
+            if not may_reopen(failure.code):
                 yield _ended(str(failure))
+                return
+            if self._refusals or failure.message == NO_LEADER:
+                self._refusals += 1
+            if self._refusals >= self._client.endpoint_count:
+                yield _ended(NO_LEADER)
                 return
             self._client.next_endpoint()
             time.sleep(pause)
@@ -72,6 +78,7 @@ class WatchRunner:
             data = stream.recv()
             if data is None:
                 return
+            self._refusals = 0
             answer = lite.decode("etcdserverpb.WatchResponse", data)
             if answer.flag("canceled"):
                 yield from _cancellation(answer)
