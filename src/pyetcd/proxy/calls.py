@@ -25,6 +25,7 @@ class CallContext:
 
     token: str = ""
     deadline: float | None = None
+    has_leader: bool = False  # whether a unary call requires one
 
 
 NOBODY = CallContext()

@@ -1,7 +1,8 @@
 """Detects the loss of the leader, and ends the streams that require one (`hasleader`).
 
 Like etcd, the proxy watches an unused key from a revision that is never reached. The member ends that watch
-when it loses its leader.
+when it loses its leader. One whose disk hangs does so too, but still renews leases. So keep-alive streams end
+only if a unary call that requires a leader is refused as well.
 """
 
 from __future__ import annotations
@@ -11,12 +12,16 @@ from typing import Final, Protocol
 
 from pyetcd._native import Meta
 from pyetcd.proto.errors import NO_LEADER
+from pyetcd.proto.retries import HEALTH
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
+from pyetcd.proxy.calls import CallContext
+from pyetcd.proxy.upstream import Upstream
 from pyetcd.proxy.watch_line import WatchLine
 
 KEY: Final = b"__lostleader"
 NEVER: Final = (1 << 63) - 3
 RETRY_SECONDS: Final = 0.1
+_CHECK_SECONDS: Final = 5.0
 
 
 class Ending(Protocol):
@@ -30,13 +35,17 @@ def wants_leader(meta: Meta) -> bool:
 
 
 class LeaderWatch:
-    """Ends `streams` when the leader is lost."""
+    """Ends `streams` and `renewals` when the leader is lost."""
 
-    def __init__(self, line: WatchLine, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self, line: WatchLine, loop: asyncio.AbstractEventLoop, upstream: Upstream | None = None
+    ) -> None:
+        self._upstream = upstream
         self._line = line
         self._loop = loop
-        self.has_leader = True  # assumed until the watch fails
+        self.has_leader = self.can_renew = True  # assumed until the watch fails
         self.streams: set[Ending] = set()
+        self.renewals: set[Ending] = set()
         self._line.add(self)
 
     def creation(self) -> WatchCreateRequest:
@@ -47,12 +56,25 @@ class LeaderWatch:
         if response.canceled:
             self.lost(response.cancel_reason)
         elif response.created:
-            self.has_leader = True
+            self.has_leader = self.can_renew = True
 
     def lost(self, reason: str) -> None:
         if reason == NO_LEADER.message:
             self.has_leader = False
-            streams, self.streams = self.streams, set()
-            for stream in streams:
-                stream.end(NO_LEADER.code, NO_LEADER.message)
+            _end_all(self.streams)
+            if self._upstream is None:
+                self._checked(None, NO_LEADER.code, reason)
+            else:
+                caller = CallContext(deadline=self._loop.time() + _CHECK_SECONDS, has_leader=True)
+                self._upstream.begin(HEALTH, b"", caller, self._checked)
         self._loop.call_later(RETRY_SECONDS, self._line.add, self)
+
+    def _checked(self, message: bytes | None, code: int, text: str) -> None:
+        self.can_renew = self.has_leader or message is not None
+        if not self.can_renew:
+            _end_all(self.renewals)
+
+
+def _end_all(streams: set[Ending]) -> None:
+    while streams:
+        streams.pop().end(NO_LEADER.code, NO_LEADER.message)

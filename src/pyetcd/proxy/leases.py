@@ -15,7 +15,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.proto.errors import NO_LEADER, OK, UNAVAILABLE, EtcdError
-from pyetcd.proto.retries import may_reopen
+from pyetcd.proto.retries import TURNED_AWAY, may_reopen
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from pyetcd.proxy.calls import CallContext
 from pyetcd.proxy.leadership import LeaderWatch, wants_leader
@@ -81,6 +81,8 @@ class KeepAliveLine:
             del self._waiting[lease]
         if not self._waiting:
             self._service.idle(self._token)
+        elif text == TURNED_AWAY:  # the member has paused already
+            self._open()
         elif may_reopen(code) and text != NO_LEADER.message:
             self._open_later()
         else:
@@ -171,9 +173,9 @@ class LeaseStreams:
     def open(self, call: int, meta: Meta) -> KeepAlives:
         stream = KeepAlives(self, call, meta.token or "")
         if wants_leader(meta):
-            if not self._leadership.has_leader:
+            if not self._leadership.can_renew:
                 raise NO_LEADER
-            self._leadership.streams.add(stream)
+            self._leadership.renewals.add(stream)
         return stream
 
     def line(self, token: str) -> KeepAliveLine:
@@ -190,4 +192,4 @@ class LeaseStreams:
         return self._outbox.server.send_many([(call, message)])[0]
 
     def closed(self, stream: KeepAlives) -> None:
-        self._leadership.streams.discard(stream)
+        self._leadership.renewals.discard(stream)

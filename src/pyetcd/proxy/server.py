@@ -254,7 +254,7 @@ class GrpcProxy:
             **passed(upstream, config.namespace),
             MEMBER_LIST: MemberListing(upstream, config.advertised, self._registered).list,
         }
-        leadership = LeaderWatch(WatchLine(upstream, "", has_leader=True), self._loop)
+        leadership = LeaderWatch(WatchLine(upstream, "", has_leader=True), self._loop, upstream)
         watches = WatchService(self._ranges, self._kv, outbox, leadership, self._loop.call_soon)
         streams: Mapping[str, OpenStream] = {
             WATCH: watches.open,

@@ -15,7 +15,14 @@ from typing import Final
 
 from pyetcd._native import Calls, Wake
 from pyetcd.proto import retries
-from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
+from pyetcd.proto.errors import (
+    DEADLINE_EXCEEDED_CODE,
+    OK,
+    RESOURCE_EXHAUSTED,
+    TIMEOUT,
+    UNAVAILABLE,
+    EtcdError,
+)
 from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle, StreamOwner
 from pyetcd.proxy.endpoints import Dial, Endpoint, Endpoints
 
@@ -77,7 +84,7 @@ class Call:
 class Line:
     """A stream to the cluster."""
 
-    __slots__ = ("_calls", "_lines", "endpoint", "number", "owner")
+    __slots__ = ("_calls", "_lines", "endpoint", "may_move", "number", "owner")
 
     def __init__(
         self, calls: Calls, lines: dict[int, Line], number: int, endpoint: Endpoint, owner: StreamOwner
@@ -87,6 +94,7 @@ class Line:
         self.number = number
         self.endpoint = endpoint
         self.owner: StreamOwner | None = owner
+        self.may_move = False  # the owner sets it if it would reopen the stream
 
     def send(self, message: bytes) -> bool:
         """Queue a message. Return False if the send buffer is full or the stream has ended."""
@@ -123,7 +131,7 @@ class Upstream:
         self._under_way: dict[int, Call] = {}
         self._lines: dict[int, Line] = {}
         self._waiting: deque[Call] = deque()
-        self.endpoints = Endpoints(self._calls, dial, loop, self._endpoints_changed)
+        self.endpoints = Endpoints(self._calls, dial, loop, self._endpoints_changed, self._leave)
         self.endpoints.set(endpoints)
 
     def begin(
@@ -168,7 +176,7 @@ class Upstream:
                 continue
             line = self._lines.get(number)
             if line is None:
-                self.endpoints.told(number, code, text, unsent)
+                self.endpoints.told(number, code, text, unsent, message)
             elif message is None:
                 del self._lines[number]
                 self._line_ended(line, code, text)
@@ -207,9 +215,8 @@ class Upstream:
             return
         call.attempts += 1
         call.endpoint = endpoint
-        call.number = self._calls.unary(
-            endpoint.channel, call.path, call.payload, retries.metadata(call.caller.token), left
-        )
+        metadata = retries.metadata(call.caller.token, has_leader=call.caller.has_leader)
+        call.number = self._calls.unary(endpoint.channel, call.path, call.payload, metadata, left)
         self._under_way[call.number] = call
 
     def _failed(self, call: Call, code: int, text: str, unsent: bool) -> None:
@@ -222,11 +229,21 @@ class Upstream:
             call.end(None, code, text)
         elif never_left and endpoint is not None and call.attempts <= len(self.endpoints.names):
             self._attempt(call)
-        elif call.reads and call.attempts < retries.ATTEMPTS_MAX:
+        elif (call.reads or text == retries.TURNED_AWAY) and call.attempts < retries.ATTEMPTS_MAX:
             call.attempts += endpoint is None
             call.timer = self.loop.call_later(retries.RETRY_SECONDS, self._attempt, call)
+        elif text == retries.TURNED_AWAY:  # which our client may not know, or would repeat as often again
+            call.end(None, TIMEOUT.code, TIMEOUT.message)
         else:
             call.end(None, code, text)
+
+    def _leave(self, endpoint: Endpoint) -> None:
+        """End the streams at `endpoint` that their owners can open elsewhere."""
+        for line in list(self._lines.values()):
+            owner = line.owner
+            if line.endpoint is endpoint and line.may_move and owner is not None:
+                line.cancel()
+                owner.on_end(UNAVAILABLE, retries.TURNED_AWAY)
 
     def _line_ended(self, line: Line, code: int, text: str) -> None:
         if code == UNAVAILABLE and text not in _ANSWERS:
@@ -259,6 +276,7 @@ _ANSWERS: Final = frozenset(
         "etcdserver: unhealthy cluster",
         "etcdserver: leader changed",
         "etcdserver: rpc not supported for learner",
+        retries.TURNED_AWAY,
     }
 )
 

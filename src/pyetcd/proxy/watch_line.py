@@ -142,6 +142,7 @@ class WatchLine:
         except EtcdError:
             self._open_later()
             return
+        self._line.may_move = True
         self._to_create = deque(self._watches)
         self._create_next()
 
