@@ -12,7 +12,7 @@ from playwright.sync_api import Browser, expect
 from pyetcd import Client, Compacted, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
-from tests.clusters.programs import GO
+from tests.clusters.programs import GO, OURS
 from tests.ui.browser import Tab
 from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Ui, pod
 
@@ -119,6 +119,15 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             ui.process.kill()
             tab.sees("etcdctl ui does not respond")
             tab.sees("StatusUnknown")
+
+
+def test_a_stranded_member_is_shown_with_the_cause(browser: Browser, tmp_path: Path) -> None:
+    with Cluster(tmp_path, [OURS] * 2, unsafe_no_fsync=True) as cluster:
+        survivor, other = cluster.members
+        other.kill()
+        assert survivor.output.wait("this member is stranded")
+        with Ui(f"--endpoints={survivor.client_url}") as ui, Tab(browser, ui) as tab:
+            tab.sees("m1 sends its clients elsewhere, because it knows no leader.")
 
 
 def test_keys_shows_a_tree_and_a_list_and_searches(tab: Tab, root: Client) -> None:

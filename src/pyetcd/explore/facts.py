@@ -18,6 +18,7 @@ from pyetcd.proto.errors import DOES_NOT_VOTE
 
 CROWDED_SHARE = 0.8  # of the quota
 PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
+_STRANDED_BECAUSE = {"no-leader": "it knows no leader", "hung-log": "its disk hangs"}  # by the label `cause`
 
 Presence = Literal["up", "down", "unknown"]
 
@@ -89,6 +90,15 @@ class Seen:
     @property
     def serves(self) -> bool:
         return any(sample.read_seconds is not None for sample in (self.first, self.last))
+
+    @property
+    def stranding(self) -> str:
+        """Why the member sends its clients elsewhere, as a sentence without its subject, or ""."""
+        for labels, value in self.metrics.series("pyetcd_stranded"):
+            if value:
+                cause = labels.get("cause", "")
+                return f"sends its clients elsewhere, because {_STRANDED_BECAUSE.get(cause, cause)}"
+        return ""
 
     @property
     def abstains(self) -> bool:
@@ -223,7 +233,8 @@ class Observed:
     def takes_part(self, seen: Seen) -> bool:
         """A voter that responds must serve. One that is out of reach must be connected to the leader."""
         if seen.status:
-            return (seen.knows_leader if seen.status.is_learner else seen.serves) and not seen.abstains
+            works = seen.knows_leader if seen.status.is_learner else seen.serves
+            return works and not seen.abstains and not seen.stranding
         witnesses = [each for each in self.members if each.serves and each.metrics.families]
         return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)
 

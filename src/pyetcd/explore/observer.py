@@ -183,7 +183,7 @@ class _Endpoint:
         self._token = ""  # of the previous sample; root's adds users and prefixes to the metrics
 
     def sample(self, seconds: float, with_progress: bool) -> Sample:
-        """Metrics replace the status where a login is impossible: at a learner, or without a leader."""
+        """Metrics replace the status where a login is impossible: at a member that takes no writes."""
         config = self.client.config
         deadline = time.monotonic() + seconds
         try:
@@ -194,7 +194,8 @@ class _Endpoint:
             metrics = Scrape()
         sample = Sample(_status_in(metrics), metrics, at=time.monotonic())
         is_closed = metrics.value("etcd_server_has_leader") == 0 or metrics.whole("etcd_server_is_learner")
-        if config.user and not self._token and sample.status and is_closed:
+        has_hung_log = metrics.whole("pyetcd_stranded", cause="hung-log")
+        if config.user and not self._token and sample.status and (is_closed or has_hung_log):
             return sample
         try:
             reported = self._status(sample.status)

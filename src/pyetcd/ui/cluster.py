@@ -44,8 +44,8 @@ def overview(context: Context) -> object:
     observed = latest(context)
     found = overview_of(observed)
     members = [
-        fields(member) | {"problem": cause_of(member.error) if member.role == "unreachable" else None}
-        for member in found.members
+        fields(member) | {"problem": (seen.stranding or None) if seen.status else cause_of(member.error)}
+        for member, seen in zip(found.members, observed.members, strict=True)
     ]
     return fields(found) | {
         "members": members,

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import explore
+from pyetcd.proto.retries import TURNED_AWAY
 
 # What a client's error may contain, and what that says about the member. The first match counts.
 CAUSES: Final = (
     ("no leader", "has no leader"),
+    (TURNED_AWAY, "sends its clients elsewhere"),
     ("leader changed", "is electing a leader"),
     ("connection refused", "refuses connections, so it is probably not running"),
     ("x509", "has a certificate that is not trusted"),

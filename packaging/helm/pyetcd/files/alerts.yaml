@@ -65,6 +65,11 @@ EtcdCommitsStalled:
   for: 1m
   severity: critical
   summary: Writes are not committed. If there is a leader, look for hanging disks.
+EtcdMemberStranded:
+  expr: pyetcd_stranded{} == 1
+  for: 1m
+  severity: critical
+  summary: The member cannot serve, and sends its clients to the others.
 EtcdDatabaseDamaged:
   expr: pyetcd_database_damaged{} == 1
   for: 1m

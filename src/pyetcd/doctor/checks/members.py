@@ -76,6 +76,8 @@ def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str
         return ("# Decide which copy of the data to keep.",)
     lost = [seen for seen in replaceable if seen.abstains or observed.presence(seen) == "down"]
     advice = "# Start the member, or mend its network."
+    if any(seen.metrics.whole("pyetcd_stranded", cause="hung-log") for seen in replaceable):
+        advice = "# Mend the disk that hangs. Start any other missing member, or mend its network."
     if lost:
         advice += " If its data is lost or damaged:"
     return (advice, *_warnings_about_copies(lost), *replacing(observed, lost))

@@ -49,6 +49,8 @@ def absence(seen: Seen) -> str:
         return f"{seen.name} does not respond: {seen.last.error}"
     if seen.abstains:
         return f"{seen.name} does not vote, because its log has lost entries; stop it, and replace it"
+    if seen.stranding:
+        return f"{seen.name} {seen.stranding}"
     if seen.status.is_learner and seen.knows_leader:
         return f"{seen.name} is a learner"
     if not seen.status.leader:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
+from pyetcd.member._stranding import Cause
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.client_requests.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
@@ -165,6 +166,13 @@ class Instruments:
         add(
             "pyetcd_disk_free_bytes", "gauge", "Free space for the database or the log.", ("directory",)
         ).rows = self._free_space
+        add(
+            "pyetcd_stranded", "gauge", "1 while this member sends its clients to the others.", ("cause",)
+        ).rows = self._stranding
+
+    def _stranding(self) -> Iterable[Row]:
+        current = self._member.stranding.cause
+        return [((cause.name.lower().replace("_", "-"),), int(cause is current)) for cause in Cause]
 
     def _free_space(self) -> Iterable[Row]:
         free = self._member.upkeep.disk.free

@@ -88,7 +88,11 @@ function overview(samples, isBlind) {
   const status = (detail) => ["Status", h(`span.health.${tone}`, state), detail];
   const raised = report.findings.filter((each) => each.check === "alarms");
   const down = members.filter((each) => each.presence === "down");
-  const absences = down.map((each) => `${nameOf(each)} does not respond: ${each.error}`);
+  const stranded = members.filter((each) => isInReach(each) && each.problem);
+  const absences = [
+    ...down.map((each) => `${nameOf(each)} does not respond: ${each.error}`),
+    ...stranded.map((each) => `${nameOf(each)} ${each.problem}.`),
+  ];
   const unknown = ({ id, name, endpoint }) => ({ id, name, endpoint, role: "unknown" });
 
   if (isBlind) {
