@@ -16,7 +16,8 @@ from tests.support.missing import is_waived, missing
 
 REPOSITORY = Path(__file__).parents[1]
 BUILT = REPOSITORY / "build" / "go"
-# By name: the folder of the module, and the package.
+EVERY_CALL = str(REPOSITORY / "tests/interop/go/everycall/main.go")
+# By name: the folder of the module, and the package or file.
 PROGRAMS = {
     "etcd": ("bench/go", "./cmd/etcd"),  # 3.7.5, with all its flags
     "goetcd": ("bench/go", "./cmd/goetcd"),  # the same as one member, embedded
@@ -34,6 +35,10 @@ PROGRAMS = {
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),
     "client350": ("tests/interop/old_clients/v350", "."),
+    # One source, with the client library that each module has.
+    "everycall35": ("tests/interop/old_clients/v350", EVERY_CALL),
+    "everycall36": ("tests/clusters/go36", EVERY_CALL),
+    "everycall37": ("tests/interop/go", EVERY_CALL),
     "etcdctl34": ("tests/interop/old_clients/v34", "go.etcd.io/etcd/etcdctl"),
 }
 
@@ -58,7 +63,9 @@ def build(name: str) -> Path:
     BUILT.mkdir(parents=True, exist_ok=True)
     with (BUILT / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # two builds at once would compile the same packages twice
-        if _is_current(target, source):
+        if _is_current(target, source) and (
+            not package.endswith(".go") or _is_current(target, Path(package).parent)
+        ):
             return target
         if shutil.which("go") is None:
             raise CannotBuild("Go 1.26 is missing, which builds real etcd: get it from https://go.dev/dl")

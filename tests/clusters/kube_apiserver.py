@@ -1,4 +1,4 @@
-"""A real Kubernetes API server as a process, and clients that create objects through it."""
+"""A real Kubernetes API server as a process, and clients that create and watch objects through it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 
@@ -93,10 +94,30 @@ class Connection:
         self._connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=trusting)
 
     def ask(self, method: str, path: str, body: object = None) -> tuple[int, str]:
+        answer = self.open(method, path, body)
+        return answer.status, answer.read().decode()
+
+    def open(self, method: str, path: str, body: object = None) -> http.client.HTTPResponse:
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
         self._connection.request(method, path, None if body is None else json.dumps(body), headers)
-        answer = self._connection.getresponse()
-        return answer.status, answer.read().decode()
+        return self._connection.getresponse()
+
+
+class Informer:
+    """Collects the names that a watch of the server's cache shows. It opens the watch again if that ends."""
+
+    def __init__(self, server: ApiServer, path: str) -> None:
+        self.names: set[str] = set()
+        threading.Thread(target=self._run, args=(server, path), daemon=True).start()
+
+    def _run(self, server: ApiServer, path: str) -> None:
+        while server.process.poll() is None:
+            with suppress(OSError, http.client.HTTPException):
+                for line in server.connect().open("GET", f"{path}?watch=true&resourceVersion=0"):
+                    event = json.loads(line)
+                    if event.get("type") == "ADDED":
+                        self.names.add(event["object"]["metadata"]["name"])
+            time.sleep(0.25)
 
 
 class Creator:
