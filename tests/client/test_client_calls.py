@@ -13,7 +13,7 @@ import pytest
 
 import pyetcd
 from pyetcd.client import codec, txn
-from pyetcd.client.snapshots import SnapshotDigest
+from pyetcd.client.snapshots import SnapshotDigest, SnapshotFile
 from pyetcd.client.txn import delete, get, put, value, version, when
 from pyetcd.proto import rpc_pb2
 from tests.client.client_harness import only_pyetcd
@@ -197,6 +197,15 @@ def test_a_snapshot_replaces_the_file_only_if_it_is_intact(client, tmp_path, mon
     with pytest.raises(pyetcd.EtcdError, match="damaged"):
         client.maintenance.save_snapshot(path)
     assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], saved)
+
+
+@pytest.mark.parametrize(("step", "call"), [("commit", "os.replace"), ("close", "os.unlink")])
+def test_a_snapshot_is_closed_before_it_is_renamed_or_deleted(step, call, tmp_path, monkeypatch):
+    target, was_closed = SnapshotFile(tmp_path / "backup.db"), []
+    with monkeypatch.context() as patch:
+        patch.setattr(call, lambda *paths: was_closed.append(target.file.closed))
+        getattr(target, step)()
+    assert was_closed == [True]
 
 
 def test_a_learner_is_added_changed_and_removed(client, server):

@@ -40,10 +40,13 @@ class SnapshotFile:
     def commit(self) -> None:
         self.file.flush()
         os.fsync(self.file.fileno())
+        self.file.close()  # some shared folders neither rename nor delete an open file
         os.replace(self._part, self._path)
         sync_parent(self._path)
 
     def close(self) -> None:
-        if os.path.lexists(self._part):
-            os.unlink(self._part)
-        self.file.close()
+        try:
+            self.file.close()
+        finally:
+            if os.path.lexists(self._part):
+                os.unlink(self._part)

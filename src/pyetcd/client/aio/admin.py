@@ -177,8 +177,9 @@ class AsyncMaintenance:
         with closing(SnapshotFile(path)) as target:
             async for blob in self.snapshot():
                 await runtime.in_thread(target.file.write, blob)
+            size = target.file.tell()
             await runtime.in_thread(target.commit)
-            return target.file.tell()
+            return size
 
     async def _read(self, method: str, timeout: float | None, **values: lite.Value) -> lite.Message:
         rpc = Rpc(f"Maintenance/{method}", RESPONDS, repeatable=True)

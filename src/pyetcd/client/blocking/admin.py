@@ -178,8 +178,9 @@ class Maintenance:
         with closing(SnapshotFile(path)) as target:
             for blob in self.snapshot():
                 runtime.in_thread(target.file.write, blob)
+            size = target.file.tell()
             runtime.in_thread(target.commit)
-            return target.file.tell()
+            return size
 
     def _read(self, method: str, timeout: float | None, **values: lite.Value) -> lite.Message:
         rpc = Rpc(f"Maintenance/{method}", RESPONDS, repeatable=True)
