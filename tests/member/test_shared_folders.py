@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir, place_received, prepare
+from pyetcd.cli.etcdutl.check import as_text, look_at
+from pyetcd.cluster.datadir import DataDir, Incomplete, place_received, prepare
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database, DatabaseLocked, database
 from pyetcd.storage.defrag import Defragmentation, defragment_now
@@ -120,6 +121,27 @@ def test_a_second_process_leaves_a_replacement_alone(data: DataDir) -> None:
         with pytest.raises(DatabaseLocked):
             prepare(OsFiles(), data)
     assert databases(data.snap) == {"db.replaced"}
+
+
+def test_nobody_is_sent_to_a_backup_while_the_database_lies_aside(data: DataDir) -> None:
+    async def count_keys() -> int:
+        async with serving(configured(Path(data.path)), UnsyncedFiles(), InPlace()) as member:
+            return len(content(member))
+
+    aside = data.database + ".replaced"
+    remedy = f"Rename {aside} to {data.database}"
+    os.rename(data.database, aside)
+    reports = [as_text(look_at(OsFiles(), data, 0))]
+    Database.open(OsFiles(), data.database, checksums=False).close()  # as a start of Go etcd does
+    reports.append(as_text(look_at(OsFiles(), data, 0)))
+    for report in reports:
+        assert remedy in report
+        assert "snapshot restore" not in report
+    with pytest.raises(Incomplete) as refused:
+        run(count_keys())
+    assert remedy in str(refused.value)
+    os.rename(aside, data.database)
+    assert run(count_keys()) == PUTS
 
 
 def test_the_old_database_gets_its_name_back_if_the_copy_cannot(data: DataDir) -> None:

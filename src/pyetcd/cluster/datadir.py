@@ -25,7 +25,7 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
-from pyetcd.storage._replacing import put_back, remove_replaced, rename_over
+from pyetcd.storage._replacing import put_back, remove_replaced, rename_over, way_back
 from pyetcd.storage.files import DIRECTORY_MODE, Files
 from pyetcd.storage.wal.segments import ASIDE, SEGMENT_BYTES
 
@@ -322,6 +322,8 @@ def check_database(
     else:
         gone = f"database file ({place.database}) of the backend is missing or empty"
         why = f"{gone}; the log needs it from {marker_index} on"
+    if remedy := way_back(files, place.database):
+        why = f"{why}. {remedy}"
     raise Incomplete(f"{missing}: {why}")
 
 

@@ -67,6 +67,16 @@ def put_back(files: Files, path: str) -> None:
         files.close(fd)
 
 
+def way_back(files: Files, path: str) -> str:
+    """Return the remedy for a missing or outdated database if the old one still lies aside, or else "".
+
+    Go etcd does not know that file, and its failed start leaves an empty database, which stops `put_back`.
+    """
+    if not files.exists(_aside(path)):
+        return ""
+    return f"A replacement of the database was interrupted. Rename {_aside(path)} to {path}, and try again."
+
+
 def _aside(path: str) -> str:
     return path + ".replaced"
 

@@ -24,6 +24,7 @@ from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, s
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cluster.datadir import DataDir, forgotten_remedy
 from pyetcd.cluster.side_files import why_barred, why_doubted
+from pyetcd.storage._replacing import way_back
 from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.wal import exists
@@ -91,7 +92,7 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
         check_entries(report, place.wal, log, 0)
         if log.marker.index:
             problem = f"the log begins after index {log.marker.index}, and the database is gone"
-            report.damage(place.path, problem, RESTORE)
+            report.damage(place.path, problem, way_back(files, place.database) or RESTORE)
     report.close()
     return report
 
@@ -138,7 +139,7 @@ def _leftovers(report: Report, files: Files, place: DataDir) -> None:
             elif directory == place.snap and name.startswith(("db.tmp", "tmp")):
                 report.note(path, "left by an interrupted operation", "The next start removes it.")
             elif name == "db.replaced":
-                advice = "The next start puts it back if db is missing, and otherwise removes it."
+                advice = "Keep it. A start puts it back if db is missing, and removes it if db is usable."
                 report.note(path, "the database from before an interrupted replacement", advice)
 
 

@@ -8,6 +8,7 @@ from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
 from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
 from pyetcd.cluster.datadir import DataDir
+from pyetcd.storage._replacing import way_back
 from pyetcd.storage.files import Files
 
 
@@ -21,7 +22,7 @@ def check_together(
             report.note(received, f"a database received at index {marker} is about to take the place of db")
         else:
             problem = f"the log begins after index {marker}, but the database has applied only {applied}"
-            report.damage(WHERE, problem, RESTORE)
+            report.damage(WHERE, problem, way_back(files, place.database) or RESTORE)
     check_entries(report, place.wal, log, applied)
     if applied > log.last_index:
         problem = f"the database has applied entry {applied}, the log ends with {log.last_index}"
