@@ -122,6 +122,16 @@ def test_an_open_file_that_cannot_be_examined_stops_nobody(tmp_path: Path) -> No
     assert not failures_after(tmp_path, act)
 
 
+def test_a_watch_that_gets_no_thread_ends_the_member_instead_of_itself(tmp_path: Path) -> None:
+    refusal = RuntimeError("can't start new thread")
+
+    class Limited(UnsyncedFiles):
+        def is_at(self, fd: int, path: str) -> bool:
+            raise refusal
+
+    assert failures_after(tmp_path, lambda member: asyncio.sleep(5 * POLL_SECONDS), Limited()) == [refusal]
+
+
 def test_cuts_purges_and_defragmentations_stop_nobody(tmp_path: Path) -> None:
     async def act(member: Member) -> None:
         for _ in range(30):

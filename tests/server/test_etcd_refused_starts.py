@@ -14,6 +14,8 @@ from pathlib import Path
 import pyetcd
 from pyetcd.server.refusals import REFUSALS, heading
 from tests.interop.servers import ETCD, Etcd, free_port
+from tests.server.call_filter import under
+from tests.support.missing import need_program
 
 
 def refused(data: Path, client_url: str, *flags: str, before: Sequence[str] = ()) -> dict[str, object]:
@@ -54,6 +56,13 @@ def test_a_limit_of_descriptors_that_leaves_none_for_the_loop(tmp_path: Path) ->
     last = refused(tmp_path / "d", f"http://127.0.0.1:{free_port()}", before=["prlimit", "--nofile=8"])
     assert "Too many open files" in str(last["error"])
     assert "ulimit -n" in str(last["remedy"])
+
+
+def test_a_filter_that_denies_the_loop_its_sockets(tmp_path: Path) -> None:
+    need_program("systemd-analyze", "systemd")  # which brings libseccomp
+    last = refused(tmp_path / "d", f"http://127.0.0.1:{free_port()}", before=under("socketpair"))
+    assert "socketpair: Operation not permitted" in str(last["error"])
+    assert "filter of system calls" in str(last["remedy"])
 
 
 def test_failures_of_our_own_are_not_called_discovery() -> None:

@@ -9,6 +9,7 @@ from pyetcd import logs
 from pyetcd.member.jobs import Job, Jobs
 from pyetcd.proto.errors import EtcdError
 from pyetcd.runtime._outcome import Outcome
+from pyetcd.runtime._threads import is_refused_thread
 
 _log = logs.get("member")
 
@@ -38,7 +39,11 @@ class Background:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
+        if task.cancelled() or (error := task.exception()) is None:
+            return
+        if is_refused_thread(error):
+            self._on_failure(error)  # as in Go etcd; the member would otherwise lack this task for good
+        else:
             _log.error(
                 "internal error in background work; please report it", {"error": repr(error)}, exc=error
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import socket
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import closing
@@ -39,6 +40,18 @@ class Loop(uvloop.Loop):
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """Like `asyncio.run`, but on a `Loop`."""
-    with closing(main), asyncio.Runner(loop_factory=Loop) as runner:
+    """Like `asyncio.run`, but on a `Loop`. Raises OSError if the host denies what the loop needs."""
+    with closing(main), asyncio.Runner(loop_factory=_checked_loop) as runner:
         return runner.run(main)
+
+
+def _checked_loop() -> Loop:
+    """Return a loop that can get its pair of sockets. If that fails later, uvloop cannot even be closed."""
+    loop = Loop()
+    try:
+        for end in socket.socketpair():
+            end.close()
+    except OSError as error:
+        loop.close()
+        raise OSError(error.errno, f"socketpair: {error.strerror}") from None
+    return loop

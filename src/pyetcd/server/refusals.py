@@ -22,6 +22,7 @@ from pyetcd.config.checks import TracingUnavailable
 from pyetcd.member.admin.corruption import Inconsistent, PeersInconsistent
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net.listen import CannotListen
+from pyetcd.runtime._threads import is_refused_thread
 from pyetcd.server.audit_log import CannotAudit
 from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError
@@ -59,8 +60,8 @@ _ALLOW_THREADS: Final = (
 
 def lacks_threads(error: BaseException) -> bool:
     """Return whether the error says that the system has refused a new thread."""
-    if isinstance(error, RuntimeError):
-        return str(error) == "can't start new thread"
+    if is_refused_thread(error):
+        return True
     if not isinstance(error, PermissionError | BlockingIOError) or error.errno is not None:
         return False  # the crate's errors have no errno
     try:

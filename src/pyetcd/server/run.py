@@ -225,8 +225,8 @@ class _Ending:
 
     def unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
         error = context.get("exception")
-        if isinstance(error, DatabaseError):
-            self.failed(error)  # a read in the background has no client to report to
+        if isinstance(error, DatabaseError) or (isinstance(error, RuntimeError) and lacks_threads(error)):
+            self.failed(error)  # work in the background has no client to report to
             return
         exc = error if isinstance(error, BaseException) else None
         _log.error(
