@@ -14,6 +14,7 @@ LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earli
 REMOVED = b"data-dir used by this member must be removed"
 REFUSED_CHANGE = "Validation on configuration change failed"
 FAILED_PROMOTION = b"failed to auto-promote a learner"
+FAILED_SELF_PROMOTION = b"failed to promote this member", b"can only promote a learner member"
 OUR_FAULT = b"request handler failed"  # only a warning
 REFUSALS = "rejecting promote learner: learner is not ready", "Health check error"  # errors, as in etcd
 OF_DISKS = b"o space left on device", b"nput/output error"  # Go begins them in lower case
@@ -74,6 +75,8 @@ class Journal:
         if REMOVED in line:
             machine.is_removed = True
         if FAILED_PROMOTION in line:  # the leader's own change, which is retried like an operator's
+            self.doubtful_changes += 1
+        if all(text in line for text in FAILED_SELF_PROMOTION):  # the leader's promotion came just before
             self.doubtful_changes += 1
         if level < logs.ERROR and OUR_FAULT not in line:
             return
