@@ -80,13 +80,16 @@ async def a_member_that_is_cut_off_turns_calls_away(stage: Stage) -> None:
     links = stage.cut_off(follower)
     proposed = asyncio.create_task(failure_of(stage.put(follower, b"proposed")))
     await stage.until(lambda: not follower.member.leader, "it keeps its leader")
-    renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive")
-    renewal.send(LeaseKeepAliveRequest(ID=7))
+    renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive", timeout_seconds=5.0)
+    lasting = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive")
+    for stream in (renewal, lasting):
+        stream.send(LeaseKeepAliveRequest(ID=7))
     waiting = stage.put(follower, KEY, seconds=2.2), stage.get(follower, KEY), renewal.receive(2.2)
     login = stage.ask(follower, AUTHENTICATE, AuthenticateRequest(name="root"), AuthenticateResponse)
     assert await asyncio.gather(*map(failure_of, (*waiting, login))) == [TURNED_AWAY] * 4
     await _check_stranded(stage, follower, watch)
     assert "request timed out" in await proposed
+    assert await failure_of(lasting.receive(7.0)) == errors.NO_LEADER.message
     stage.heal(follower, links)
     await _check_recovered(stage, follower)
 

@@ -75,10 +75,13 @@ def _can_go_elsewhere(method: str) -> bool:
     return method in OF_THE_CLUSTER or not method.startswith((MAINTENANCE, "/grpc.health."))
 
 
+def _is_single_renewal(method: str, meta: Meta) -> bool:
+    return method == KEEP_ALIVE and meta.timeout_seconds is not None
+
+
 def _ends_without_leader(method: str, meta: Meta) -> bool:
     """Return whether a call is a stream that requires a leader. A single renewal counts as a unary call."""
-    is_single_renewal = method == KEEP_ALIVE and meta.timeout_seconds is not None
-    return method in STREAMS and requires_leader(meta) and not is_single_renewal
+    return method in STREAMS and requires_leader(meta) and not _is_single_renewal(method, meta)
 
 
 def _is_served(method: str, payload: bytes, cause: Cause | None) -> bool:
@@ -140,7 +143,8 @@ class TurningAway:
             self._leadership.end_streams(lambda call, meta: call in renewing or _may_be_go_proxy(meta))
             return
         for call, stream in renewing.items():
-            if moves_on(call, stream.meta) and not _ends_without_leader(KEEP_ALIVE, stream.meta):
+            # A lasting stream may be a program's own, which would not open it again.
+            if moves_on(call, stream.meta) and _is_single_renewal(KEEP_ALIVE, stream.meta):
                 stream.end(EtcdError(UNAVAILABLE, TURNED_AWAY))
         self._leadership.end_streams()
 
