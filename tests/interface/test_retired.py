@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
@@ -23,6 +24,7 @@ from pyetcd.cluster.membership import Member
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.explore import metrics
 from pyetcd.logs.files import File
+from pyetcd.member import chores
 from pyetcd.metrics import Histogram
 from pyetcd.mvcc import hash, past, record
 from pyetcd.mvcc.answer import finish
@@ -249,3 +251,10 @@ def test_the_overview_says_why_the_cluster_does_not_serve(tmp_path: Path) -> Non
     assert outages.trouble_of(replace(overview, members=[up, up, down])) is None
     waiting = replace(up, read_seconds=None)
     assert outages.trouble_of(replace(overview, members=[waiting, down, down]))["state"] == "No quorum"
+
+
+def test_the_former_list_of_loops_needs_no_self_check() -> None:
+    parts = Mock()
+    loops = list(chores.chores(ServerConfig(), *[parts] * 10))
+    assert parts.purge_for_ever() in loops
+    assert parts.check_late() in loops
