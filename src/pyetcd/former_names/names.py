@@ -342,7 +342,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.proxy.broadcasts": {"Ranges": "BroadcastsByRange"},
     "pyetcd.proxy.calls": {"Caller": "CallContext", "Stream": "StreamOwner"},
-    "pyetcd.proxy.endpoints": {"NOT_CONNECTED": "pyetcd.net.dialing:NOT_CONNECTED"},
+    "pyetcd.proxy.endpoints": {
+        "Endpoints.told": "on_probe_result",
+        "NOT_CONNECTED": "pyetcd.net.dialing:NOT_CONNECTED",
+    },
     "pyetcd.proxy.front": {"Watcher": "CallListener"},
     "pyetcd.proxy.http": {"Health": "ReadCheck"},
     "pyetcd.proxy.leadership": {"Leadership": "LeaderWatch"},

@@ -135,7 +135,9 @@ class Endpoints:
             endpoint.is_ready = False
             self._probe(endpoint)
 
-    def told(self, number: int, code: int, text: str, unsent: bool, message: bytes | None = None) -> bool:
+    def on_probe_result(
+        self, number: int, code: int, text: str, unsent: bool, message: bytes | None = None
+    ) -> bool:
         """Handle the result of a probe. Return False if call `number` was not a probe."""
         endpoint = self._probes.pop(number, None)
         if endpoint is None:

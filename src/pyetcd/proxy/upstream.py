@@ -176,7 +176,7 @@ class Upstream:
                 continue
             line = self._lines.get(number)
             if line is None:
-                self.endpoints.told(number, code, text, unsent, message)
+                self.endpoints.on_probe_result(number, code, text, unsent, message)
             elif message is None:
                 del self._lines[number]
                 self._line_ended(line, code, text)
