@@ -59,13 +59,17 @@ def _is_known_client(meta: Meta) -> bool:
     return "grpc-go/" in agent or (agent.startswith(OWN_AGENT) and not agent.startswith(OWN_AGENTS_THAT_STAY))
 
 
+def _is_ours(meta: Meta) -> bool:
+    return (meta.header("user-agent") or "").startswith(OWN_AGENT)
+
+
 def _may_be_go_proxy(meta: Meta) -> bool:
     return meta.header(VERSION) is None and "grpc-go/" in (meta.header("user-agent") or "")
 
 
 def _knows_no_leader(meta: Meta) -> bool:
     """Return whether the caller is our typed client, which also moves on after the clearer NO_LEADER."""
-    return requires_leader(meta) and (meta.header("user-agent") or "").startswith(OWN_AGENT)
+    return requires_leader(meta) and _is_ours(meta)
 
 
 def _can_go_elsewhere(method: str) -> bool:
@@ -143,8 +147,9 @@ class TurningAway:
             self._leadership.end_streams(lambda call, meta: call in renewing or _may_be_go_proxy(meta))
             return
         for call, stream in renewing.items():
-            # A lasting stream may be a program's own, which would not open it again.
-            if moves_on(call, stream.meta) and _is_single_renewal(KEEP_ALIVE, stream.meta):
+            # A Go program may drive a lasting stream itself, and would not open it again.
+            is_reopened = _is_ours(stream.meta) or _is_single_renewal(KEEP_ALIVE, stream.meta)
+            if is_reopened and moves_on(call, stream.meta):
                 stream.end(EtcdError(UNAVAILABLE, TURNED_AWAY))
         self._leadership.end_streams()
 
