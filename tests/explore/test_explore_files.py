@@ -175,3 +175,8 @@ def test_backslashes_that_may_be_meant_otherwise_get_a_warning(
     imported = parse_import(line)
     assert imported.items == {b"a": value}
     assert [text[:7] for text in imported.warnings] == ["line 1:"] * warnings
+
+
+@pytest.mark.parametrize(("end", "value"), [(b"\n", b"1\r\n2"), (b"\r\n", b"1\n2"), (b"", b"1\n2")])
+def test_a_quoted_carriage_return_is_kept_only_if_lines_end_without_one(end: bytes, value: bytes) -> None:
+    assert parse_import(b'a="1\r\n2"' + end).items == {b"a": value}

@@ -19,8 +19,9 @@ _VALUE = re.compile(
 )
 _SAFE = re.compile(r"[\w./:@+,%-]+")  # means nothing to a shell
 _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$", "`": "`"}
-# A shell knows no \n and \t, so these are written as they are. A bare CR would be read back as a line end.
-_ESCAPES = str.maketrans({rune: "\\" + letter for letter, rune in _ESCAPED.items() if letter not in "nt"})
+# A shell knows no \n, \r and \t, so these are written as they are.
+_ESCAPES = str.maketrans({rune: "\\" + letter for letter, rune in _ESCAPED.items() if letter not in "nrt"})
+_QUOTED_LINE = re.compile(rf'^(?:export )?{_SAFE.pattern}="(?:[^"\\]|\\.)*+"\n', re.MULTILINE)
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _CONTROLS = {"n": "a newline", "r": "a carriage return", "t": "a tab"}
 _JAVA_ESCAPE = re.compile(r"\\(?:[:=#!]|u[0-9a-fA-F]{4})")
@@ -32,6 +33,11 @@ def skip_comments(text: str, at: int = 0) -> int:
     """Return the position of the next character that is neither blank nor in a comment."""
     blanks = _BLANKS.match(text, at)
     return blanks.end() if blanks else at
+
+
+def ends_lines_with_lf(text: str) -> bool:
+    """Return whether every CR belongs to a quoted value, as in an export, and so ends no line."""
+    return "\r" not in _QUOTED_LINE.sub("", text)
 
 
 def parse(text: str, warnings: list[str] | None = None) -> Iterator[tuple[str, str]]:

@@ -122,8 +122,6 @@ class _Writer:
         if self._format == "env" and not _SHELL_NAME.fullmatch(name):
             advice = "" if self._stripped else "; " + STRIP_ADVICE
             add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
-        if self._format == "env" and b"\r" in kv.value:
-            add("a shell gets \\r in place of the carriage returns in {}", name)
 
 
 def _record(name: bytes, kv: KeyValue, format: str) -> str:

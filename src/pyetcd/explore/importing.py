@@ -86,11 +86,14 @@ def parse_import(
     """
     if len(data) > IMPORT_BYTES_MAX:
         raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; {_TOO_LARGE}")
-    text = _text(data)
+    original = _text(data)
+    text = re.sub(r"\r\r?\n|\r", "\n", original)
     if not format and name.lower().endswith(".properties"):
         env_files.check_properties(text)
     chosen = format or format_of_name(name) or guess_format(text)
     check_format(chosen)
+    if chosen == "env" and env_files.ends_lines_with_lf(original):
+        text = original
     choices = _Choices(prefix, strip_prefix, skip_leased)
     try:
         return _parse(text, chosen, separator, choices, with_lines=False)
@@ -155,7 +158,7 @@ def _text(data: bytes) -> str:
         raise Refused(f"line {line} is not {encoding.upper()} text; save the file as UTF-8") from None
     if "\0" in text:
         raise Refused("the file is binary, not text")
-    text = re.sub(r"\r\r?\n|\r", "\n", text).lstrip("\ufeff").removesuffix("\x1a")
+    text = text.lstrip("\ufeff").removesuffix("\x1a")
     if not text.strip():
         raise Refused("the file is empty")
     return text

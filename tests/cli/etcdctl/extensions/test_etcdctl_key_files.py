@@ -33,7 +33,7 @@ def test_an_exported_file_is_imported_unchanged(
     path = tmp_path / name
     summary, *warnings = ctl("export", "/a/", str(path)).err.decode().splitlines()
     assert summary == f"Exported 3 keys to {path}."
-    assert [text[:16] for text in warnings] == (["Warning: a shell"] * 2 if name == "keys.env" else [])
+    assert [text[:16] for text in warnings] == (["Warning: a shell"] if name == "keys.env" else [])
     assert path.stat().st_mode & 0o777 == 0o600
     client.delete("", prefix=True)
     assert ctl("import", str(path)).text.endswith("Imported 3 keys, 0 unchanged.\n")
@@ -149,11 +149,11 @@ def test_a_list_of_keys_does_not_empty_their_values(ctl: Etcdctl, client: pyetcd
 
 
 def test_a_shell_sources_an_env_export(ctl: Etcdctl, client: pyetcd.Client) -> None:
-    values = ["", "blue", "a\n\tb\n", "a\\\nb\\n", "'\"$HOME `id` $(id) ! #", "~", "é *"]
+    values = ["", "blue", "a\n\tb\n", "a\\\nb\\n", "'\"$HOME `id` $(id) ! #", "~", "é *", "a\r\nb\\\r"]
     for number, value in enumerate(values):
         client.put(f"/app/V{number}", value)
     exported = ctl("export", "/app/", "--strip-prefix", "--format=env")
     script = exported.text + "".join(f'printf "%s|" "$V{number}"\n' for number in range(len(values)))
     assert subprocess.check_output(["sh", "-euc", script]).decode().split("|")[:-1] == values
     ran = ctl("import", "--prefix=/app/", stdin=exported.out)
-    assert (ran.text, exported.err + ran.err) == ("Imported 0 keys, 7 unchanged.\n", b"")
+    assert (ran.text, exported.err + ran.err) == ("Imported 0 keys, 8 unchanged.\n", b"")
