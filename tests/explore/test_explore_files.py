@@ -180,3 +180,7 @@ def test_backslashes_that_may_be_meant_otherwise_get_a_warning(
 @pytest.mark.parametrize(("end", "value"), [(b"\n", b"1\r\n2"), (b"\r\n", b"1\n2"), (b"", b"1\n2")])
 def test_a_quoted_carriage_return_is_kept_only_if_lines_end_without_one(end: bytes, value: bytes) -> None:
     assert parse_import(b'a="1\r\n2"' + end).items == {b"a": value}
+
+
+def test_an_export_may_be_named_like_java_properties() -> None:
+    assert parse_import(GOOD, name="app.properties").items == {b"/a": b"1", b"/b": b"2"}

@@ -109,3 +109,9 @@ def test_an_export_warns_of_what_an_import_will_refuse(client: Client) -> None:
     report = explore.ExportReport()
     finish(explore.export(client, report=report))
     assert "Kubernetes objects, such as /registry/x and 1 more" in report.warnings[0]
+
+
+def test_an_env_export_is_not_taken_for_yaml(client: Client) -> None:
+    client.put("a:", "x: y\r")
+    data = b"".join(step.result for step in explore.export(client, format="env"))
+    assert explore.parse_import(data).items == {b"a:": b"x: y\r"}

@@ -18,6 +18,7 @@ from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Refused, Work
 
 _SHELL_NAME = re.compile(rb"[A-Za-z_]\w*")
+_FORMAT_MARKS = {"yaml": "---\n", "env": "export "}  # for a misleading first key, such as `a=b` or `a:`
 
 
 @dataclass(slots=True)
@@ -87,8 +88,8 @@ class _Writer:
         name = kv.key.removeprefix(self._stripped)
         self._remark_on(name, kv)
         text = (self._comma if self._count else self._opening) + _record(name, kv, self._format)
-        if not self._count and self._format == "yaml" and guess_format(text) != "yaml":
-            text = "---\n" + text  # as for the key a=b
+        if not self._count and self._format in _FORMAT_MARKS and guess_format(text) != self._format:
+            text = _FORMAT_MARKS[self._format] + text
         piece = text.encode()
         self._count += 1
         self._size += len(piece)

@@ -88,7 +88,7 @@ def parse_import(
         raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; {_TOO_LARGE}")
     original = _text(data)
     text = re.sub(r"\r\r?\n|\r", "\n", original)
-    if not format and name.lower().endswith(".properties"):
+    if not format and name.lower().endswith(".properties") and guess_format(text) != "json":
         env_files.check_properties(text)
     chosen = format or format_of_name(name) or guess_format(text)
     check_format(chosen)
@@ -169,7 +169,7 @@ def guess_format(text: str) -> str:
     if text.lstrip().startswith(("{", "[", "// ", "/*")):
         return "json"
     name = env_files.NAME.match(text, env_files.skip_comments(text))
-    return "env" if name and not name[1].endswith(":") else "yaml"
+    return "env" if name and (name[0].startswith("export ") or not name[1].endswith(":")) else "yaml"
 
 
 def _flattened(mapping: dict[str, Tree], path: bytes, separator: bytes, depth: int) -> Iterator[Entry]:
