@@ -115,3 +115,9 @@ def test_an_env_export_is_not_taken_for_yaml(client: Client) -> None:
     client.put("a:", "x: y\r")
     data = b"".join(step.result for step in explore.export(client, format="env"))
     assert explore.parse_import(data).items == {b"a:": b"x: y\r"}
+
+
+def test_an_env_export_names_the_key_that_stripping_leaves_empty(client: Client) -> None:
+    client.put("/a/", "v")
+    with pytest.raises(Refused, match="/a/ has no name without the prefix"):
+        finish(explore.export(client, b"/a/", "env", strip_prefix=True))

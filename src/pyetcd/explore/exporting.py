@@ -132,6 +132,8 @@ def _record(name: bytes, kv: KeyValue, format: str) -> str:
     key, value = _text(name), _text(kv.value)
     if key is None or value is None:
         raise Refused(f"{key_text(kv.key)} holds bytes that are not text; choose the format etcd")
+    if format == "env" and not key:
+        raise Refused(f"{key_text(kv.key)} has no name without the prefix; choose another format")
     if format == "json":
         return f"\n  {to_json(key)}: {to_json(value)}"
     return yaml_text.document({key: value}) if format == "yaml" else env_files.line(key, value)
