@@ -116,8 +116,8 @@ class _Writer:
         add = self._remarks.add
         if not name:
             add("{} has an empty name in the file, so an import must add a prefix", kv.key)
-        if is_kubernetes(name, kv.value):
-            add("import writes no Kubernetes objects, such as {}; for a backup, save a snapshot", kv.key)
+        if is_kubernetes(kv.key, kv.value):
+            add("Kubernetes objects, such as {}, need `etcdctl import --allow-kubernetes`", kv.key)
         if kv.lease and self._format != "etcd":
             add("{} had a lease, which this format does not record; " + SKIP_ADVICE, kv.key)
         if self._format == "env" and not _SHELL_NAME.fullmatch(name):

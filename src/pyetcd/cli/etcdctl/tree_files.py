@@ -50,6 +50,7 @@ $ import settings.yaml --prefix /app/ --dry-run --diff
             text("prefix", "", "put this before each key"),
             text("separator", "/", "what joins the names of nested mappings"),
             switch("skip-leased", "skip the keys that had a lease"),
+            switch("allow-kubernetes", "also write Kubernetes objects, bypassing the API server"),
             switch("dry-run", "only show what would change"),
             switch("diff", "show how each value changes"),
         ],

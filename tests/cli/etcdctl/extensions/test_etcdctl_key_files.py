@@ -157,3 +157,12 @@ def test_a_shell_sources_an_env_export(ctl: Etcdctl, client: pyetcd.Client) -> N
     assert subprocess.check_output(["sh", "-euc", script]).decode().split("|")[:-1] == values
     ran = ctl("import", "--prefix=/app/", stdin=exported.out)
     assert (ran.text, exported.err + ran.err) == ("Imported 0 keys, 8 unchanged.\n", b"")
+
+
+def test_kubernetes_objects_are_imported_on_request(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    client.put("/registry/pods/x", b"k8s\0")
+    exported = ctl("export")
+    client.delete("/registry/pods/x")
+    assert b"--allow-kubernetes" in ctl("import", stdin=exported.out).err
+    assert ctl("import", "--allow-kubernetes", stdin=exported.out).code == 0
+    assert client.get("/registry/pods/x").value == b"k8s\0"

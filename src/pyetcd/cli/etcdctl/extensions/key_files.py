@@ -33,7 +33,6 @@ from pyetcd.explore._remarks import SKIP_ADVICE, STRIP_ADVICE
 from pyetcd.explore._spool import Spool
 from pyetcd.explore.changes import WRITE_BYTES, write_checked
 from pyetcd.explore.cursor import Cursor
-from pyetcd.explore.editing import refuse_kubernetes
 from pyetcd.explore.importing import IMPORT_BYTES_MAX, check_format, format_of_name, stream_import
 from pyetcd.logs.gotext import os_error
 
@@ -128,7 +127,9 @@ def _import(call: Invocation, items: Mapping[bytes, bytes], warnings: list[str])
     written = Written(0, [], 0)
     with connected(call, settings=settings) as (client, printer):
         is_text = not isinstance(printer, JsonPrinter)
-        changes = _plan(client, items, with_diff=is_text and call.on("diff"))
+        changes = _plan(
+            client, items, with_diff=is_text and call.on("diff"), allow_kubernetes=call.on("allow-kubernetes")
+        )
         if is_text and not call.on("diff"):
             for change in changes:
                 emit(f"{change.action} {key_text(change.key)}\n")
@@ -203,7 +204,9 @@ def _chunks(file: BinaryIO) -> Generator[bytes, None, None]:
             bar.advance(len(chunk))
 
 
-def _plan(client: Client, items: Mapping[bytes, bytes], *, with_diff: bool) -> list[_Planned]:
+def _plan(
+    client: Client, items: Mapping[bytes, bytes], *, with_diff: bool, allow_kubernetes: bool
+) -> list[_Planned]:
     """Compare the items with the cluster. Diffs are shown on the way, because the old values are not kept."""
     work = explore.compare(client, items)
     planned = []
@@ -211,7 +214,10 @@ def _plan(client: Client, items: Mapping[bytes, bytes], *, with_diff: bool) -> l
         for step in steps:
             changes = [change for change in step.result if change.action != "same"]
             for change in changes:
-                refuse_kubernetes(change.key, change.old, change.new)
+                if not allow_kubernetes and change.read_only:
+                    raise Refused(
+                        f"{key_text(change.key)} is a Kubernetes object; use kubectl, or --allow-kubernetes"
+                    )
                 planned.append(
                     _Planned(change.key, change.action, change.mod_revision, _excess_bytes(change))
                 )
