@@ -178,12 +178,37 @@ def _commit(client: Client, batch: list[Change]) -> int:
     except LeaseNotFound:
         return 0
     except EtcdError as error:
-        if not any(words in error.message for words in _TOO_MUCH):
+        if not _is_too_much(error):
             raise
         if len(batch) == 1:
-            raise Refused(f"{key_text(batch[0].key)} cannot be written: {error.message}") from None
+            return _commit_alone(client, batch[0])
         return 0
     return result.revision if result.succeeded else 0
+
+
+def _commit_alone(client: Client, change: Change) -> int:
+    """Check and write in two requests, for a change that leaves no room for its guard in one.
+
+    Return the new revision, or 0 for a conflict. Raises Refused.
+    """
+    now = client.get(change.key)
+    if (now.mod_revision if now else 0) != change.mod_revision:
+        return 0
+    lease = now.lease if now and change.lease is None else change.lease
+    try:
+        if change.new is None:
+            return client.delete(change.key).revision
+        return client.put(change.key, change.new, lease=lease or None).revision
+    except LeaseNotFound:
+        return 0
+    except EtcdError as error:
+        if not _is_too_much(error):
+            raise
+        raise Refused(f"{key_text(change.key)} cannot be written: {error.message}") from None
+
+
+def _is_too_much(error: EtcdError) -> bool:
+    return any(words in error.message for words in _TOO_MUCH)
 
 
 def _operation(change: Change) -> txn.AnyOperation:
