@@ -22,6 +22,6 @@ WORKDIR /var/lib/etcd
 VOLUME /var/lib/etcd
 EXPOSE 2379 2380
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=10s --start-period=30s CMD ["/usr/local/libexec/pyetcd/tools/run", "health"]
+HEALTHCHECK --interval=10s --timeout=20s --start-period=30s CMD ["/usr/local/libexec/pyetcd/tools/run", "health"]
 ENTRYPOINT ["with-defaults"]
 CMD ["etcd", "--advertise-client-urls", "http://localhost:2379"]

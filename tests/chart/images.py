@@ -27,7 +27,7 @@ def build(scratch: Path) -> None:
     sources = [
         Path(__file__),
         *ROOT.glob("dist/pyetcd-*-linux-*.tar.gz"),
-        *ROOT.glob("packaging/container/*"),
+        *ROOT.glob("packaging/container/**/*"),
     ]
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in sorted(sources) if path.is_file()))
     stamp = BUILT / digest.hexdigest()

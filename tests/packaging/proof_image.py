@@ -30,6 +30,7 @@ VOLUME = "-v etcd:/var/lib/etcd"
 TLS = "--cert-file /pki/member.crt --key-file /pki/member.key --trusted-ca-file /pki/ca.crt"
 MUTUAL_TLS = f"--advertise-client-urls https://localhost:4001 {TLS} --client-cert-auth"
 SERVER_ONLY_TLS = MUTUAL_TLS.replace("member.", "server-only.")
+WAITS_FOR = "health unknown: the member waits for names that do not resolve: "
 HEALTHY = '{"health":"true","reason":""}'
 
 
@@ -185,6 +186,45 @@ def test_with_users_the_health_check_passes_until_the_member_hangs(host: Enclosu
     assert host.attempt("podman", "healthcheck", "run", "etcd").returncode == 1
 
 
+def test_the_health_check_passes_with_nospace(host: Enclosure) -> None:
+    start(host, "-p 2379:2379 -e ETCD_QUOTA_BACKEND_BYTES=500000 pyetcd")
+    host.attempt("etcdctl", "put", "k", stdin="x" * 1_000_000)
+    assert "NOSPACE" in host.sh("etcdctl alarm list")
+    assert health(host) == (0, HEALTHY)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "flags"),
+    [
+        ("http", ""),
+        ("http", "--listen-metrics-urls http://127.0.0.1:2381"),
+        ("http", "--autopilot --initial-cluster-state existing"),
+        ("https", TLS.replace("--", "--peer-").replace("member.", "server-only.")),
+    ],
+)
+def test_a_member_without_a_leader_passes_only_while_it_waits_for_names(
+    host: Enclosure, scheme: str, flags: str
+) -> None:
+    def publish(names: str) -> None:
+        host.sh(f"echo 127.0.0.2 unrelated {names} >/opt/hosts")
+
+    cluster = ",".join(f"{name}={scheme}://{name}:2380" for name in "abc")
+    flags += f" --name a --initial-cluster {cluster} --initial-advertise-peer-urls {scheme}://a:2380"
+    flags += f" --listen-peer-urls {scheme}://127.0.0.1:2380 --listen-client-urls http://127.0.0.1:2379"
+    flags += " --advertise-client-urls http://a:2379"
+    publish("a")
+    host.sh(
+        f"podman run -d --name etcd --network host -v /opt/pki:/pki -v /opt/hosts:/etc/hosts pyetcd {flags}"
+    )
+    until(lambda: health(host) == (0, f"{WAITS_FOR}b, c"), details=lambda: str(health(host)))
+    publish("a b")
+    assert health(host)[0] == 1
+    publish("b c")
+    assert health(host) == (0, f"{WAITS_FOR}a")
+    host.sh("podman kill --signal STOP etcd")
+    assert health(host)[0] == 1
+
+
 def test_the_health_check_trusts_a_configuration_file_until_it_changes(host: Enclosure) -> None:
     host.write("/opt/settings/etcd.yml", "listen-client-urls: http://127.0.0.1:4001")
     start(host, "-v /opt/settings:/settings pyetcd --config-file /settings/etcd.yml")
@@ -219,11 +259,14 @@ def test_the_compose_file_makes_a_cluster_that_outlives_its_containers(host: Enc
         until(lambda: all(health(host, f"pyetcd-etcd{each}-1") == (0, HEALTHY) for each in numbers))
 
     host.sh(up)
-    wait_until_healthy(1, 2, 3)
+    until(lambda: all(health(host, f"pyetcd-etcd{each}-1")[0] == 0 for each in (1, 2, 3)))
+    host.sh("etcdctl put first v")
     host.sh(f"{compose} stop --timeout 30 etcd3")
     wait_until_healthy(1, 2)
-    host.sh(f"etcdctl put k v; {compose} stop --timeout 30 etcd2")
+    host.sh("etcdctl put k v; podman kill --signal STOP pyetcd-etcd2-1")
     until(lambda: health(host, "pyetcd-etcd1-1") == (1, '{"health":"false","reason":"RAFT NO LEADER"}'))
+    host.sh(f"podman kill --signal CONT pyetcd-etcd2-1; {compose} stop --timeout 30 etcd2")
+    until(lambda: health(host, "pyetcd-etcd1-1") == (0, f"{WAITS_FOR}etcd2, etcd3"))
     host.sh(f"{compose} down; {up}")
     wait_until_healthy(1, 2, 3)
     for port in (2379, 22379, 32379):

@@ -1,26 +1,23 @@
 """Asks the container's member for `/health`, which needs no user.
 
 An engine may restart a container that is unhealthy. So the check fails only if the member says that it is
-unhealthy, or does not answer. Where the check cannot know, it says why and passes.
+unhealthy, or does not answer. Where the check cannot know, it says why and passes. It also passes with
+NOSPACE, which only a running member can be rid of, and while the member waits for DNS (`peers`).
 """
 
 import os
-import socket
-import ssl
 import sys
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 
+import ports
+from peers import awaited_names
 from settings import Settings, read_settings
 
-from pyetcd.config.server_config import ServerConfig, TlsConfig
-from pyetcd.net.urls import Url, port_number
-
-ANSWER_SECONDS = 5
-LOOPBACK_OF_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "localhost"}
+from pyetcd.config.server_config import ServerConfig
 
 
 class Unknown(Exception):
@@ -88,53 +85,20 @@ def _start_time(process: Path) -> float:
 
 
 def _get_health(config: ServerConfig) -> tuple[int, str]:
-    url = _health_url(config)
-    allowed_host = min(set(config.host_whitelist) - {"*"}, default="localhost")
-    with closing(HTTPConnection(allowed_host, port=80)) as connection:
-        connection.sock = _connect(url)
-        if url.is_secure:
-            connection.sock = _tls_context(config.client_tls).wrap_socket(connection.sock)
-        connection.request("GET", "/health")
-        response = connection.getresponse()
-        return response.status, response.read().decode(errors="replace").strip()
-
-
-def _health_url(config: ServerConfig) -> Url:
-    """Return a listen URL that serves `/health`, if possible one that needs no certificate."""
     urls = (config.listen_client_http_urls or config.listen_client_urls) + config.listen_metrics_urls
-    known = [url for url in urls if url.is_unix or port_number(url.port)]
-    if not known:
-        raise Unknown("the kernel chose the member's ports")
-    return min(known, key=lambda url: url.is_secure)
-
-
-def _connect(url: Url) -> socket.socket:
-    if not url.is_unix:
-        host = LOOPBACK_OF_WILDCARD.get(url.hostname, url.hostname)
-        return socket.create_connection((host, port_number(url.port)), ANSWER_SECONDS)
-    connection = socket.socket(socket.AF_UNIX)
-    connection.settimeout(ANSWER_SECONDS)
+    of_etcdctl = os.environ.get("ETCDCTL_CERT", ""), os.environ.get("ETCDCTL_KEY", "")
+    pairs = [of_etcdctl, *ports.key_pairs(config.client_tls)]
+    allowed_host = min(set(config.host_whitelist) - {"*"}, default="localhost")
     try:
-        connection.connect(url.socket_path)
-    except FileNotFoundError:
-        raise ConnectionRefusedError(f"{url.socket_path} does not exist") from None
-    return connection
+        status, text = ports.get(urls, "/health?exclude=NOSPACE", pairs, allowed_host)
+    except TimeoutError:  # the client port is silent until the member has had a leader
+        _excuse_wait_for_names(config)
+        raise
+    if "RAFT NO LEADER" in text:
+        _excuse_wait_for_names(config)
+    return status, text
 
 
-def _tls_context(tls: TlsConfig) -> ssl.SSLContext:
-    """Return a context that presents etcdctl's certificate, or else the member's.
-
-    It does not verify the member, whose certificate need not name a local address. No secret is sent.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    for certificate, key in (
-        (os.environ.get("ETCDCTL_CERT"), os.environ.get("ETCDCTL_KEY")),
-        (tls.client_cert_file, tls.client_key_file),
-        (tls.cert_file, tls.key_file),
-    ):
-        if certificate and key:
-            context.load_cert_chain(certificate, key)
-            break
-    return context
+def _excuse_wait_for_names(config: ServerConfig) -> None:
+    if names := awaited_names(config):
+        raise Unknown(f"the member waits for names that do not resolve: {', '.join(names)}")
