@@ -110,6 +110,9 @@ spec:
           env:
             - name: SWEEPER_POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: STEWARD_NAMESPACE, value: {{ quote .Release.Namespace }}}
+          volumeMounts:
+            - {name: steward, mountPath: /run/etcd/steward, readOnly: true}
           {{- /* Equal requests and limits leave the pod's class of service to the member's resources. */}}
           {{- $little := dict "cpu" "50m" "memory" "32Mi" }}
           resources: {{ (.Values.sweeper).resources | default (dict "requests" $little "limits" $little) | toJson }}

@@ -78,6 +78,16 @@ def _pod(metadata: Any, status: Any, owner: StatefulSet) -> Pod:
     )
 
 
+def native_sidecars() -> list[str]:
+    """Return the runtime's IDs of this pod's init containers. Those that still run are native sidecars.
+
+    sweeper.sh calls this, during an upgrade also that of the former chart.
+    """
+    found = _ask("GET", f"{_CORE}/pods?fieldSelector=metadata.name={POD}")["items"]
+    statuses = [each for pod in found for each in pod["status"].get("initContainerStatuses", ())]
+    return [each["containerID"].partition("://")[2] for each in statuses if each.get("containerID")]
+
+
 def delete_pod(name: str, uid: str) -> None:
     _ask("DELETE", f"{_CORE}/pods/{name}", {"preconditions": {"uid": uid}})
 
