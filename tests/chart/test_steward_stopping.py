@@ -1,4 +1,4 @@
-"""Which answers of Kubernetes' API and of DNS let the member of a deleted pod stop."""
+"""Which answers of Kubernetes' API, of DNS and of the peers let the member of a deleted pod stop."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ import importlib
 import io
 import socket
 import sys
-from collections.abc import Callable, Iterator
-from itertools import count
+from collections.abc import Callable, Iterator, Sequence
+from itertools import count, cycle
 from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from tests.chart.helm import CHART
+from tests.chart.test_steward_rules import rules, view
 
 STEWARD = CHART / "files/steward"
 OWN_ADDRESS = "192.0.2.1"
@@ -33,7 +34,22 @@ Stops = Callable[..., bool]
 def stops(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stops]:
     """Yield a function that tells whether the member stops within 100 looks, given these answers."""
 
-    def stops(status: int, body: bytes = b"", dns: str | int = OWN_ADDRESS, serves: bool = True) -> bool:
+    def stops(
+        status: int,
+        body: bytes = b"",
+        dns: str | int = OWN_ADDRESS,
+        serves: bool = True,
+        reaches: Sequence[str] = ("012",),
+        seen: object = None,
+    ) -> bool:
+        """`reaches` has the members that answer in each look, and repeats. `seen` is the API's view."""
+        looks = cycle(reaches)
+
+        def listed_at(url: str) -> list[object]:
+            urls = stopping.members.urls_of(f"store-{number}" for number in range(3))
+            listed = [rules.Member(0, name, 0, each, False) for name, each in urls.items()]
+            return listed if any(f"store-{number}" in url for number in answering) else []
+
         def resolve(host: str) -> set[str]:
             answer = dns if host.endswith(".") else OWN_ADDRESS
             if isinstance(answer, int):
@@ -46,9 +62,17 @@ def stops(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stops]:
         stopping.kubernetes.ssl = stopping.kubernetes.ACCOUNT = MagicMock()
         stopping.members._addresses = resolve
         stopping.members.is_ready = lambda: serves
+        stopping.members.listed_at = listed_at
+        if seen:
+            stopping.POD = "2"
+            stopping._protected_view = lambda: seen
         stopping.time = Mock(monotonic=count().__next__)
         departure = stopping.Departure()
-        return any(departure.is_due() for _ in range(100))
+        for _ in range(100):
+            answering = next(looks)
+            if departure.is_due():
+                return True
+        return False
 
     for name, value in VARIABLES.items():
         monkeypatch.setenv(name, value)
@@ -77,7 +101,22 @@ def test_a_pod_without_rights_stops_once_it_is_cut_off(stops: Stops) -> None:
     assert stops(401, dns="192.0.2.2")
     assert not stops(401, dns=socket.EAI_AGAIN)
     assert not stops(401, serves=False)
-    assert stops(401, dns=socket.EAI_AGAIN, serves=False)
+    assert stops(401, dns=socket.EAI_AGAIN, serves=False, reaches=[""])
+
+
+@pytest.mark.parametrize("seen", [None, view("CC1", 3)], ids=["without the API", "with the API"])
+def test_a_member_stops_once_it_has_neither_served_nor_reached_a_peer_for_a_while(
+    stops: Stops, seen: object
+) -> None:
+    assert stops(503, seen=seen, serves=False, reaches=["0"])
+    assert not stops(503, seen=seen, serves=True, reaches=["0"]), "its old connections still work"
+    assert not stops(503, seen=seen, serves=False, reaches=["01"])
+    assert not stops(503, seen=seen, serves=False, reaches=["0"] * 20 + ["01"])
+
+
+def test_a_surplus_member_that_is_cut_off_stops_only_if_the_others_serve(stops: Stops) -> None:
+    assert stops(503, seen=view("CC1", 2), serves=False, reaches=["0"])
+    assert not stops(503, seen=view("DD1", 2), serves=False, reaches=["0"])
 
 
 def test_a_pod_without_protection_needs_no_answer(stops: Stops, monkeypatch: pytest.MonkeyPatch) -> None:

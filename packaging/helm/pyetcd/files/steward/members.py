@@ -29,7 +29,14 @@ def is_ready() -> bool:
 
 
 def is_cut_off() -> bool:
-    """Whether DNS has dropped this pod's address, or gives no answer while the member does not serve."""
+    """Whether the member does not serve, and either it or all of its peers are out of reach."""
+    if is_ready():
+        return False
+    return not lists({each.name: each.peer_url for each in listed_at(OWN_URL) if each.name != POD})
+
+
+def has_lost_name() -> bool:
+    """Whether DNS has dropped this pod's address."""
     host = urlsplit(os.environ["STEWARD_ENDPOINT"]).hostname
     try:
         own = _addresses(POD)  # the kubelet has put it in /etc/hosts
@@ -38,7 +45,7 @@ def is_cut_off() -> bool:
     try:
         return own.isdisjoint(_addresses(f"{host}."))  # the dot bypasses that file
     except OSError as error:
-        return error.errno == socket.EAI_NONAME or not is_ready()
+        return error.errno == socket.EAI_NONAME
 
 
 def _addresses(host: str) -> set[object]:

@@ -61,6 +61,15 @@ def reason_to_stay(view: View, name: str) -> str:
     return f"the quorum needs it, so it waits for {_absent(view, left | {name})}"
 
 
+def must_await_peers(view: View, name: str) -> bool:
+    """Whether this member must go on running even while it reaches no peer.
+
+    No new pod would bring a surplus member back, so a ready pod must show that there is a quorum without it.
+    """
+    is_surplus = any(each.name == name and each.is_surplus(view.replicas) for each in view.members)
+    return is_surplus and not any(pod.is_ready and not pod.deadline for pod in view.pods.values())
+
+
 def next_to_remove(view: View) -> Member | None:
     """Return a surplus member without which there is a quorum. Those that are down come first."""
     staying = _staying(view)

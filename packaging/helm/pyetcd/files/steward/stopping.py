@@ -2,6 +2,9 @@
 
 An error from Kubernetes' API permits nothing: a restarting server refuses valid tokens too. But a pod that
 was deleted by force, or with its account, never gets an answer again. It learns from DNS that it is gone.
+
+A member that stays cut off from its peers is of no use to the quorum, and stops. That happens when a service
+mesh's proxy ends before the member does. Only a new pod then brings the network back.
 """
 
 import os
@@ -25,29 +28,38 @@ OVERRIDE = Path("/tmp/stop-anyway")  # the operator's way out that needs no netw
 class Departure:
     def __init__(self) -> None:
         self._clear_looks = 0
-        self._existed_at = time.monotonic()
+        self._useful_at = time.monotonic()
 
     def is_due(self) -> bool:
         """Take one look. Call it about once a second."""
         with logging_failure("find out whether the quorum needs this member"):
-            self._clear_looks = 0 if _is_needed() else self._clear_looks + 1
-            self._existed_at = time.monotonic()
-            return self._clear_looks >= CLEAR_LOOKS
+            view = _protected_view()
+            if view is None or not _is_needed(view):
+                self._clear_looks += 1
+                self._useful_at = time.monotonic()
+                return self._clear_looks >= CLEAR_LOOKS
+            self._clear_looks = 0
+            return self._stays_cut_off(not rules.must_await_peers(view, POD) and members.is_cut_off())
         self._clear_looks = 0
         if not PROTECTS or OVERRIDE.exists():
             return True
-        if not members.is_cut_off():
-            self._existed_at = time.monotonic()
-        elif time.monotonic() - self._existed_at > CUT_OFF_SECONDS:
-            say("stopping, because the pod has lost its name or its network")
-            return True
         _say_why("Kubernetes does not tell whether the quorum needs it", f"exec {POD} -- touch {OVERRIDE}")
+        with logging_failure("find out whether this member reaches its peers"):
+            return self._stays_cut_off(members.has_lost_name() or members.is_cut_off())
+        return False
+
+    def _stays_cut_off(self, is_cut_off: bool) -> bool:
+        """Note this look's result, and return whether the member has been cut off for long enough."""
+        if not is_cut_off:
+            self._useful_at = time.monotonic()
+        elif time.monotonic() - self._useful_at > CUT_OFF_SECONDS:
+            say("stopping, because the pod has lost its name or is cut off from its peers")
+            return True
         return False
 
 
-def _is_needed() -> bool:
-    view = _protected_view()
-    if view is None or not (reason := _reason_to_stay(view)):
+def _is_needed(view: rules.View) -> bool:
+    if not (reason := _reason_to_stay(view)):
         return False
     _say_why(reason, f"delete pod {POD} --now")
     if POD in view.answering and (name := rules.next_to_update(view)):
