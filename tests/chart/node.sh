@@ -7,7 +7,8 @@ echo '::1 localhost' >>/etc/hosts
 mkdir -p /etc/cni/node /etc/containerd /etc/kubernetes/manifests /opt/cni
 ln -sf /usr/lib/cni/* /opt/cni/
 
-# A pod that a proof holds down gets no network, so the kubelet cannot start it.
+# A pod that a proof holds down gets no network, so the kubelet cannot start it. A proof may also give its pods
+# rules for iptables, as the network plugin of a service mesh does.
 cat >/opt/cni/gate <<'END'
 #!/bin/sh
 IFS=';'
@@ -15,6 +16,10 @@ for pair in $CNI_ARGS; do export "$pair"; done
 if [ "$CNI_COMMAND" = ADD ] && [ -e "$CLUSTER/held/$K8S_POD_NAMESPACE/$K8S_POD_NAME" ]; then
     echo '{"code": 11, "msg": "a proof holds this pod down"}'
     exit 1
+fi
+rules=$CLUSTER/rules/$K8S_POD_NAMESPACE
+if [ "$CNI_COMMAND" = ADD ] && [ -e "$rules" ]; then
+    nsenter --net="$CNI_NETNS" iptables-restore <"$rules" >&2 || exit
 fi
 exec /opt/cni/bridge
 END

@@ -9,20 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.chart.helm import Refused
-from tests.chart.pod import Pod
 from tests.chart.stage import BAD, WAITS, Site
 from tests.chart.witness import witnessed
-from tests.nodes.podman import IMAGE
 
 BLIND = "Kubernetes does not tell whether the quorum needs it"
-
-
-def leave_shell(site: Site, pod: str, *flags: str) -> Pod:
-    """Start a container that ignores SIGTERM, as an interactive shell does."""
-    flags += ("--container=shell", "--profile=restricted", f"--image={IMAGE}", "--image-pull-policy=Never")
-    site.kubectl("debug", pod, *flags, "--", "sh", "-c", "trap '' TERM; sleep infinity")
-    site.until(lambda: "shell" in site.pod(pod).running, "the shell")
-    return site.pod(pod)
 
 
 def follow_advice(site: Site, pod: str) -> None:
@@ -47,16 +37,16 @@ def test_debug_shells_hold_up_no_rollout_and_end_no_member_that_is_needed(site: 
     site.apply({})
     members = site.settle(3)
     with witnessed(site):
-        serving = leave_shell(site, "store-2", f"--custom={other_user}")
+        serving = site.leave_shell("store-2", f"--custom={other_user}")
         site.apply(BAD)
         site.until_said("store-2", "8Gi")
-        crashed = leave_shell(site, "store-2")
+        crashed = site.leave_shell("store-2")
         site.apply({})
         assert site.settle(3) == members
     assert serving.processes() == crashed.processes() == []
 
     with witnessed(site) as witness:
-        leave_shell(site, "store-1")
+        site.leave_shell("store-1")
         site.crash("store-0")
         site.api.delete("pods/store-1")
         site.until_said("store-1", WAITS)
@@ -87,7 +77,7 @@ def test_a_pod_without_rights_starts_and_stops_only_by_force(site: Site) -> None
 def test_a_single_member_with_a_debug_shell_ends_like_any_pod(site: Site) -> None:
     site.apply({"replicas": 1})
     site.settle(1)
-    pod = leave_shell(site, "store-0")
+    pod = site.leave_shell("store-0")
     site.kubectl("delete", "pod", "store-0")
     assert not pod.processes()
 

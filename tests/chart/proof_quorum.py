@@ -6,7 +6,7 @@ import shutil
 import signal
 
 from tests.chart.helm import EVERYTHING
-from tests.chart.stage import BAD, ROOT, WAITS, Site
+from tests.chart.stage import BAD, CUT_OFF, ROOT, WAITS, Site
 from tests.chart.witness import witnessed
 
 
@@ -32,6 +32,7 @@ def test_a_rollout_waits_for_a_member_that_is_down_unless_it_is_overridden(site:
     last = site.uid("pods/store-2")
     site.apply({"protectQuorum": False, "podLabels": {"repaired": "yes"}})
     site.until(lambda: site.uid("pods/store-2") != last, "the last member's restart")
+    assert CUT_OFF not in site.log("store-2")
     site.release()
     assert site.settle(3) == members
 

@@ -20,6 +20,7 @@ SECONDS = 600
 POLL_SECONDS = 2.0
 VOLUMES = 10  # for each site; none is used twice
 WAITS = "the quorum needs it, so it waits for store-0"
+CUT_OFF = "is cut off from its peers"
 PASSWORD = "it's $(NAME): two words"
 ROOT = ("--user=root", f"--password={PASSWORD}")
 PATIENT = ("--dial-timeout=30s", "--command-timeout=30s")
@@ -88,10 +89,12 @@ class Site:
         self.helm("upgrade", "--install", release, chart, *flags, values=self._prepared(values, release))
 
     def apply_plainly(self, values: Object, chart: Path = CHART) -> None:
-        text = helm(
+        self.kubectl("apply", "--filename=-", text=self.manifests(values, chart))
+
+    def manifests(self, values: Object, chart: Path = CHART) -> str:
+        return helm(
             "template", "store", chart, f"--namespace={self.name}", values=self._prepared(values, "store")
         )
-        self.kubectl("apply", "--filename=-", text=text)
 
     def _prepared(self, values: Object, release: str) -> Object:
         """Issue the certificates as cert-manager would, and add the test's own values."""
@@ -166,6 +169,12 @@ class Site:
     def value(self, pod: str, key: str) -> str:
         return self.ctl(pod, "get", key, "--print-value-only").strip()
 
+    def set_iptables(self, rules: str) -> None:
+        """Give the pods that start from now on this input of `iptables-restore`."""
+        folder = self._cluster / "rules"  # node.sh looks here
+        folder.mkdir(exist_ok=True)
+        (folder / self.name).write_text(rules)
+
     def hold(self, *pods: str) -> None:
         """Keep pods of these names from starting."""
         for pod in pods:
@@ -185,6 +194,18 @@ class Site:
         pod = self.pod(name)
         pod.signal(signal.SIGKILL)
         self.until(lambda: not pod.processes(), f"the end of {name}")
+
+    def leave_shell(self, pod: str, *flags: str) -> Pod:
+        """Start a container that ignores SIGTERM, as an interactive shell does."""
+        flags += (
+            "--container=shell",
+            "--profile=restricted",
+            f"--image={IMAGE}",
+            "--image-pull-policy=Never",
+        )
+        self.kubectl("debug", pod, *flags, "--", "sh", "-c", "trap '' TERM; sleep infinity")
+        self.until(lambda: "shell" in self.pod(pod).running, "the shell")
+        return self.pod(pod)
 
     def uid(self, resource: str) -> str | None:
         return self.api.get(resource).get("metadata", {}).get("uid")
