@@ -35,18 +35,20 @@ class Candidate(NamedTuple):
     id: int
     priority: int = 0
     is_healthy: bool = True
+    is_reliable: bool = True  # it has served the probation that its setbacks have added
 
 
 def choose_successor(candidates: Sequence[Candidate]) -> int:
     """Return the ID of the next leader, or NONE if there is no candidate.
 
-    Health decides first, then priority, then the given order. If none has a priority, the order alone does.
+    Health decides first, then reliability, then priority, then the given order. If none has a priority, the
+    order alone does.
     """
     if not candidates:
         return NONE
     if not any(each.priority for each in candidates):
         return candidates[0].id
-    return max(candidates, key=lambda each: (each.is_healthy, each.priority)).id
+    return max(candidates, key=lambda each: (each.is_healthy, each.is_reliable, each.priority)).id
 
 
 def without_priorities(ids: Sequence[int]) -> int:
@@ -85,7 +87,7 @@ class Succession:
 
     def choose(self, ids: Sequence[int]) -> int:
         """Return this leader's successor among `ids`, or NONE."""
-        return choose_successor([Candidate(id, self.priority_of(id), self._is_reliable(id)) for id in ids])
+        return choose_successor([self._as_candidate(id) for id in ids])
 
     def preferred_voter(self) -> int:
         """Return the voter to which this leader should now hand over because of its priority, or NONE."""
@@ -131,9 +133,11 @@ class Succession:
                 if 2 * health.waited_ticks >= node.election_ticks:
                     health.healthy_since = None
 
-    def _is_reliable(self, id: int) -> bool:
-        """Return whether a voter is healthy, and has served the probation that its setbacks have added."""
-        return self._probation_left(id) <= PROBATION_SECONDS
+    def _as_candidate(self, id: int) -> Candidate:
+        left = self._probation_left(id)
+        return Candidate(
+            id, self.priority_of(id), is_healthy=left < math.inf, is_reliable=left <= PROBATION_SECONDS
+        )
 
     def _probation_left(self, id: int) -> float:
         """Return for how many more seconds a voter must stay healthy, or infinity if it is not."""
