@@ -25,6 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.simulator.client import GO_CLIENT, REQUIRE_LEADER, Stream
 from tests.simulator.machine import Machine
 from tests.simulator.stage import KV, Schedule, Stage, failure_of
+from tests.simulator.wire import Headers
 
 KEY = b"key"
 LEASE = "/etcdserverpb.Lease/"
@@ -47,14 +48,14 @@ async def _reports_serving(stage: Stage, machine: Machine) -> bool:
     return answer.status == HealthCheckResponse.SERVING
 
 
-async def _put_as_go_does(stage: Stage, endpoints: Sequence[Machine]) -> list[str]:
+async def _put_as_go_does(stage: Stage, endpoints: Sequence[Machine], trip_seconds: float = 0.0) -> list[str]:
     """Return the error of each attempt."""
     deadline, outcomes = stage.world.now + 30, []
     for machine in islice(cycle(endpoints), ATTEMPTS_MAX):
         outcomes.append(await failure_of(stage.put(machine, KEY, seconds=deadline - stage.world.now)))
         if outcomes[-1] != TURNED_AWAY:
             break
-        await asyncio.sleep(RETRY_SECONDS)
+        await asyncio.sleep(RETRY_SECONDS + trip_seconds)
     return outcomes
 
 
@@ -110,9 +111,9 @@ async def a_member_whose_disk_hangs_turns_calls_away(stage: Stage) -> None:
         await _check_recovered(stage, machine)
 
 
-async def a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy(stage: Stage) -> None:
+async def _check_watches_outlast_a_hung_disk(stage: Stage, agent: Headers) -> None:
     follower = await _follower_of_go_clients(stage)
-    stage.around.agent = GO_CLIENT[:1]
+    stage.around.agent = agent
     older = Stream(stage.around, follower.client_address, WATCH, REQUIRE_LEADER)
     follower.disk.hangs = True
     await stage.put(await stage.leader(), KEY)
@@ -121,6 +122,14 @@ async def a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy(stage: Stag
     for stream in (older, Stream(stage.around, follower.client_address, WATCH, REQUIRE_LEADER)):
         assert await failure_of(stream.receive(0.1)) == TOO_LATE
     follower.disk.hangs = False
+
+
+async def a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy(stage: Stage) -> None:
+    await _check_watches_outlast_a_hung_disk(stage, GO_CLIENT[:1])
+
+
+async def a_member_whose_disk_hangs_keeps_the_watches_of_our_older_proxy(stage: Stage) -> None:
+    await _check_watches_outlast_a_hung_disk(stage, [("user-agent", "grpc-pyetcd/0.3.0"), GO_CLIENT[1]])
 
 
 async def disks_that_all_hang_strand_nobody(stage: Stage) -> None:
@@ -146,6 +155,16 @@ async def a_call_with_nowhere_else_to_go_waits_as_in_etcd(stage: Stage) -> None:
         assert 2 < len(outcomes) < 20, "retries must not become a storm"
     stage.world.after(4.0, stage.cluster.network.heal)
     assert (await _put_as_go_does(stage, [follower]))[-1] == ""
+
+
+async def a_call_that_goes_round_five_distant_members_is_let_in(stage: Stage) -> None:
+    await _follower_of_go_clients(stage)
+    for machine in stage.machines:
+        stage.cut_off(machine)
+    await asyncio.sleep(STRANDED_SECONDS + 0.5)
+    outcomes = await _put_as_go_does(stage, stage.machines, trip_seconds=0.03)
+    assert outcomes[-1] == errors.TIMEOUT.message, f"turned away {len(outcomes)} times"
+    assert len(outcomes) < 20, "retries must not become a storm"
 
 
 async def equal_calls_of_a_poller_are_each_turned_away(stage: Stage) -> None:
@@ -181,8 +200,10 @@ SCHEDULES = (
     Schedule(a_member_that_is_cut_off_turns_calls_away),
     Schedule(a_member_whose_disk_hangs_turns_calls_away),
     Schedule(a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy),
+    Schedule(a_member_whose_disk_hangs_keeps_the_watches_of_our_older_proxy),
     Schedule(disks_that_all_hang_strand_nobody),
     Schedule(a_call_with_nowhere_else_to_go_waits_as_in_etcd),
+    Schedule(a_call_that_goes_round_five_distant_members_is_let_in, size=5),
     Schedule(equal_calls_of_a_poller_are_each_turned_away),
     Schedule(clients_that_would_not_move_on_get_the_answers_of_etcd),
     Schedule(

@@ -31,15 +31,18 @@ class ReturningCalls:
         self._timeout_seconds = timeout_seconds
         self._calls: OrderedDict[tuple[int, int, int], _Visits] = OrderedDict()
 
-    def insists(self, method: str, payload: bytes, meta: Meta, now: float) -> bool:
-        """Record an attempt, and return whether its call insists on this member."""
+    def insists(self, method: str, payload: bytes, meta: Meta, now: float, round_seconds: float) -> bool:
+        """Record an attempt, and return whether its call insists on this member.
+
+        `round_seconds` is how long it may take the call to be turned away by every member.
+        """
         remaining = meta.timeout_seconds
         deadline = 0 if remaining is None else round((now + remaining) / DEADLINE_STEP_SECONDS)
         key = (meta.connection, hash((method, payload, meta.token)), deadline)
         visits = self._calls.pop(key, None)
         first_at = visits.first_at if visits is not None and now <= visits.next_by else now
         insists = now - first_at >= self._patience_seconds
-        next_by = now + self._patience_seconds / 2 + (self._timeout_seconds if insists else 0)
+        next_by = now + round_seconds + (self._timeout_seconds if insists else 0)
         self._calls[key] = _Visits(first_at, next_by)
         if len(self._calls) > CALLS_MAX:
             self._calls.popitem(last=False)

@@ -7,7 +7,7 @@
 * Each refusal is delayed, so that a client's limited attempts last as long as the call would have waited.
 * A call that keeps coming back has no other member to go to. It is let in, and fares as in etcd.
 * A member with a hung log still forwards requests about leases, because that needs no disk. It
-  keeps the streams of etcd's gRPC proxy, which refuses all renewals once its watch has met NO_LEADER.
+  keeps the streams of etcd's gRPC proxy, and of ours before 0.4.0, which would stop renewing.
 * A call that it could serve is turned away too if its token is newer than all that the member has applied.
   Go's client gets a new token for each stream.
 """
@@ -37,6 +37,7 @@ from pyetcd.proto.rpc_pb2 import MemberListRequest, RangeRequest, TxnRequest
 
 # A client that deals its calls out to three members meets this one so often in a row once in a million calls.
 PATIENCE_ATTEMPTS: Final = 14
+ROUND_FACTOR: Final = 7 / 3  # an attempt may take so many delays, with the client's pause and the network
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 FORWARDED: Final = (KEEP_ALIVE, "/etcdserverpb.Lease/LeaseTimeToLive")
 REOPENED: Final = (KEEP_ALIVE, "/etcdserverpb.Watch/Watch")  # the streams that clients open again
@@ -63,8 +64,10 @@ def _is_ours(meta: Meta) -> bool:
     return (meta.header("user-agent") or "").startswith(OWN_AGENT)
 
 
-def _may_be_go_proxy(meta: Meta) -> bool:
-    return meta.header(VERSION) is None and "grpc-go/" in (meta.header("user-agent") or "")
+def _may_stop_renewals(meta: Meta) -> bool:
+    """Return whether the caller may be a gRPC proxy that refuses renewals once its watch meets NO_LEADER."""
+    agent = meta.header("user-agent") or ""
+    return agent.startswith(OWN_AGENTS_THAT_STAY) or (meta.header(VERSION) is None and "grpc-go/" in agent)
 
 
 def _knows_no_leader(meta: Meta) -> bool:
@@ -144,7 +147,7 @@ class TurningAway:
         self._member.token_waits.refuse(_is_known_client, EtcdError(UNAVAILABLE, TURNED_AWAY))
         renewing = {call: each for call, each in self._outbox.streams.items() if isinstance(each, KeepAlive)}
         if cause is Cause.HUNG_LOG:
-            self._leadership.end_streams(lambda call, meta: call in renewing or _may_be_go_proxy(meta))
+            self._leadership.end_streams(lambda call, meta: call in renewing or _may_stop_renewals(meta))
             return
         for call, stream in renewing.items():
             # A Go program may drive a lasting stream itself, and would not open it again.
@@ -160,7 +163,7 @@ class TurningAway:
 
     def _divert(self, call: int, method: str, payload: bytes, meta: Meta) -> bool:
         cause = self._member.stranding.cause
-        is_spared = cause is Cause.HUNG_LOG and (method in (KEEP_ALIVE, SNAPSHOT) or _may_be_go_proxy(meta))
+        is_spared = cause is Cause.HUNG_LOG and (method in (KEEP_ALIVE, SNAPSHOT) or _may_stop_renewals(meta))
         if _ends_without_leader(method, meta) and not is_spared:
             raise errors.NO_LEADER
         if not moves_on(call, meta) or not _can_go_elsewhere(method):
@@ -171,7 +174,8 @@ class TurningAway:
         if knows_token and _is_served(method, payload, cause):
             return False
         is_too_late = meta.timeout_seconds is not None and meta.timeout_seconds < 2 * self._delay_seconds
-        if is_too_late or self._returning.insists(method, payload, meta, self._loop.time()):
+        round_seconds = ROUND_FACTOR * max(len(self._member.cluster.members), 3) * self._delay_seconds
+        if is_too_late or self._returning.insists(method, payload, meta, self._loop.time(), round_seconds):
             return False
         self._delayed.append(call)
         self._loop.call_later(self._delay_seconds, self._refuse_next)
