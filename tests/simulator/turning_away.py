@@ -132,6 +132,19 @@ async def a_member_whose_disk_hangs_keeps_the_watches_of_our_older_proxy(stage: 
     await _check_watches_outlast_a_hung_disk(stage, [("user-agent", "grpc-pyetcd/0.3.0"), GO_CLIENT[1]])
 
 
+async def a_member_that_restarts_while_cut_off_takes_no_calls(stage: Stage) -> None:
+    follower = await _follower_of_go_clients(stage)
+    links = stage.cut_off(follower)
+    follower.kill()
+    stage.start_again(follower)
+    await asyncio.sleep(STRANDED_SECONDS)
+    assert follower.member is not None
+    assert follower.client_address not in stage.cluster.network.listeners
+    stage.heal(follower, links)
+    await stage.serves()
+    await stage.put(follower, KEY)
+
+
 async def disks_that_all_hang_strand_nobody(stage: Stage) -> None:
     follower = await _follower_of_go_clients(stage)
     for machine in stage.machines:
@@ -201,6 +214,7 @@ SCHEDULES = (
     Schedule(a_member_whose_disk_hangs_turns_calls_away),
     Schedule(a_member_whose_disk_hangs_keeps_the_watches_of_etcds_proxy),
     Schedule(a_member_whose_disk_hangs_keeps_the_watches_of_our_older_proxy),
+    Schedule(a_member_that_restarts_while_cut_off_takes_no_calls),
     Schedule(disks_that_all_hang_strand_nobody),
     Schedule(a_call_with_nowhere_else_to_go_waits_as_in_etcd),
     Schedule(a_call_that_goes_round_five_distant_members_is_let_in, size=5),

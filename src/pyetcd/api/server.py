@@ -308,16 +308,17 @@ class ClientServer:
         return self._server.certificates()
 
     def listen(self, entrances: Entrances) -> None:
-        """Accept connections. Client requests wait until `serve`, but the metrics port responds at once."""
+        """Open the metrics port. Clients wait in the kernel's backlog until `serve`, as in etcd, because
+        Go's client sends calls to every member that completes a handshake."""
         self._entrances = entrances.clients
-        for entrance in entrances.clients:
-            entrance.open(self._server)
         if self._metrics_port is not None:
             self._metrics_port.listen(entrances.metrics)
         self._loop.add_reader(self._wake.fileno(), self._on_wake)
 
     def serve(self) -> None:
         """Start handling client requests."""
+        for entrance in self._entrances:
+            entrance.open(self._server)
         self._serving = True
         self._health.set_serving(True)
         self._check_leadership()
