@@ -13,7 +13,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from tests.chart.helm import CHART
-from tests.chart.test_steward_rules import rules, view
+from tests.chart.steward_views import rules, view
 
 STEWARD = CHART / "files/steward"
 OWN_ADDRESS = "192.0.2.1"
