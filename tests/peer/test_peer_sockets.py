@@ -117,7 +117,8 @@ def test_a_peer_is_gone_only_while_all_its_urls_refuse(kind: str, tmp_path: Path
 def test_a_member_that_comes_back_is_heard_again(kind: str, tmp_path: Path) -> None:
     async def work(one: Member, two: Member) -> None:
         await two.close()
-        await until(lambda: one.transport.active_since(2) is None)
+        await until(lambda: one.transport.is_gone(2))  # a stream that is still open would take the message
+        assert one.transport.active_since(2) is None
         one.transport.send([append(10, 1, 10)])
         await until(lambda: one.raft.unreachable)
         again = Member(2, two.url, kind == "https")

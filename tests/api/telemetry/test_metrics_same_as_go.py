@@ -333,11 +333,14 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
 
 
 def test_series_have_the_same_labels(pair: Pair) -> None:
-    """But for what tells who it is, and times that only one of them took."""
+    """But for what tells who it is, times that only one of them took, and our own feature gates."""
     own = (V2_STORE, "etcd_server_id{", "etcd_server_go_version{", "go_info{", "etcd_network_known_peers{")
     timed = ("etcd_server_apply_duration", "etcd_server_request_duration", "etcd_server_client_requests")
     go, ours = (
         {name for name in scrape(server).values if not name.startswith((*own, "pyetcd_", "etcd_grpc_proxy_"))}
         for server in (pair.go, pair.ours)
     )
-    assert {name for name in go ^ ours if not name.startswith(timed)} == set()
+    assert {name for name in go ^ ours if not name.startswith(timed)} == {
+        'etcd_server_feature_enabled{name="SeamlessFailover",stage="BETA"}',
+        'etcd_server_feature_enabled{name="TurnAwayWhenStranded",stage="BETA"}',
+    }
