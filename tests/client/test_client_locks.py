@@ -310,8 +310,8 @@ def test_a_holder_does_not_wait_for_the_key_that_it_left_in_an_outage(relay, con
     client.config.timeout = 0.05
     relay.cut(down=True)
     lock.release()
-    client.config.timeout, relay.down = PATIENCE, False
     assert other.count() == 1
+    client.config.timeout, relay.down = PATIENCE, False
     assert lock.try_acquire()
 
 
