@@ -207,6 +207,7 @@ async def a_member_that_an_operator_has_added_joins_unless_it_is_in_doubt(stage:
     leader, newcomer = await settled(stage), stage.cluster.pool[3]
     victim, third = stage.others(leader)
     other = await found_alone(stage, stage.cluster.pool[4])
+    stage.cluster.rules.has_one_history = True  # the IDs differ, and the new voter's disk must be counted
     await stage.remove(victim)
     await stage.add(leader, victim)
     start_among(stage, victim, [leader, third, other], **EXISTING)
