@@ -21,9 +21,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Real etcd and pyetcd, shared by the tests that compare how their metrics change."""
+    """Real etcd and pyetcd, shared by one file's tests that compare how their metrics change."""
     executable = go_program("goetcd")
     go = GoEtcd(executable, tmp_path_factory.mktemp("go"))
     ours = Etcd(tmp_path_factory.mktemp("ours"))

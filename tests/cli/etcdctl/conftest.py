@@ -31,8 +31,9 @@ def both() -> Both:
     return Both(go_program("etcdctl"))
 
 
-@pytest.fixture(scope="session")
-def real_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
+@pytest.fixture(scope="module")
+def _etcd_process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
+    """Each file has its own, because the order in which files run varies."""
     directory = tmp_path_factory.mktemp("etcd")
     client, peer = f"127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
     process = subprocess.Popen(
@@ -62,11 +63,19 @@ def real_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
 
 
 @pytest.fixture
-def ctl(real_etcd: RealEtcd) -> Iterator[Etcdctl]:
-    """Our etcdctl against a real etcd. All keys are deleted after the test."""
-    yield Etcdctl(real_etcd.endpoint)
-    with pyetcd.connect(real_etcd.endpoint) as client:
+def real_etcd(_etcd_process: RealEtcd) -> Iterator[RealEtcd]:
+    """A real etcd. All keys and leases are deleted after the test."""
+    yield _etcd_process
+    with pyetcd.connect(_etcd_process.endpoint) as client:
         client.delete("", prefix=True)
+        for lease in client.leases.ids():
+            client.leases.revoke(lease)
+
+
+@pytest.fixture
+def ctl(real_etcd: RealEtcd) -> Etcdctl:
+    """Our etcdctl against a real etcd."""
+    return Etcdctl(real_etcd.endpoint)
 
 
 @pytest.fixture
