@@ -118,7 +118,7 @@ def metrics() -> str:
     MemberMetrics(registry)
     told: dict[str, str] = {}
     rows = []
-    for line in registry.expose().decode().splitlines():
+    for line in b"".join(registry.parts()).decode().splitlines():
         words = line.split(" ", 3)
         if words[1] == "HELP":
             told[words[2]] = words[3]

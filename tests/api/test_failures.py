@@ -33,6 +33,7 @@ from tests.native.wire_harness import (
     listen_tcp,
     message,
 )
+from tests.support.metrics import exposed
 
 RANGE, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"
 LATER = "/t.T/Later"
@@ -140,7 +141,7 @@ class Port:
     def counted(self) -> int:
         registry = Registry()
         self.outbox.failures.export(registry, with_peers=lambda: 100)
-        return int(registry.expose().split(b"\npyetcd_internal_errors_total ")[1].split()[0]) - 100
+        return int(exposed(registry).split(b"\npyetcd_internal_errors_total ")[1].split()[0]) - 100
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.former_names.retired.storage import locate
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -38,7 +39,7 @@ def log_of(member: Crashable) -> Replay[LogEntry]:
 
 def entry_at(member: Crashable, index: int) -> tuple[Path, int]:
     """File and offset of an entry."""
-    path, offset = log_of(member).locate(index)
+    path, offset = locate(log_of(member), index)
     return Path(path), offset
 
 

@@ -25,7 +25,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.explore import metrics
 from pyetcd.logs.files import File
 from pyetcd.member import chores
-from pyetcd.metrics import Histogram
+from pyetcd.metrics import Histogram, Registry
 from pyetcd.mvcc import hash, past, record
 from pyetcd.mvcc.answer import finish
 from pyetcd.net.urls import parse_urls
@@ -47,6 +47,7 @@ from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import ask, configured, serving
 from tests.support.direct_storage import DirectAppender
+from tests.support.raft_server import VOTERS, Server
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 STORED = KeyValue(key=b"k", value=b"v", create_revision=2, mod_revision=300, version=4, lease=7)
@@ -258,3 +259,16 @@ def test_the_former_list_of_loops_needs_no_self_check() -> None:
     loops = list(chores.chores(ServerConfig(), *[parts] * 10))
     assert parts.purge_for_ever() in loops
     assert parts.check_late() in loops
+
+
+def test_a_node_takes_a_timeout_and_describes_its_work() -> None:
+    node = Server(voters=VOTERS).node
+    node.set_randomized_election_timeout(1)
+    node.tick()
+    assert "Candidate" in node.ready().describe()
+
+
+def test_a_registry_is_exposed_in_one_piece() -> None:
+    registry = Registry()
+    registry.counter("calls_total", "Calls.")
+    assert registry.expose().endswith(b"\ncalls_total 0\n")

@@ -17,10 +17,11 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry, exponential, go_number
 from pyetcd.storage.files import OsFiles
+from tests.support.metrics import exposed
 
 
 def lines(registry: Registry, start: str) -> list[str]:
-    return [line for line in registry.expose().decode().splitlines() if line.startswith(start)]
+    return [line for line in exposed(registry).decode().splitlines() if line.startswith(start)]
 
 
 @pytest.mark.parametrize(
@@ -59,7 +60,7 @@ def test_counters_and_gauges_without_total_in_their_name_keep_it() -> None:
     registry = Registry()
     registry.counter("etcd_server_health_success", "Passed.").value += 3
     registry.gauge("etcd_disk_wal_write_bytes_total", "Bytes\nwritten \\.").value = 12
-    assert registry.expose().decode() == (
+    assert exposed(registry).decode() == (
         "# HELP etcd_disk_wal_write_bytes_total Bytes\\nwritten \\\\.\n"
         "# TYPE etcd_disk_wal_write_bytes_total gauge\n"
         "etcd_disk_wal_write_bytes_total 12\n"
@@ -118,7 +119,7 @@ def test_a_family_that_cannot_be_read_leaves_the_others() -> None:
     registry = Registry()
     registry.counter("a", "A.").read = lambda: 1 // 0
     registry.counter("b", "B.")
-    assert [line for line in registry.expose().decode().splitlines() if line[0] != "#"] == ["b 0"]
+    assert [line for line in exposed(registry).decode().splitlines() if line[0] != "#"] == ["b 0"]
 
 
 def test_a_large_exposition_comes_in_slices_that_join() -> None:
@@ -129,7 +130,7 @@ def test_a_large_exposition_comes_in_slices_that_join() -> None:
             family.cell(str(number))
     parts = list(registry.parts())
     assert len(parts) == 4
-    assert b"".join(parts) == registry.expose()
+    assert b"".join(parts) == exposed(registry)
 
 
 def test_what_is_observed_later_is_counted_when_folded_or_shown() -> None:
@@ -197,7 +198,7 @@ def test_the_process_is_measured_where_it_sees_nothing_but_itself() -> None:
     registry = Registry()
     process = ProcessMetrics(registry, OwnProcess(), time.monotonic, time.time)
     try:
-        text = registry.expose().decode()
+        text = exposed(registry).decode()
     finally:
         process.close()
     families = {family.name: family for family in text_string_to_metric_families(text)}
@@ -214,7 +215,7 @@ def test_a_member_shows_etcds_families_with_etcds_types_and_bounds() -> None:
     process = ProcessMetrics(registry, OsFiles(), time.monotonic, time.time)
     try:
         cells.histogram("etcd_disk_wal_fsync_duration_seconds").observe(0.003)
-        text = registry.expose().decode()
+        text = exposed(registry).decode()
     finally:
         process.close()
     families = {family.name: family for family in text_string_to_metric_families(text)}
@@ -242,7 +243,7 @@ def test_a_collection_is_seen_with_its_pause() -> None:
     process = ProcessMetrics(registry, OsFiles(), time.monotonic, lambda: 1.7e9)
     gc.collect()
     process.close()
-    families = {family.name: family for family in text_string_to_metric_families(registry.expose().decode())}
+    families = {family.name: family for family in text_string_to_metric_families(exposed(registry).decode())}
     pauses = {sample.name: sample.value for sample in families["go_gc_duration_seconds"].samples}
     assert families["go_gc_duration_seconds"].type == "summary"
     assert pauses["go_gc_duration_seconds_count"] >= 1

@@ -17,6 +17,7 @@ from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from tests.member.virtual_time import run
 from tests.peer.memory_network import Data, FakeRequest, Member, Net, Sink, pair
+from tests.support.metrics import exposed
 from tests.support.peer.exchanges import snapshot
 
 SIZE = 5_000_003
@@ -68,7 +69,7 @@ def in_flight(member: Member) -> list[str]:
     """The samples of the gauges of snapshots under way."""
     registry = Registry()
     PeerMetrics(registry, 0, member.transport.counters)
-    return re.findall(r"^etcd_network_snapshot_(\w+_inflights_total.*)", registry.expose().decode(), re.M)
+    return re.findall(r"^etcd_network_snapshot_(\w+_inflights_total.*)", exposed(registry).decode(), re.M)
 
 
 @pytest.mark.parametrize("refusal", [None, OSError("no place for it")])

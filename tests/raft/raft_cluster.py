@@ -12,6 +12,12 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 
+from pyetcd.former_names.retired._transcripts import (
+    describe_entries,
+    describe_message,
+    describe_ready,
+    set_timeout,
+)
 from pyetcd.raft import (
     ConfChange,
     ConfChangeSingle,
@@ -33,7 +39,6 @@ from pyetcd.raft import (
     Transition,
 )
 from pyetcd.raft.codec import conf_change_of
-from pyetcd.raft.describe import describe_entries, describe_message
 from pyetcd.raft.step import step
 from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD
 from tests.raft.datadriven import Block
@@ -215,8 +220,8 @@ class Cluster:
             "raft-state": self.print_states,
             "report-unreachable": self.report_unreachable,
             "send-snapshot": self.send_snapshot,
-            "set-randomized-election-timeout": lambda b: self.first(b).node.set_randomized_election_timeout(
-                int(b.flag("timeout"))
+            "set-randomized-election-timeout": lambda b: set_timeout(
+                self.first(b).node, int(b.flag("timeout"))
             ),
             "stabilize": self.stabilize,
             "status": self.print_status,
@@ -393,7 +398,7 @@ class Cluster:
             return
         local = storage_messages(member, ready) if member.config.async_storage else []
         ready.messages = [*ready.messages, *local]
-        self.out.write(ready.describe())
+        self.out.write(describe_ready(ready))
         if not member.config.async_storage:
             member.append(ready.hard_state, ready.entries, ready.snapshot)
             member.apply(ready.committed)

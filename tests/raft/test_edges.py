@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyetcd.former_names.retired._transcripts import describe_ready
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import (
     Compacted,
@@ -101,7 +102,7 @@ def test_the_description_of_a_ready_has_its_reads_and_messages() -> None:
     server.hear(MessageType.MsgReadIndexResp, 2, index=1, entries=[Entry(0, 0, 0, b"\x07")])
     ready = server.take()
     assert ready is not None
-    assert ready.describe().splitlines()[-3:] == [
+    assert describe_ready(ready).splitlines()[-3:] == [
         "ReadStates [{1 [7]}]",
         "Messages:",
         "1->2 MsgHeartbeatResp Term:1 Log:0/0",

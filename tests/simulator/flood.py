@@ -142,7 +142,7 @@ class Flood:
 
 def _check_pipeline(name: str, member: Member) -> None:
     node = member.consensus.node
-    used = node.unapplied_bytes if node.is_leader else member.consensus.pipeline_bytes
+    used = node.unapplied_bytes if node.is_leader else member.consensus._window.used_bytes
     most = 2 * window.WINDOW_BYTES + member.config.max_request_bytes + ENTRY_BYTES + UNQUEUED_BYTES
     if used > most:
         raise Violation(f"{name} has {used} bytes in raft's pipeline, and may have {most}")

@@ -103,8 +103,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         JOINT,
         "if config.auto_leave and index >= raft.pending_conf_index and raft.role is Role.StateLeader:",
     ),
-    *_functions("raft/describe.py", TRANSCRIPTS, "describe_entry", "describe_message"),
-    *_functions("raft/ready.py", TRANSCRIPTS, "Ready.describe"),
     *_functions("raft/types.py", TRANSCRIPTS, "Entry.__eq__", "HardState.__eq__", "Message.__eq__", "_same"),
     *_functions("raft/node.py", LIBRARY, "Node.advance"),
     *_never_true("raft/node.py", LIBRARY, "if not self._async:"),

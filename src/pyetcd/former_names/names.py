@@ -284,7 +284,11 @@ NAMES: dict[str, dict[str, str]] = {
         "Amnesia.heard": "on_leader_message",
         "Amnesia.told": "on_peer_answer",
     },
-    "pyetcd.member.replication.consensus": {"Consensus.durable": "flush", "Snapshots": "SnapshotInstaller"},
+    "pyetcd.member.replication.consensus": {
+        "Consensus.durable": "flush",
+        "Consensus.pipeline_bytes": "_window.used_bytes",
+        "Snapshots": "SnapshotInstaller",
+    },
     "pyetcd.member.replication.fair_queue": {"LIGHT_BYTES": "pyetcd.containers.turns:LIGHT_BYTES"},
     "pyetcd.member.replication.peers": {"Peers.is_accused": "suspects_log_loss"},
     "pyetcd.member.replication.snapshot_in": {"TOO_LARGE": "pyetcd.former_names.retired.constants:TOO_LARGE"},
@@ -293,6 +297,7 @@ NAMES: dict[str, dict[str, str]] = {
         "SHARE": "pyetcd.member.memory_shares:RESPONSE_SHARE",
     },
     "pyetcd.member.telemetry.raft_log": {"RaftLog": "RaftLogger"},
+    "pyetcd.metrics": {"Registry.expose": "pyetcd.former_names.retired.metrics:expose"},
     "pyetcd.metrics.histogram": {
         "Histogram.observe_since": "pyetcd.former_names.retired.metrics:observe_since"
     },
@@ -366,6 +371,22 @@ NAMES: dict[str, dict[str, str]] = {
         "encode_hard_state": "pyetcd.former_names.retired.raft:encode_hard_state",
         "encode_snapshot": "pyetcd.former_names.retired.raft:encode_snapshot",
     },
+    "pyetcd.raft.describe": {
+        "Formatter": "pyetcd.former_names.retired._transcripts:Formatter",
+        "describe_changes": "pyetcd.former_names.retired._transcripts:describe_changes",
+        "describe_entries": "pyetcd.former_names.retired._transcripts:describe_entries",
+        "describe_entry": "pyetcd.former_names.retired._transcripts:describe_entry",
+        "describe_hard_state": "pyetcd.former_names.retired._transcripts:describe_hard_state",
+        "describe_message": "pyetcd.former_names.retired._transcripts:describe_message",
+        "describe_read_states": "pyetcd.former_names.retired._transcripts:describe_read_states",
+        "describe_snapshot": "pyetcd.former_names.retired._transcripts:describe_snapshot",
+        "describe_soft_state": "pyetcd.former_names.retired._transcripts:describe_soft_state",
+        "describe_target": "pyetcd.former_names.retired._transcripts:describe_target",
+    },
+    "pyetcd.raft.node": {
+        "Node.set_randomized_election_timeout": "pyetcd.former_names.retired._transcripts:set_timeout"
+    },
+    "pyetcd.raft.ready": {"Ready.describe": "pyetcd.former_names.retired._transcripts:describe_ready"},
     "pyetcd.runtime.version": {"CLUSTER_VERSION": "pyetcd.former_names.retired.constants:CLUSTER_VERSION"},
     "pyetcd.server.data_dir": {"DataDirError": "DataDirLayoutError"},
     "pyetcd.server.descriptors": {"Connections": "ConnectionLimits"},
@@ -401,7 +422,10 @@ NAMES: dict[str, dict[str, str]] = {
         "member_key": "pyetcd.former_names.retired.storage:member_key",
     },
     "pyetcd.storage.wal.frames": {"MORE": "pyetcd.proto.splice:MORE"},
-    "pyetcd.storage.wal.replay": {"Log": "LogContent"},
+    "pyetcd.storage.wal.replay": {
+        "Log": "LogContent",
+        "Replay.locate": "pyetcd.former_names.retired.storage:locate",
+    },
     "pyetcd.ui.cluster": {"latest_overview": "pyetcd.former_names.retired.ui:latest_overview"},
     "pyetcd.ui.guard": {"Refused": "NotServed"},
     "pyetcd.ui.keys": {

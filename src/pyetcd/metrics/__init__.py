@@ -282,12 +282,11 @@ class Registry:
     def __contains__(self, name: str) -> bool:
         return name in self._families
 
-    def expose(self) -> bytes:
-        """Return the public families in Prometheus' text format, by name. Omit any that fails to read."""
-        return b"".join(self.parts())
-
     def parts(self, with_private: bool = False) -> Iterator[bytes]:
-        """`expose` in slices of about a millisecond, for a caller that lets others run in between."""
+        """Yield the families in Prometheus' text format, by name. Omit any that fails to read.
+
+        Each part takes about a millisecond, so that the caller can let others run in between.
+        """
         out: list[str] = []
         for gather in self._gatherers:
             try:

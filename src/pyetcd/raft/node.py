@@ -391,10 +391,6 @@ class Node:
         """Ticks since a leader was heard from."""
         return self._raft.election_elapsed
 
-    def set_randomized_election_timeout(self, ticks: int) -> None:
-        """Override the timeout until the role or term changes, for tests or to campaign early."""
-        self._raft.randomized_timeout = ticks
-
     def status(self) -> Status:
         raft = self._raft
         copies = {id: _detached(pr) for id, pr in self.progress().items()}

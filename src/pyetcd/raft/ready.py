@@ -4,16 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.raft.describe import (
-    Formatter,
-    describe_entries,
-    describe_hard_state,
-    describe_message,
-    describe_read_states,
-    describe_snapshot,
-    describe_soft_state,
-    quote,
-)
 from pyetcd.raft.types import Entry, HardState, Message, MessageType, ReadState, Snapshot, SoftState
 
 _VOTE_REQUESTS: Final = frozenset((MessageType.MsgVote, MessageType.MsgPreVote))
@@ -83,24 +73,3 @@ class Ready:
         if requests:
             self.messages = [message for message in self.messages if message.type not in _VOTE_REQUESTS]
             self.after_append = [*self.after_append, *requests]
-
-    def describe(self, formatter: Formatter = quote) -> str:
-        lines = []
-        if self.soft_state is not None:
-            lines.append(f"{describe_soft_state(self.soft_state)}\n")
-        if self.hard_state:
-            lines.append(f"HardState {describe_hard_state(self.hard_state)}\n")
-        if self.read_states:
-            lines.append(f"ReadStates {describe_read_states(self.read_states)}\n")
-        if self.entries:
-            lines.append(f"Entries:\n{describe_entries(self.entries, formatter)}")
-        if self.snapshot is not None:
-            lines.append(f"Snapshot {describe_snapshot(self.snapshot)}\n")
-        if self.committed:
-            lines.append(f"CommittedEntries:\n{describe_entries(self.committed, formatter)}")
-        if self.messages:
-            lines.append("Messages:\n")
-            lines += [f"{describe_message(m, formatter)}\n" for m in self.messages]
-        if not lines:
-            return "<empty Ready>"
-        return f"Ready MustSync={str(self.must_sync).lower()}:\n{''.join(lines)}"

@@ -17,6 +17,7 @@ from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
+from tests.support.metrics import exposed
 
 CORS = [
     ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
@@ -202,7 +203,7 @@ def test_readyz_always_says_why_not() -> None:
         b"[-]linearizable_read failed: etcdserver: leader changed\n"
         b"[-]non_learner failed: not supported for learner\n\n"
     )
-    text = port.registry.expose().decode()
+    text = exposed(port.registry).decode()
     assert 'etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0' in text
     assert 'etcd_server_healthchecks_total{name="serializable_read",status="success",type="readyz"} 1' in text
 

@@ -10,6 +10,7 @@ from pyetcd.api.telemetry.grpc_metrics import (
 )
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import CODE_NAMES
+from tests.support.metrics import exposed
 
 SERVED = [
     "/etcdserverpb.KV/Put",
@@ -42,7 +43,7 @@ class Wire:
         GrpcMetrics(
             registry, SERVED, lambda: self.rows, lambda: self.callers, self.malformed, extensive=extensive
         )
-        lines = registry.expose().decode().splitlines()
+        lines = exposed(registry).decode().splitlines()
         series = [line for line in lines if line.startswith(family + "{")]
         return [line.rpartition(" ")[2] for line in series if all(label in line for label in labels)]
 

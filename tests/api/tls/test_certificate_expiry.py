@@ -13,6 +13,7 @@ from pyetcd.api.tls.expiry import DAY_SECONDS, NAMES_MAX, Expiry
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.metrics import Registry
 from tests.support.certificates import Authority
+from tests.support.metrics import exposed
 
 Warnings = list[tuple[str, dict[str, object]]]
 
@@ -61,7 +62,7 @@ def test_a_chain_ends_with_its_first_link_but_a_renewed_authority_does_not(
     }
     registry = Registry()
     Expiry(ServerConfig(peer_tls=side), in_use, {"peers": list}, time.time).export(registry)
-    lines = registry.expose().decode().splitlines()
+    lines = exposed(registry).decode().splitlines()
     series = [line.split() for line in lines if line.startswith("pyetcd_certificate_expiry")]
     assert {name.split('"')[1]: round((float(end) - time.time()) / DAY_SECONDS) for name, end in series} == {
         "peer-cert-file": 2,
@@ -75,7 +76,7 @@ def test_a_short_lived_certificate_is_logged_in_its_last_quarter(tmp_path: Path,
     side, registry, now = TlsConfig(cert_file="leaf"), Registry(), time.time() + 17 * 3600
     watched = Expiry(ServerConfig(client_tls=side), {(side, "leaf"): leaf.read_bytes()}, {}, lambda: now)
     watched.export(registry)
-    assert b'pyetcd_certificate_lifetime_seconds{of="cert-file"} 86400' in registry.expose()
+    assert b'pyetcd_certificate_lifetime_seconds{of="cert-file"} 86400' in exposed(registry)
     watched.warn()
     assert not warned
     now += 2 * 3600

@@ -168,7 +168,7 @@ def test_a_light_connection_writes_before_the_backlog_of_a_heavy_one(tmp_path):
             revisions = [answer.revision for answer in await asyncio.gather(*heavy)]
             assert revisions == sorted(revisions)
             assert light.revision < revisions[0]
-            assert member.consensus.pipeline_bytes == 0
+            assert member.consensus._window.used_bytes == 0
 
     asyncio.run(work())
 

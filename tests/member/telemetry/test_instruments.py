@@ -24,6 +24,7 @@ from tests.member.driven_members import Log, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run, stand_still
 from tests.member.whole_members import ask, configured, put, serving, voting
+from tests.support.metrics import exposed
 
 
 def instrumented(member: Member) -> Registry:
@@ -37,7 +38,7 @@ def instrumented(member: Member) -> Registry:
 
 def value(registry: Registry, name: str) -> float:
     """The sum of the samples with this name."""
-    families = text_string_to_metric_families(registry.expose().decode())
+    families = text_string_to_metric_families(exposed(registry).decode())
     return sum(sample.value for family in families for sample in family.samples if sample.name == name)
 
 
@@ -57,8 +58,8 @@ def test_the_gauges_follow_the_free_space(tmp_path: Path) -> None:
             files.free_bytes = 1000
             await asyncio.sleep(6)
             assert value(registry, "pyetcd_defrag_missing_bytes") == member.backend.size_in_use_bytes - 1000
-            assert b'pyetcd_disk_free_bytes{directory="data"} 1000\n' in registry.expose()
-            assert b'pyetcd_disk_free_bytes{directory="wal"} 7\n' in registry.expose()
+            assert b'pyetcd_disk_free_bytes{directory="data"} 1000\n' in exposed(registry)
+            assert b'pyetcd_disk_free_bytes{directory="wal"} 7\n' in exposed(registry)
 
     run(work())
 
@@ -224,5 +225,5 @@ def test_what_cannot_be_measured_is_0_so_that_sums_over_members_work() -> None:
     registry = Registry()
     ProcessMetrics(registry, WithoutProc(), float, float).close()
     for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads"):
-        assert f"\n{name} 0\n" in registry.expose().decode()
-    assert b"NaN" not in registry.expose()
+        assert f"\n{name} 0\n" in exposed(registry).decode()
+    assert b"NaN" not in exposed(registry)

@@ -24,6 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from tests.support.clock import Clock
+from tests.support.metrics import exposed
 
 PUT = InternalRaftRequest.PUT_FIELD_NUMBER
 REQUEST = PutRequest(key=b"k", value=b"v")
@@ -44,7 +45,7 @@ def shown(family: HistogramVec) -> dict[str, float]:
     """Counts and sums of a family, by their labels."""
     registry = Registry()
     registry.add(family)
-    lines = registry.expose().decode().splitlines()
+    lines = exposed(registry).decode().splitlines()
     numbers = dict(line.rsplit(" ", 1) for line in lines if "_bucket" not in line and line[0] != "#")
     return {name.partition("seconds_")[2]: float(value) for name, value in numbers.items()}
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.former_names.retired.storage import locate
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.storage import wal as walroom
 from pyetcd.storage.files import Files, OsFiles
@@ -188,7 +189,7 @@ def test_the_place_of_an_entry_is_known(directory: str) -> None:
     wal, replay = reopen(directory)
     wal.close()
     for index in range(1, 6):
-        path, offset = replay.locate(index)
+        path, offset = locate(replay, index)
         with open(path, "rb") as file:
             file.seek(offset)
             assert b"\x18" + bytes([index]) in file.read(40)
@@ -201,7 +202,7 @@ def test_a_later_entry_of_the_same_index_replaces_what_was_there_and_behind(dire
     wal.close()
     wal, replay = reopen(directory)
     assert plain(replay.entries) == [(1, 1, 0, b"old"), (1, 2, 0, b"old"), (2, 3, 0, b"new")]
-    assert replay.locate(3)[1] > replay.locate(2)[1] + 100
+    assert locate(replay, 3)[1] > locate(replay, 2)[1] + 100
     wal.save(None, [entry(2, 4, b"more")], True)
     wal.close()
     wal, replay = reopen(directory)

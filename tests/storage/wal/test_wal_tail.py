@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from pyetcd.former_names.retired.storage import locate
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
 from pyetcd.storage.wal.tail import _lengths_agree
 from tests.storage.wal_disk import SECTOR, MemoryFiles
@@ -48,7 +49,7 @@ def make(payloads: list[bytes], states: bool = True, closed: bool = False) -> Ma
     if closed:
         wal.close()
     replay = read_only(files, "/wal", entry=LogEntry)
-    starts = [replay.locate(index)[1] for index in range(1, len(payloads) + 1)]
+    starts = [locate(replay, index)[1] for index in range(1, len(payloads) + 1)]
     image = files.read(PATH)
     return Made(image, starts, len(image.rstrip(b"\0")) + 7 & -8)
 

@@ -6,7 +6,13 @@ from collections.abc import Sequence
 from typing import Generic, Protocol, TypeVar
 
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS
+from pyetcd.metrics import Registry
 from pyetcd.metrics.histogram import Histogram
+
+
+def expose(registry: Registry) -> bytes:
+    """Return the public families in Prometheus' text format."""
+    return b"".join(registry.parts())
 
 
 def observe_since(histogram: Histogram, now: float, since: Sequence[float]) -> None:

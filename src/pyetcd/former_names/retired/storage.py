@@ -1,10 +1,12 @@
-"""What the backend, its schema and its files had in 0.1.0."""
+"""Former parts of the backend, its schema, its files and the log."""
 
 from __future__ import annotations
 
 from pyetcd._native import Map
 from pyetcd.storage.backend import COMMIT_WRITES, Backend
 from pyetcd.storage.files import OsFiles
+from pyetcd.storage.wal.replay import Replay
+from pyetcd.storage.wal.scan import E
 
 Buffer = bytes | memoryview
 FULL_WRITES = 4 * COMMIT_WRITES  # with the default --backend-batch-limit
@@ -32,3 +34,11 @@ def _pinned_bytes(backend: Backend) -> int:
 
 
 pinned_bytes = property(_pinned_bytes)
+
+
+def locate(replay: Replay[E], index: int) -> tuple[str, int]:
+    """Return the file and the offset of the record of the entry at `index`."""
+    for span in reversed(replay.spans):
+        if span.first <= index < span.first + len(span.offsets):
+            return span.path, span.offsets[index - span.first]
+    raise IndexError(f"no entry {index} in the log")

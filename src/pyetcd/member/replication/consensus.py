@@ -179,10 +179,6 @@ class Consensus:
         """The size of the queued proposals."""
         return self._proposals.waiting_bytes
 
-    @property
-    def pipeline_bytes(self) -> int:
-        return self._window.used_bytes
-
     def backlog_bytes(self, connection: int) -> int:
         return self._queue.backlog_bytes(connection)
 

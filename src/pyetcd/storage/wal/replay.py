@@ -61,13 +61,6 @@ class Replay(Generic[E]):
     def last_index(self) -> int:
         return self.marker.index + len(self.entries)
 
-    def locate(self, index: int) -> tuple[str, int]:
-        """File and offset of the record of the entry at `index`, for messages about it."""
-        for span in reversed(self.spans):
-            if span.first <= index < span.first + len(span.offsets):
-                return span.path, span.offsets[index - span.first]
-        raise IndexError(f"no entry {index} in the log")
-
 
 @dataclass(slots=True)
 class LogContent(Generic[E]):

@@ -1,0 +1,7 @@
+"""Reads a registry as `/metrics` does."""
+
+from pyetcd.metrics import Registry
+
+
+def exposed(registry: Registry) -> bytes:
+    return b"".join(registry.parts())
