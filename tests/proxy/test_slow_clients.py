@@ -133,9 +133,9 @@ def test_no_watcher_waits_for_the_history_of_a_slow_one() -> None:
     ranges.add(Mock(next_revision=101), (b"k", b""), "")
     (slow,), (live,) = line.separate().add.call_args.args, line.add.call_args.args
     for broadcast in (slow, live):
-        broadcast.told(WatchResponse(header={"revision": 100}, created=True))
+        broadcast.on_response(WatchResponse(header={"revision": 100}, created=True))
     assert ranges.watchers_shared == 0
-    slow.told(WatchResponse(header={"revision": 100}, events=[{"kv": {"mod_revision": 100}}]))
+    slow.on_response(WatchResponse(header={"revision": 100}, events=[{"kv": {"mod_revision": 100}}]))
     assert ranges.watchers_shared == 1
 
 
@@ -145,9 +145,9 @@ def test_a_replay_joins_the_shared_stream_once_it_is_live_and_cannot_be_refused(
     ranges = BroadcastsByRange(lambda token: line, b"", lambda news: None)
     ranges.add(Mock(next_revision=2), (b"k", b""), token, is_behind=True)
     (replay,) = line.separate().add.call_args.args
-    replay.told(WatchResponse(header={"revision": 100}, created=True))
+    replay.on_response(WatchResponse(header={"revision": 100}, created=True))
     line.add.assert_not_called()
-    replay.told(WatchResponse(header={"revision": 100}))
+    replay.on_response(WatchResponse(header={"revision": 100}))
     assert line.add.called == (not token)
 
 

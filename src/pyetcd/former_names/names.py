@@ -345,7 +345,7 @@ NAMES: dict[str, dict[str, str]] = {
         "mod_revision_of": "pyetcd.former_names.retired.proto:mod_revision_of",
         "response_header": "pyetcd.former_names.retired.proto:response_header",
     },
-    "pyetcd.proxy.broadcasts": {"Ranges": "BroadcastsByRange"},
+    "pyetcd.proxy.broadcasts": {"Broadcast.told": "on_response", "Ranges": "BroadcastsByRange"},
     "pyetcd.proxy.calls": {"Caller": "CallContext", "Stream": "StreamOwner"},
     "pyetcd.proxy.endpoints": {
         "Endpoints.told": "on_probe_result",
@@ -353,7 +353,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.proxy.front": {"Watcher": "CallListener"},
     "pyetcd.proxy.http": {"Health": "ReadCheck"},
-    "pyetcd.proxy.leadership": {"Leadership": "LeaderWatch"},
+    "pyetcd.proxy.leadership": {"LeaderWatch.told": "on_response", "Leadership": "LeaderWatch"},
     "pyetcd.proxy.leased_keys": {"Held": "HeldKey", "Waiter": "DeletionWaiter"},
     "pyetcd.proxy.members": {"Members": "MemberListing", "Registered": "RegisteredProxies"},
     "pyetcd.proxy.upstream": {
@@ -364,6 +364,7 @@ NAMES: dict[str, dict[str, str]] = {
         "TOO_LATE": "pyetcd.proto.retries:TOO_LATE",
     },
     "pyetcd.proxy.watch": {"Watcher": "ProxyWatcher"},
+    "pyetcd.proxy.watch_line": {"Watch.told": "on_response"},
     "pyetcd.raft.codec": {
         "decode_hard_state": "pyetcd.former_names.retired.raft:decode_hard_state",
         "decode_snapshot": "pyetcd.former_names.retired.raft:decode_snapshot",

@@ -69,7 +69,7 @@ class Broadcast:
             prev_kv=True,
         )
 
-    def told(self, response: WatchResponse) -> None:
+    def on_response(self, response: WatchResponse) -> None:
         if response.created and self.responses and not response.canceled:
             return  # the watch was reopened, which the receivers must not notice
         news = News(response, self._ranges.hidden)

@@ -97,7 +97,7 @@ class _Created:
     def creation(self) -> WatchCreateRequest:
         return WatchCreateRequest(key=KEY)
 
-    def told(self, response: WatchResponse) -> None:
+    def on_response(self, response: WatchResponse) -> None:
         self.happened.set()
 
     def lost(self, reason: str) -> None:

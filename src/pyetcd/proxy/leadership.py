@@ -51,7 +51,7 @@ class LeaderWatch:
     def creation(self) -> WatchCreateRequest:
         return WatchCreateRequest(key=KEY, start_revision=NEVER)
 
-    def told(self, response: WatchResponse) -> None:
+    def on_response(self, response: WatchResponse) -> None:
         """Handle a response of the watch that tracks whether the cluster has a leader."""
         if response.canceled:
             self.lost(response.cancel_reason)

@@ -34,7 +34,7 @@ class Watch(Protocol):
     def creation(self) -> WatchCreateRequest:
         """Return the create request, with the revision at which the watch should start or resume."""
 
-    def told(self, response: WatchResponse) -> None:
+    def on_response(self, response: WatchResponse) -> None:
         """Handle a response that the cluster has sent for this watch."""
 
     def lost(self, reason: str) -> None:
@@ -117,7 +117,10 @@ class WatchLine:
             del self._watches[number]
             if number in self._ids:  # a refused watch never had an ID
                 self._numbers.pop(self._ids.pop(number), None)
-        watch.told(response)
+        if hasattr(type(watch), "on_response"):
+            watch.on_response(response)
+        else:  # a class that was written for 0.3.0
+            watch.told(response)  # type: ignore[attr-defined]
 
     def on_end(self, code: int, text: str) -> None:
         self._line = None
