@@ -49,6 +49,7 @@ from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.chores import auto_compaction, hash_checks
+from pyetcd.member.client_requests._health_read import health_read
 from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader, WeLead
@@ -92,7 +93,6 @@ from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import ResponseHeaders
 from pyetcd.raft import NONE, AnyConfChange, Message, Snapshot
 from pyetcd.storage.backend import CommitTimes
@@ -103,7 +103,6 @@ from pyetcd.storage.threads import in_thread
 MAX_INT64: Final = (1 << 63) - 1
 
 _log = logs.get("member")
-_HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
 
 
 def _announcement(config: ServerConfig) -> Announcement:
@@ -638,27 +637,11 @@ class Member:
 
     async def linearizable_read(self) -> None:
         """Make the linearizable read of a health check. Raises EtcdError."""
-        requested_at = self._loop.time()
-        try:
-            await self.read_barrier()
-        except errors.EtcdError as error:
-            self.times.read(_HEALTH, requested_at, 0.0, None, error)
-            raise
-        await self._health_read(requested_at)
+        await health_read(self.store, self.jobs, self.times, self.read_barrier)
 
     async def serializable_read(self) -> None:
         """Make the serializable read of a health check."""
-        await self._health_read(self._loop.time())
-
-    async def _health_read(self, requested_at: float) -> None:
-        """Make the read that etcd's health checks make: a keys-only read of an empty range."""
-        begun = self._loop.time()
-        work = self.store.range(_HEALTH)
-        if isinstance(work, Answer):
-            answer = work
-        else:
-            answer = await self.jobs.run(work, goes_first=True)
-        self.times.read(_HEALTH, requested_at, begun, answer, None)
+        await health_read(self.store, self.jobs, self.times)
 
     # Members
 
