@@ -123,8 +123,8 @@ NAMES: dict[str, dict[str, str]] = {
         "UNREAD_BYTES_MAX": "pyetcd.client.unread:WATCH_BYTES_MAX",
     },
     "pyetcd.cluster.datadir": {
-        "check_memory": "pyetcd.former_names.retired.cluster:check_no_log_loss",
-        "check_no_log_loss": "pyetcd.former_names.retired.cluster:check_no_log_loss",
+        "check_memory": "pyetcd.former_names.retired._cluster:check_no_log_loss",
+        "check_no_log_loss": "pyetcd.former_names.retired._cluster:check_no_log_loss",
     },
     "pyetcd.cluster.migration": {"Described": "pyetcd.proto.pool:Described", "Target": "MigratedBackend"},
     "pyetcd.config.flag_table": {"Kind": "ValueKind"},
@@ -198,7 +198,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.member.admin.compactor": {"Revision": "ByRevision"},
     "pyetcd.member.admin.corruption": {
-        "Corruption.check_late": "pyetcd.former_names.retired.chores:check_late",
+        "Corruption.check_late": "pyetcd.former_names.retired._chores:check_late",
         "Answer": "PeerAnswer",
     },
     "pyetcd.member.admin.reconfigure": {"Connections": "PeerActivity"},
@@ -226,7 +226,7 @@ NAMES: dict[str, dict[str, str]] = {
         "STALE_TOKEN": "pyetcd.proto.retries:_STALE",
         "TOO_LATE": "pyetcd.proto.retries:TOO_LATE",
     },
-    "pyetcd.member.chores": {"chores": "pyetcd.former_names.retired.chores:chores"},
+    "pyetcd.member.chores": {"chores": "pyetcd.former_names.retired._chores:chores"},
     "pyetcd.member.client_requests.quota": {"limit_bytes": "pyetcd.former_names.retired.member:limit_bytes"},
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
     "pyetcd.member.client_requests.requests": {

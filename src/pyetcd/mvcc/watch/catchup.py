@@ -38,7 +38,7 @@ from pyetcd.mvcc.watch.send import Sender, Stall
 
 SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8
-TURN_SLICES = 64  # then a round that has found too little to fill its stream loses the turn
+_TURN_SLICES = 64  # then a round that has found too little to fill its stream loses the turn
 ROUND_BYTES = 1 << 20  # a round flushes at this size; what a full stream cannot take is read again
 ROUND_WATCHERS = 1024
 ROUNDS = 8
@@ -250,7 +250,7 @@ class CatchUp:
             or each.slices % SLICES_PER_FLUSH == 0
         ):
             self._sender.send(audience, self._stall, before=position)
-            if each.call in self._sender.full or each.slices >= TURN_SLICES:
+            if each.call in self._sender.full or each.slices >= _TURN_SLICES:
                 each.has_turn = False
         return bool(changes) or position > current
 
