@@ -15,7 +15,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
 from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.remotes import Remote, Remotes
-from pyetcd.proxy.watch_line import WatchLine
+from pyetcd.proxy.watch_line import Watch, WatchLine
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENDS = st.one_of(st.just(b""), st.just(b"\0"), st.binary(min_size=1, max_size=2))
@@ -98,13 +98,19 @@ def test_a_range_in_a_namespace_is_the_same_range_below_the_prefix(
         assert not holds(*inner, one)
 
 
-def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:
+@pytest.mark.parametrize("bases", [(), (Watch,)])
+@pytest.mark.parametrize("callback", ["on_response", "told"])  # the present name, and the former one
+def test_a_refused_watch_does_not_silence_another_on_its_stream(
+    callback: str, bases: tuple[type, ...]
+) -> None:
+    received = Mock()
     line = WatchLine(Mock(), "")
-    first, refused = Mock(creation=WatchCreateRequest), Mock(creation=WatchCreateRequest)
+    first = type("Owner", bases, {"creation": WatchCreateRequest, callback: received})()
+    refused = Mock(creation=WatchCreateRequest)
     line.add(first)
     line.on_message(WatchResponse(watch_id=0, created=True).SerializeToString())
     line.add(refused)
     line.on_message(WatchResponse(watch_id=-1, created=True, canceled=True).SerializeToString())
     event = WatchResponse(watch_id=0, events=[{"kv": {"key": b"k"}}])
     line.on_message(event.SerializeToString())
-    first.told.assert_called_with(event)
+    received.assert_called_with(event)
