@@ -858,7 +858,11 @@ class Member:
             self.background.spawn(background_loop)
 
     def _background_loops(self) -> list[Coroutine[None, None, None]]:
-        """Return the loops that start with the member. `Autopilot.start` adds those of the autopilot."""
+        """Return the loops that start with the member.
+
+        This package may not import the autopilot or the archive. They list theirs in `Autopilot.start` and
+        at the top of `Archiver.run`.
+        """
         config = self.config
         loops: list[Coroutine[None, None, None]] = [
             self.ticker.advance_election(self.transport),

@@ -89,7 +89,7 @@ class Retention:
     """Takes snapshots and trims one member's log. Use it only on the loop.
 
     `spawn` runs a coroutine until it ends or the member stops. `in_flight` returns the size of a snapshot
-    that is being sent, or 0.
+    that is being sent, or 0. `node` is unused, and stays for former callers.
     """
 
     def __init__(
