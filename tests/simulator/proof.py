@@ -1,7 +1,7 @@
-"""`make simulate-proof`: puts each defect into a copy of the code, and says whether fresh random seeds
-find it, and whether its named schedule does.
+"""`make simulate-proof`: puts each defect into a copy of the code, and says whether its named schedule
+finds it. For a defect without a schedule, it tries fresh random seeds.
 
-python -m tests.simulator.proof [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
+python -m tests.simulator.proof [--seconds 300] [--workers 2] [--also-random] [WORDS OF A DEFECT'S NAME]
 
 With `--seconds 0`, it tries only the schedules. `make test` plays all of those.
 """
@@ -31,14 +31,18 @@ def main() -> int:
     parser.add_argument("words", nargs="*", help="of the names of those to try")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="after which one counts as missed")
     parser.add_argument("--workers", type=int, default=os.cpu_count())
+    parser.add_argument("--also-random", action="store_true", help="try seeds even where a schedule exists")
     options = parser.parse_args()
     missed = 0
     for defect in DEFECTS:
         if " ".join(options.words) not in defect.name or not (options.seconds or defect.schedule):
             continue
-        by_chance, by_schedule = search(defect, options.seconds, options.workers)
+        seconds = options.seconds if options.also_random or not defect.schedule else 0
+        by_chance, by_schedule = search(defect, seconds, options.workers)
         missed += not (by_schedule if defect.schedule else by_chance)
-        print(f"{defect.name}\n    random runs: {by_chance or f'NOT within {options.seconds:.0f} s'}")
+        print(defect.name)
+        if seconds:
+            print(f"    random runs: {by_chance or f'NOT within {seconds:.0f} s'}")
         if defect.schedule:
             print(f"    {defect.schedule}: {by_schedule or 'does NOT fail'}")
         sys.stdout.flush()
@@ -51,7 +55,7 @@ def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
         copy = Path(directory) / "pyetcd"
         compiled = [change.file for change in defect.changes if _compiled(SOURCE / change.file)]
         # Compiled modules lack the defect. They are linked to each other, so all of them must go.
-        others = shutil.ignore_patterns("__pycache__", *(["*.cpython-*.so"] if compiled else []))
+        others = shutil.ignore_patterns("*.cpython-*.so") if compiled else None
         shutil.copytree(SOURCE, copy, ignore=others)
         for change in defect.changes:
             place = copy / change.file
