@@ -28,7 +28,9 @@ _log = logs.get("etcdhttp")
 
 def need_of(paths: Mapping[str, Need], path: str) -> Need | None:
     """Return the need of a decoded path on one port, or None if it has no row."""
-    rows = (row for row in paths if row == path or (row.endswith("/") and path.startswith(row)))
+    if path in paths:
+        return paths[path]
+    rows = (row for row in paths if row.endswith("/") and path.startswith(row))
     return paths.get(max(rows, key=len, default=""))
 
 

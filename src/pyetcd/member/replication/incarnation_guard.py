@@ -248,15 +248,15 @@ class IncarnationGuard:
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
+        if not sender:  # only raft's requests name one
+            return _CONFLICT if self.incarnation.conflicts_with(theirs) else None
         peer = _PeerState(theirs, has_data=not header(headers, EMPTY.lower()), at=self._clock())
         ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
-        if sender and sender not in cluster.removed:
+        if sender not in cluster.removed:
             if len(self._peer_states) >= HEARD_MAX:
                 self._peer_states.clear()
             self._peer_states.update(dict.fromkeys(ids or [sender], peer))
         if self.incarnation.conflicts_with(theirs):
-            if not sender:
-                return _CONFLICT
             return self._resolve_conflict(sender, peer, is_listed=bool(ids))
         amnesia = self._opened.amnesia
         if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
