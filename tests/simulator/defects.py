@@ -58,24 +58,37 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "learners count for the quorum of a commit",
         ("raft/tracker.py", "for id in voters.incoming])", "for id in progress])"),
+        schedule="a_learner_completes_no_quorum",
     ),
     _defect(
         "half of an even number of voters commit",
         ("raft/quorum.py", "indexes[(len(indexes) - 1) // 2]", "indexes[len(indexes) // 2]"),
+        schedule="half_of_the_voters_commit_nothing",
     ),
     _defect(
         "half of an even number of voters elect",
         ("raft/quorum.py", "needed = len(voters) // 2 + 1", "needed = (len(voters) + 1) // 2"),
+        schedule="half_of_the_voters_elect_nobody",
     ),
     _defect(
         "an entry of an earlier term is committed by counting",
         ("raft/log.py", "and term and self.matches(index, term):", "and term:"),
+        schedule="an_old_entry_commits_only_with_one_of_the_new_term",
     ),
-    _defect("a vote is not synced", ("raft/node.py", "bool(entries) or new_vote,", "bool(entries),")),
-    _defect("a vote is forgotten at a start", ("raft/start.py", "raft.vote = state.vote", "pass")),
+    _defect(
+        "a vote is not synced",
+        ("raft/node.py", "bool(entries) or new_vote,", "bool(entries),"),
+        schedule="a_term_and_a_vote_survive_a_power_cut",
+    ),
+    _defect(
+        "a vote is forgotten at a start",
+        ("raft/start.py", "raft.vote = state.vote", "pass"),
+        schedule="a_term_and_a_vote_survive_a_power_cut",
+    ),
     _defect(
         "a start falls back by one term",
         ("raft/start.py", "raft.term = state.term", "raft.term = max(state.term - 1, 1)"),
+        schedule="a_term_and_a_vote_survive_a_power_cut",
     ),
     _defect(
         "a start drops the entries that it does not know to be committed",
@@ -84,14 +97,17 @@ ONCE_THERE = (  # faults that pyetcd has had
             "self.storage.append(replay.entries)",
             "self.storage.append([entry for entry in replay.entries if entry.index <= commit])",
         ),
+        schedule="a_start_keeps_entries_beyond_its_commit_index",
     ),
     _defect(
         "a write to a new segment counts before the segment has its name",
         ("storage/wal/log.py", "return min(done, cut.head_sequence - 1)", "return done"),
+        schedule="the_first_write_to_a_segment_survives_a_power_cut",
     ),
     _defect(
         "a read index is given before the first commit of the term",
         ("raft/leader.py", "if not raft.committed_in_term():\n        # Our", "if False:\n        # Our"),
+        schedule="a_new_leader_reads_only_after_its_first_commit",
     ),
     _defect(
         "a read index is given without a round of heartbeats",
@@ -100,6 +116,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "if raft.lease_reads or (voters.is_singleton() and raft.id in voters):",
             "if True:",
         ),
+        schedule="a_heartbeat_confirms_only_the_reads_before_it",
     ),
     _defect(
         "an old heartbeat confirms a read index",
@@ -108,6 +125,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "append((self.begin_round(), request, commit))",
             "append((max(self.begin_round() - 1, 1), request, commit))",
         ),
+        schedule="a_heartbeat_confirms_only_the_reads_before_it",
     ),
     _defect(
         "overlapping rounds all take the first read index that arrives",
@@ -141,6 +159,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a read index is the leader's applied index",
         ("raft/leader.py", "add(message, raft.log.committed)", "add(message, raft.log.applied)"),
+        schedule="a_slow_leader_reads_what_a_follower_has_acknowledged",
     ),
     _defect(
         "a range holds no pin",
@@ -316,6 +335,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "        if index > self._storage.snapshot().index + COMPACT_EVERY_ENTRIES:\n"
             "            self._offer_snapshot(index)\n",
         ),
+        schedule="a_follower_catches_up_after_a_few_large_writes",
     ),
     _defect(
         "a sole voter answers reads at once while it promotes a learner",
@@ -361,6 +381,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "every pause begins the whole delay of proposals anew",
         ("member/replication/pause_guard.py", "self._delay_seconds /= 4", "pass"),
+        schedule="a_member_that_runs_in_short_bursts_still_proposes",
     ),
     _defect(
         "a watcher that was stalled skips compacted history",
@@ -453,6 +474,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "purge_databases(max_snapshots, self._consensus.applied_index)",
             "purge_databases(max_snapshots)",
         ),
+        schedule="received_databases_outlast_a_purge",
     ),
 )
 
@@ -488,6 +510,7 @@ IMAGINED = (
     _defect(
         "one acknowledgement is enough",
         ("raft/quorum.py", "return indexes[(len(indexes) - 1) // 2]", "return indexes[-1]"),
+        schedule="half_of_the_voters_commit_nothing",
     ),
     _defect(
         "a member votes twice in a term",
@@ -695,6 +718,7 @@ IMAGINED = (
             "if applied < entry.index <= commit:",
             "if commit < entry.index <= commit:",
         ),
+        schedule="a_forced_start_removes_a_member_that_only_its_log_knows",
     ),
 )
 
@@ -763,10 +787,12 @@ OF_FAILOVER = (
     _defect(
         "failover: a leader passes bound proposals on to its successor",
         ("member/replication/proposals.py", "self._binding.add(follower(member_id))", "pass"),
+        schedule="a_write_that_arrives_during_a_transfer_is_done_once",
     ),
     _defect(
         "failover: writes are repeated before an entry of the new term is applied",
         ("member/member.py", "take(self.consensus.applied_term)", "take(self.consensus.node.term)"),
+        schedule="a_follower_that_lags_repeats_no_committed_write",
     ),
     _defect(
         "failover: a write is repeated although its leader has announced no support",

@@ -18,6 +18,8 @@ MODULES = (
     "past_membership",
     "past_etcd",
     "promises",
+    "agreeing",
+    "log_keeping",
     "overlapping",
     "failing_over",
     "turning_away",
