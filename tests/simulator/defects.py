@@ -168,6 +168,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             'reader.pins.at(whole_main(bound), "a range"):\n            if',
             'memoryview(b""):\n            if',
         ),
+        schedule="long_reads_hold_a_pin",
     ),
     _defect(
         "a deletion that lists its keys holds no pin",
@@ -176,16 +177,23 @@ ONCE_THERE = (  # faults that pyetcd has had
             'reader.pins.at(whole_main(bound), "a deletion that lists its keys")',
             'memoryview(b"")',
         ),
+        schedule="long_reads_hold_a_pin",
     ),
     _defect(
         "a transaction that only reads holds no pin",
         ("mvcc/txn.py", 'self._reader.pins.at(revision, "a transaction")', 'memoryview(b"")'),
+        schedule="long_reads_hold_a_pin",
     ),
     _defect(
         "a list that is sent in pieces holds no pin",
         ("mvcc/listing.py", "self._pin = reader.pins.at(", "reader.pins.at("),
+        schedule="list_that_is_not_read",
     ),
-    _defect("a hash holds no pin", ("mvcc/hash.py", 'reader.pins.at(0, "a hash")', 'memoryview(b"")')),
+    _defect(
+        "a hash holds no pin",
+        ("mvcc/hash.py", 'reader.pins.at(0, "a hash")', 'memoryview(b"")'),
+        schedule="long_reads_hold_a_pin",
+    ),
     _defect(
         "a transaction that exceeds this member's quota is not applied",
         (
@@ -360,6 +368,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "if False:",
         ),
         ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
+        schedule="a_place_that_a_retry_has_won_stays",
     ),
     _defect(
         "a place is released where a retry may be about to find it",
@@ -368,6 +377,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "if _may_mention(node, place.key, place.seen):",
             "if False:",
         ),
+        schedule="a_place_stays_if_a_retry_overtakes_its_release",
     ),
     _defect(
         "a lost revocation keeps its room in the window",
@@ -377,6 +387,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "        self._under_way -= lease.revoking\n"
             "        self._uncommitted += lease.revoking * (error is not None)\n",
         ),
+        schedule="a_lost_revocation_is_repeated_in_an_idle_cluster",
     ),
     _defect(
         "every pause begins the whole delay of proposals anew",
@@ -386,10 +397,12 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a watcher that was stalled skips compacted history",
         ("mvcc/watch/catchup.py", "if watcher.next_revision < self._history.kept_revision:", "if False:"),
+        schedule="a_stalled_watch_learns_of_a_compaction",
     ),
     _defect(
         "a compaction overtakes a watcher that was up to date",
         ("mvcc/watch/hub.py", "        history.keep_history_for(self)\n", ""),
+        schedule="steady_readers_beside_a_compaction",
     ),
     _defect(
         "a leader that is cut off denies a lease that its successor has granted",
@@ -542,6 +555,7 @@ IMAGINED = (
             "watcher.next_revision = current + 1",
             "watcher.next_revision = current + 2",
         ),
+        schedule="a_watch_that_catches_up_misses_nothing",
     ),
     _defect(
         "a watch that comes back misses what has just happened",
@@ -605,6 +619,7 @@ IMAGINED = (
     _defect(
         "a defragmentation leaves out what is written meanwhile",
         ("storage/defrag.py", "self._changed.note(buffer)", "pass"),
+        schedule="writes_during_a_defragmentation",
     ),
     _defect(
         "a compaction removes what is read at its own revision",
@@ -622,18 +637,22 @@ IMAGINED = (
             "watcher.place == LIVE and watcher.start_revision",
             "watcher.start_revision",
         ),
+        schedule="a_watch_that_catches_up_misses_nothing",
     ),
     _defect(
         "prev_kv is a write of the same transaction",
         ("mvcc/store.py", "elif change.previous <= bound_of(before):", "else:"),
+        schedule="prev_kv_is_from_before_the_transaction",
     ),
     _defect(
         "a sorted range that just fits claims more",
         ("mvcc/ranges.py", "more = 0 < limit < rows.added", "more = 0 < limit <= rows.added"),
+        schedule="sorted_ranges_around_their_limit",
     ),
     _defect(
         "a key that is put without a lease stays on its old one",
         ("mvcc/writer.py", "            if old_lease:\n", "            if old_lease and lease:\n"),
+        schedule="a_put_without_a_lease_frees_its_key",
     ),
     _defect(
         "cached rights outlive a change",
@@ -642,14 +661,17 @@ IMAGINED = (
             "        self._accounts.revision = self.revision\n        self._access.clear()\n",
             "        self._accounts.revision = self.revision\n",
         ),
+        schedule="a_revoked_permission_ends_at_once",
     ),
     _defect(
         "a read without values takes a key for new once a compaction has dropped its history",
         ("mvcc/index.py", "if self.history.pop(key) is not None:", "if self.history.pop(key) and False:"),
+        schedule="versions_outlast_a_compaction",
     ),
     _defect(
         "the autopilot replaces a founder that starts late",
         ("autopilot/decisions.py", "if member.client_urls}", "if member.is_started}"),
+        schedule="a_founder_that_starts_late_keeps_its_id",
     ),
     _defect(
         "the autopilot moves data aside before the removal",
@@ -696,6 +718,7 @@ IMAGINED = (
     _defect(
         "the autopilot heals beside a voter that differs",
         ("autopilot/replacing.py", "if hashes.get(id) == hashes[self._node.id]}", "if id in hashes}"),
+        schedule="half_of_the_voters_heal_nobody",
     ),
     _defect(
         "the autopilot promotes a shadow",
@@ -705,11 +728,13 @@ IMAGINED = (
     _defect(
         "a shadow overlooks that its data differs",
         ("member/admin/trial.py", "if theirs.hash != own.hash:", "if theirs.hash == -1:"),
+        schedule="a_shadow_that_differs_says_so_without_an_alarm",
     ),
     _defect(
         "the leader compares its hashes with a shadow's",
         ("member/admin/corruption.py", "in others if not member.is_shadow]", "in others]"),
         ("member/peer_service.py", "if member.config.shadow:", "if member.config.shadow is None:"),
+        schedule="a_shadow_that_differs_says_so_without_an_alarm",
     ),
     _defect(
         "a forced start overlooks the changes of members that it has not applied",

@@ -157,7 +157,7 @@ async def steady_readers_beside_a_compaction(stage: Stage) -> None:
         with suppress(CallFailed):
             while True:
                 response = WatchResponse.FromString(await watch.receive(PATIENCE_SECONDS - 2))
-                assert not response.canceled
+                assert not response.canceled, "the compaction has overtaken the watcher"
                 events += response.events
 
 

@@ -399,8 +399,23 @@ async def a_member_in_doubt_says_that_it_does_not_vote(stage: Stage) -> None:
         assert status.errors == [DOES_NOT_VOTE] * (machine is victim)
 
 
-async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
-    """The same learner waits with `--shadow`, and is promoted without it."""
+async def a_founder_that_starts_late_keeps_its_id(stage: Stage) -> None:
+    """The others list its name from the beginning, although it has never served."""
+    for machine in stage.machines:
+        machine.kill()
+        machine.empty()
+    stage.cluster.found()
+    late, *early = stage.machines
+    late.kill()
+    await stage.serves(*early)
+    await settled(stage)
+    stage.start_again(late)
+    await stage.serves(late)
+    stage.cluster.look()
+    assert not stage.cluster.removed, "it is replaced"
+
+
+async def added_shadow(stage: Stage, /) -> Machine:
     cluster, leader = stage.cluster, await stage.leader()
     shadow = cluster.pool[3]
     await asyncio.sleep(6.0)
@@ -410,6 +425,23 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
     shadow.own_settings = {"shadow": True, "autopilot": False}
     cluster.join(shadow, added.member.ID)
     await stage.serves(shadow)
+    return shadow
+
+
+async def a_shadow_that_differs_says_so_without_an_alarm(stage: Stage) -> None:
+    shadow = await added_shadow(stage)
+    await stage.put(await stage.leader(), b"key", b"value")
+    await asyncio.sleep(0.1)
+    behind_its_back(shadow, garble)
+    for _ in range(100):
+        await asyncio.sleep(0.1)
+        assert not is_alarmed(stage), "a shadow has caused an alarm"
+    assert shadow.member.trial.differences, "it notices no difference"
+
+
+async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
+    """The same learner waits with `--shadow`, and is promoted without it."""
+    shadow = await added_shadow(stage)
     await asyncio.sleep(20.0)
     assert not votes_anew(stage, shadow, 0)
     shadow.kill()
@@ -457,6 +489,8 @@ SCHEDULES = (
     Schedule(a_restart_gives_no_vote_back),
     Schedule(a_replaced_leader_ends_no_doubt, settings=QUICK_START),
     Schedule(a_member_in_doubt_says_that_it_does_not_vote),
+    Schedule(a_founder_that_starts_late_keeps_its_id, settings=PILOTED),
+    Schedule(a_shadow_that_differs_says_so_without_an_alarm, settings=COMPARING | {"autopilot": False}),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
     Schedule(a_member_that_waits_behind_a_learner_founds_nothing, settings=PILOTED),

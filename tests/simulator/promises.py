@@ -77,9 +77,9 @@ async def leader_with_the_whole_log(stage: Stage) -> None:
         await stage.serves()
 
 
-async def leased_key(stage: Stage, machine: Machine) -> int:
+async def leased_key(stage: Stage, machine: Machine, ttl: int = TTL) -> int:
     """Put a key with a new lease, and return the lease's ID."""
-    grant, path = LeaseGrantRequest(TTL=TTL), "/etcdserverpb.Lease/LeaseGrant"
+    grant, path = LeaseGrantRequest(TTL=ttl), "/etcdserverpb.Lease/LeaseGrant"
     lease = (await stage.ask(machine, path, grant, LeaseGrantResponse)).ID
     await stage.ask(machine, KV + "Put", PutRequest(key=b"leased", lease=lease), PutResponse)
     return lease

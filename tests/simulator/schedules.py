@@ -31,6 +31,8 @@ MODULES = (
     "slow_leaders",
     "yielding",
     "flowing",
+    "storing",
+    "leasing",
     "priorities",
     "disk_space",
 )
