@@ -229,7 +229,7 @@ def test_our_proxy_with_one_endpoint_gives_the_answers_of_etcd(scene: Scene, ear
             return
         assert renewals.details() == "etcdserver: no leader"
         put = channel.unary_unary("/etcdserverpb.KV/Put", PutRequest.SerializeToString)
-        with pytest.raises(grpc.RpcError, match="etcdserver: request timed out"):
+        with pytest.raises(grpc.RpcError, match="context deadline exceeded"):
             put(PutRequest(key=b"refused"), SECONDS, metadata(token))
 
 

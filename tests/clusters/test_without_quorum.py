@@ -25,6 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
+from tests.support.waiting import until
 
 TIMED_OUT = ("UNAVAILABLE", "etcdserver: request timed out")
 NO_LEADER = ("UNAVAILABLE", "etcdserver: no leader")
@@ -118,6 +119,26 @@ def test_calls_that_require_a_leader_end_when_there_is_none(mixture: str, start:
     for call in calls:
         told, _ = failure(call, alone)
         assert told == NO_LEADER, "a request that had waited would have timed out"
+
+
+def test_a_write_that_never_met_a_leader_gets_the_error_that_go_clients_retry(
+    mixture: str, start: Start
+) -> None:
+    cluster = start(mixture, 3)
+    alone = cluster.follower()
+    others = cluster.others(alone)
+    for member in others:
+        member.freeze()
+    until(lambda: alone.client.status().leader == 0)
+    request = PutRequest(key=b"a", value=b"1")
+    # The client's own timeout would have another text.
+    told, _ = failure(lambda m: m.client.ask("KV/Put", request, PutResponse), alone)
+    assert told == ("DEADLINE_EXCEEDED", "context deadline exceeded")
+    for member in others:
+        member.thaw()
+    cluster.leader()
+    alone.client.put(b"later", b"1")
+    assert alone.client.get(b"a") is None
 
 
 def once(request: WatchRequest) -> Iterator[WatchRequest]:

@@ -14,6 +14,7 @@ CANCELLED: Final = 1
 UNKNOWN: Final = 2
 DEADLINE_EXCEEDED: Final = 4
 UNAVAILABLE: Final = 14
+OWN_TIMEOUT: Final = "Deadline Exceeded"  # a member's answer with that code has another text
 UNAUTHENTICATED: Final = 16
 GO_CLIENT: Final = (("user-agent", "grpc-go/1.80.0"), ("client-api-version", "3.7"))
 REQUIRE_LEADER: Final = (("hasleader", "true"),)
@@ -71,7 +72,7 @@ class Stream:
             if timer is not None:
                 timer.cancel()
         if not inbox.has_news():
-            raise CallFailed(DEADLINE_EXCEEDED, "context deadline exceeded", self._call)
+            raise CallFailed(DEADLINE_EXCEEDED, OWN_TIMEOUT, self._call)
         if not inbox.messages or (inbox.code and not inbox.is_stream):
             raise CallFailed(inbox.code, inbox.text)
         return inbox.messages.pop(0)

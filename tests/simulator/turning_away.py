@@ -22,7 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from tests.simulator.client import GO_CLIENT, REQUIRE_LEADER, Stream
+from tests.simulator.client import GO_CLIENT, OWN_TIMEOUT, REQUIRE_LEADER, Stream
 from tests.simulator.machine import Machine
 from tests.simulator.stage import KV, Schedule, Stage, failure_of
 from tests.simulator.wire import Headers
@@ -49,7 +49,7 @@ async def _reports_serving(stage: Stage, machine: Machine) -> bool:
 
 
 async def _put_as_go_does(stage: Stage, endpoints: Sequence[Machine], trip_seconds: float = 0.0) -> list[str]:
-    """Return the error of each attempt."""
+    """Put until the call is let in. Return the error of each attempt."""
     deadline, outcomes = stage.world.now + 30, []
     for machine in islice(cycle(endpoints), ATTEMPTS_MAX):
         outcomes.append(await failure_of(stage.put(machine, KEY, seconds=deadline - stage.world.now)))
@@ -120,7 +120,7 @@ async def _check_watches_outlast_a_hung_disk(stage: Stage, agent: Headers) -> No
     await asyncio.sleep(STRANDED_SECONDS)
     assert not await _reports_serving(stage, follower)
     for stream in (older, Stream(stage.around, follower.client_address, WATCH, REQUIRE_LEADER)):
-        assert await failure_of(stream.receive(0.1)) == TOO_LATE
+        assert await failure_of(stream.receive(0.1)) == OWN_TIMEOUT
     follower.disk.hangs = False
 
 
@@ -164,10 +164,12 @@ async def a_call_with_nowhere_else_to_go_waits_as_in_etcd(stage: Stage) -> None:
     await asyncio.sleep(STRANDED_SECONDS + 0.5)
     for endpoints in ([follower], stage.machines):
         outcomes = await _put_as_go_does(stage, endpoints)
-        assert outcomes[-1] == errors.TIMEOUT.message
+        assert outcomes[-1] == TOO_LATE
         assert 2 < len(outcomes) < 20, "retries must not become a storm"
     stage.world.after(4.0, stage.cluster.network.heal)
     assert (await _put_as_go_does(stage, [follower]))[-1] == ""
+    found = await stage.get(follower, KEY)
+    assert found.version == 1, "Go's client repeats the earlier puts, so they must have had no effect"
 
 
 async def a_call_that_goes_round_five_distant_members_is_let_in(stage: Stage) -> None:
@@ -176,7 +178,7 @@ async def a_call_that_goes_round_five_distant_members_is_let_in(stage: Stage) ->
         stage.cut_off(machine)
     await asyncio.sleep(STRANDED_SECONDS + 0.5)
     outcomes = await _put_as_go_does(stage, stage.machines, trip_seconds=0.03)
-    assert outcomes[-1] == errors.TIMEOUT.message, f"turned away {len(outcomes)} times"
+    assert outcomes[-1] == TOO_LATE, f"turned away {len(outcomes)} times"
     assert len(outcomes) < 20, "retries must not become a storm"
 
 
@@ -198,14 +200,14 @@ async def clients_that_would_not_move_on_get_the_answers_of_etcd(stage: Stage) -
         [("user-agent", "grpc-java-netty/1.60.0"), version],
         [("user-agent", "grpc-pyetcd/0.3.0"), version],
     ):
-        assert await failure_of(stage.put(follower, KEY)) == errors.TIMEOUT.message
+        assert await failure_of(stage.put(follower, KEY)) == TOO_LATE
 
 
 async def without_the_gate_nobody_is_turned_away(stage: Stage) -> None:
     follower = await _follower_of_go_clients(stage)
     stage.cut_off(follower)
     await asyncio.sleep(STRANDED_SECONDS)
-    assert await failure_of(stage.put(follower, KEY)) == errors.TIMEOUT.message
+    assert await failure_of(stage.put(follower, KEY)) == TOO_LATE
     assert await _reports_serving(stage, follower)
 
 

@@ -40,6 +40,7 @@ from pyetcd.proto import errors, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
@@ -298,9 +299,18 @@ class Writes:
                 self._note_progress(now)
             self._progress_checked_at = now
             self._progress_index = self._position.index
-        late = self._waiters.expire(now, lambda waiter: self.timed_out(waiter.since))
+        late = self._waiters.expire(now, self._error_of_late)
         if late:
             self._consensus.withdraw(set(late))
+
+    def _error_of_late(self, waiter: Waiter[Any]) -> EtcdError:
+        """Return etcd's error for a request that has timed out.
+
+        Go's client sends a write again after DeadlineExceeded, so only one that is still queued may get that.
+        """
+        if waiter.term == QUEUED and waiter.meta is not None and not self._node.lead:
+            return EtcdError(errors.DEADLINE_EXCEEDED_CODE, TOO_LATE)
+        return self.timed_out(waiter.since)
 
     def _note_progress(self, now: float) -> None:
         """Restart the timeouts of the writes that only wait for their turn."""
