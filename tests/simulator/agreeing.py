@@ -86,6 +86,21 @@ async def a_term_and_a_vote_survive_a_power_cut(stage: Stage) -> None:
     assert (raft.term, raft.vote) == (successor.member.consensus.node.term, successor.member.id)
 
 
+async def a_candidate_that_lacks_a_write_gets_no_vote(stage: Stage) -> None:
+    """Only it campaigns. The leader is frozen, because an early election compares the logs itself."""
+    leader = await stage.leader()
+    behind, other = stage.others(leader)
+    _withhold(leader, MessageType.MsgApp, to=behind)
+    revision = await stage.put(leader, KEY)
+    release = _withhold(other, MessageType.MsgPreVote)
+    leader.around.suspend()
+    await asyncio.sleep(5.0)
+    assert not behind.member.leader
+    release()
+    assert await stage.leader(behind, other) is other
+    assert await stage.revision(behind) == revision
+
+
 async def an_old_entry_commits_only_with_one_of_the_new_term(stage: Stage) -> None:
     """That a quorum holds it is not enough (Raft paper, section 5.4.2)."""
     leader = await stage.leader()
@@ -213,6 +228,7 @@ SCHEDULES = (
     Schedule(half_of_the_voters_elect_nobody, size=4),
     Schedule(a_learner_completes_no_quorum, size=2, settings={"strict_reconfig_check": False}),
     Schedule(a_term_and_a_vote_survive_a_power_cut),
+    Schedule(a_candidate_that_lacks_a_write_gets_no_vote),
     Schedule(an_old_entry_commits_only_with_one_of_the_new_term),
     Schedule(a_new_leader_reads_only_after_its_first_commit),
     Schedule(a_heartbeat_confirms_only_the_reads_before_it, size=2),

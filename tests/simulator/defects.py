@@ -294,7 +294,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "if successor != NONE and node.lead == successor:",
             "if True:",
         ),
-        schedule="old_leader_with_a_follower",
+        schedule="old_leader_with_unbound_proposals",
     ),
     _defect(
         "a write that its client has given up is done later",
@@ -537,7 +537,7 @@ IMAGINED = (
             "granted = may_vote and raft.log.is_up_to_date(message.index, message.log_term)",
             "granted = may_vote",
         ),
-        schedule="leader_with_the_whole_log",
+        schedule="a_candidate_that_lacks_a_write_gets_no_vote",
     ),
     _defect(
         "reads are answered by a leader that may have been replaced",

@@ -35,6 +35,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.simulator import limits
 from tests.simulator.client import CallFailed
 from tests.simulator.cluster import CLIENTS
+from tests.simulator.failing_over import AS_ETCD
 from tests.simulator.pages import ColdMap, watched_lookups
 from tests.simulator.stage import KV, LIMITS, MANY, MANY_END, Schedule, Stage, failure_of
 
@@ -240,6 +241,11 @@ async def old_leader_with_a_follower(stage: Stage) -> None:
         found = await stage.get(others[0], key)
         assert found is not None
         assert found.value == b"new"
+
+
+async def old_leader_with_unbound_proposals(stage: Stage) -> None:
+    """The same holds for proposals that are bound to no term, like those of an etcd follower."""
+    await old_leader_with_a_follower(stage)
 
 
 async def write_that_was_given_up(stage: Stage) -> None:
@@ -469,6 +475,7 @@ SCHEDULES = (
         settings={"compaction_batch_limit": 10, "compaction_sleep_interval_seconds": 0.3},
     ),
     Schedule(old_leader_with_a_follower, size=5),
+    Schedule(old_leader_with_unbound_proposals, size=5, settings=AS_ETCD),
     Schedule(write_that_was_given_up),
     Schedule(write_that_was_given_up_in_silence),
     Schedule(given_up_as_the_leader_returns),
