@@ -1,7 +1,7 @@
 """Whatever happens to the leader, a write is applied at most once, and exactly once if it was acknowledged.
 
 `CLUSTERS_FAULTS` sets the number of faults in each cluster. `CLUSTERS_RELEASE` names a folder with the `etcd`
-of another release, and adds clusters that have one such member.
+of another release. That adds clusters with one such member, and the rolling upgrade then starts from it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from itertools import count, cycle, islice
+from itertools import count, cycle, islice, product
 from pathlib import Path
 
 import grpc
@@ -68,6 +68,14 @@ class Counting:
         wanted = len(self.acknowledged) + 10 * WRITERS_PER_MEMBER
         until(lambda: len(self.acknowledged) >= wanted, "more acknowledged writes")
 
+    def check(self) -> None:
+        self._cluster.same_hashes()
+        stored = {kv.key: kv for kv in self._cluster.leader().client.range(b"\0", b"\0").kvs}
+        counter = stored.pop(COUNTER)
+        assert [key for key, kv in stored.items() if kv.version != 1] == []
+        assert counter.version == len(stored)
+        assert self.acknowledged.items() - {(key, kv.mod_revision) for key, kv in stored.items()} == set()
+
 
 def transfer(cluster: Cluster, leader: Member) -> None:
     cluster.move_leader(cluster.others(leader)[0])
@@ -93,10 +101,19 @@ def test_no_write_is_lost_or_applied_twice_when_leaders_fail(
                 counting.wait_for_writes()
                 recover(cluster, leader)
                 cluster.wait_revision(cluster.revision())
-        cluster.same_hashes()
-        stored = {kv.key: kv for kv in cluster.leader().client.range(b"\0", b"\0").kvs}
+        counting.check()
 
-    counter = stored.pop(COUNTER)
-    assert [key for key, kv in stored.items() if kv.version != 1] == []
-    assert counter.version == len(stored)
-    assert counting.acknowledged.items() - {(key, kv.mod_revision) for key, kv in stored.items()} == set()
+
+@pytest.mark.timeout(BUILD_SECONDS + 6 * SECONDS_PER_FAULT)
+def test_no_write_is_lost_or_applied_twice_in_a_rolling_upgrade_and_back(tmp_path: Path) -> None:
+    former = OTHER_RELEASE if RELEASE_FOLDER else GO
+    with Cluster(tmp_path, [former] * 3, snapshot_count=100) as cluster:
+        counting = Counting(cluster)
+        with counting.running():
+            for kind, member in product((OURS, former), cluster.members):
+                member.stop()
+                counting.wait_for_writes()
+                cluster.restart(member, kind)
+                cluster.move_leader(member)
+                counting.wait_for_writes()
+        counting.check()
