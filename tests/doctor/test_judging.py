@@ -136,6 +136,14 @@ def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:
     assert note.cure[0].startswith(f"{AT_ALL} etcdctl member promote 4 ")
 
 
+def test_no_command_promotes_a_learner_that_exceeds_its_quota() -> None:
+    report = judge(Observed(NOW, (*three(), member(4, is_learner=True, db_size_quota=8 * MB))))
+    [finding], [note] = report.findings, report.notes
+    assert (finding.check, finding.severity) == ("size", "critical")
+    assert "m4 exceeds its quota" in note.summary
+    assert all(line.startswith("#") for line in note.cure)
+
+
 def test_a_learner_that_is_out_of_reach_is_not_said_to_have_caught_up() -> None:
     hidden = Seen(Member(4, "m4", [], [], True))
     assert not judge(Observed(NOW, (*three('etcd_network_active_peers{Remote="4"} 1'), hidden))).notes

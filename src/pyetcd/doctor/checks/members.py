@@ -127,7 +127,7 @@ def _warnings_about_copies(lost: list[Seen]) -> Iterator[str]:
 
 
 def learners(observed: Observed) -> Iterator[Finding]:
-    """Report learners that take no part, and those that are ready for promotion."""
+    """Report learners that take no part, exceed their quota, or are ready for promotion."""
     for seen in observed.members:
         if not seen.member.is_learner or seen.is_shadow or not observed.is_listed:
             continue
@@ -135,6 +135,14 @@ def learners(observed: Observed) -> Iterator[Finding]:
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
             choice = ("# Start it, or:", removal(seen))
             yield Finding("learners", "warning", summary=summary, evidence=(absence(seen),), cure=choice)
+        elif seen.status and 0 < seen.quota <= seen.status.db_size:
+            yield Finding(
+                "learners",
+                "note",  # the check `size` reports the problem
+                summary=f"The learner {seen.name} exceeds its quota, and may keep another from joining.",
+                evidence=(f"as a voter, {seen.name} would raise the alarm NOSPACE",),
+                cure=("# Before you promote it, shrink its database or raise its --quota-backend-bytes.",),
+            )
         elif seen.status and not observed.entries_behind(seen):
             evidence = (f"{seen.name} is a learner",)
             cure = (repeatable(f"etcdctl member promote {seen.hex_id}", "promote a learner member[^ ]*$"),)
