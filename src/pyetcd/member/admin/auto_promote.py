@@ -36,7 +36,7 @@ async def check_fits_quota(backend: Backend, quota_bytes: int | None, alarms: Al
         return
     is_packed = backend.packed_bytes > ROOM_SHARE * quota_bytes
     if not (is_packed and alarms.no_space):
-        cure = "delete keys" if is_packed else "defragment it"
+        cure = "delete keys and compact" if is_packed else "defragment it"
         raise EtcdError(
             FAILED_PRECONDITION,
             f"its database exceeds its quota of {decimal_size(quota_bytes)}; "
