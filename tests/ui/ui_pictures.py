@@ -96,6 +96,7 @@ def take(
 
 
 def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
+    tab.press("Check thoroughly")
     random = Random(1)
     for _ in range(50):
         for _ in range(random.randrange(10)):
@@ -152,6 +153,8 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
 
 
 def main() -> None:
+    if REVIEW:
+        REVIEW.mkdir(parents=True, exist_ok=True)
     flags = {"quota_backend_bytes": 16_000_000, "unsafe_no_fsync": True, "bcrypt_cost": 4, "autopilot": True}
     with (
         TemporaryDirectory() as directory,
