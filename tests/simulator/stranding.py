@@ -2,6 +2,7 @@
 
 It must wait, because the quorum is lost. Once the operator has forced a new cluster on the last copy, it must
 bring those back that are empty. The forced start has removed the others, which stay out with their old data.
+If a learner reports that the data does not fit its quota, the operator raises that, as the log advises.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from tests.simulator.healing import Image, check_kept, moved_aside
 from tests.simulator.machine import Machine
 
 RETURN_SECONDS = 30.0  # for each member
+QUOTA_ADVICE = b"delete keys and compact, or raise --quota-backend-bytes"
 
 
 class Stranding:
@@ -76,13 +78,26 @@ class Stranding:
         while len(member.cluster.voters()) < len(cluster.machines):
             if cluster.world.now > end:
                 raise Violation(f"the autopilot does not bring all members back by {end:.3f}")
+            lines_read = len(cluster.journal.lines)
             await asyncio.sleep(0.1)
+            self._follow_quota_advice(lines_read)
         for machine, (image, _) in self._left.items():
             check_kept(machine, image)
             machine.has_lost_data = False
         await asyncio.sleep(0.5)  # `Healing` skips the lines of this time
         cluster.is_abandoned = False
         cluster.look()
+
+    def _follow_quota_advice(self, lines_read: int) -> None:
+        """Restart each learner with a larger quota that has just asked for one. Others wait behind it."""
+        cluster = self._cluster
+        asking = {name for _, name, _, line in cluster.journal.lines[lines_read:] if QUOTA_ADVICE in line}
+        for machine in self._left:
+            member = machine.member
+            if machine.name in asking and member is not None and member.is_learner:
+                machine.own_settings["quota_backend_bytes"] = 2 * member.backend.size_bytes
+                machine.stop()
+                cluster.start(machine)
 
 
 def _seats(members: Iterable[Member]) -> list[Member]:
