@@ -18,6 +18,8 @@ from pyetcd.proto.rpc_pb2 import (
     DefragmentResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
+    HashKVRequest,
+    HashKVResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseRevokeRequest,
@@ -196,9 +198,14 @@ async def comparison_without_a_key(stage: Stage) -> None:
         deleted = await stage.delete(leader, b"key")
         victim.disk.hangs = True
         await stage.compact(leader, deleted)
+        path, request = "/etcdserverpb.Maintenance/HashKV", HashKVRequest(revision=deleted)
+        early, late = [await stage.ask(each, path, request, HashKVResponse) for each in (leader, victim)]
+        assert early.compact_revision == late.compact_revision, "the hashes are not compared"
+        assert early.hash != late.hash, "nothing looks like corruption"
         await asyncio.sleep(4.0)
         victim.disk.hangs = False
         await asyncio.sleep(2.0)
+        stage.cluster.journal.check_errors()  # a member that is found to differ stops without an alarm
 
 
 async def start_during_a_compaction(stage: Stage) -> None:
