@@ -27,14 +27,14 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Defect:
-    """One fault, and what it takes to make it. `schedule` names the one that shows it, if there is one."""
+    """One fault, and what it takes to make it. `schedule` names the one that shows it."""
 
     name: str
     changes: Sequence[Change]
     schedule: str
 
 
-def _defect(name: str, *changes: tuple[str, str, str], schedule: str = "") -> Defect:
+def _defect(name: str, *changes: tuple[str, str, str], schedule: str) -> Defect:
     return Defect(name, [Change(*change) for change in changes], schedule)
 
 

@@ -1,9 +1,9 @@
 """`make simulate-proof`: puts each defect into a copy of the code, and says whether its named schedule
-finds it. For a defect without a schedule, it tries fresh random seeds.
+finds it. `make test` checks that the same schedules pass without the defects.
 
-python -m tests.simulator.proof [--seconds 300] [--workers 2] [--also-random] [WORDS OF A DEFECT'S NAME]
+python -m tests.simulator.proof [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
 
-With `--seconds 0`, it tries only the schedules. `make test` plays all of those.
+With `--seconds`, it also says whether fresh seeds find each defect within that time.
 """
 
 from __future__ import annotations
@@ -16,41 +16,43 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests.simulator.defects import DEFECTS, Defect
 
 SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
-SECONDS = 300.0
 OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing
 
 
 def main() -> int:
-    """Exit code: 0 when each was found by its schedule, or by random runs if it has none."""
+    """Return 1 if a schedule misses its defect. Seeds depend on chance, so their misses do not count."""
     parser = argparse.ArgumentParser(description="Does the simulator find known faults?")
     parser.add_argument("words", nargs="*", help="of the names of those to try")
-    parser.add_argument("--seconds", type=float, default=SECONDS, help="after which one counts as missed")
-    parser.add_argument("--workers", type=int, default=os.cpu_count())
-    parser.add_argument("--also-random", action="store_true", help="try seeds even where a schedule exists")
+    parser.add_argument("--seconds", type=float, default=0, help="also try seeds for this long on each")
+    parser.add_argument("--workers", type=int, default=os.cpu_count(), help="processes that try seeds")
     options = parser.parse_args()
-    missed = 0
-    for defect in DEFECTS:
-        if " ".join(options.words) not in defect.name or not (options.seconds or defect.schedule):
-            continue
-        seconds = options.seconds if options.also_random or not defect.schedule else 0
-        by_chance, by_schedule = search(defect, seconds, options.workers)
-        missed += not (by_schedule if defect.schedule else by_chance)
-        print(defect.name)
-        if seconds:
-            print(f"    random runs: {by_chance or f'NOT within {seconds:.0f} s'}")
-        if defect.schedule:
-            print(f"    {defect.schedule}: {by_schedule or 'does NOT fail'}")
-        sys.stdout.flush()
-    return 1 if missed else 0
+    defects = [defect for defect in DEFECTS if " ".join(options.words) in defect.name]
+    if not defects:
+        parser.error("no defect has these words in its name")
+    found = 0
+    for defect in defects:
+        print(defect.name, flush=True)
+        with _copy_with(defect) as directory:
+            by_schedule = schedule_failure(directory, defect.schedule)
+            found += bool(by_schedule)
+            print(f"    {defect.schedule}: {by_schedule or 'does NOT fail'}", flush=True)
+            if options.seconds:
+                by_chance = _seed_failure(directory, options.seconds, options.workers)
+                print(f"    random runs: {by_chance or f'NOT within {options.seconds:.0f} s'}")
+    print(f"the schedules find {found} of {len(defects)} defects")
+    return 0 if found == len(defects) else 1
 
 
-def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
-    """Return how random runs and the schedule fail with the defect. Empty means that they do not."""
+@contextmanager
+def _copy_with(defect: Defect) -> Iterator[str]:
+    """Yield a directory that holds a copy of the package with the defect in it."""
     with tempfile.TemporaryDirectory(prefix="defect-") as directory:
         copy = Path(directory) / "pyetcd"
         compiled = [change.file for change in defect.changes if _compiled(SOURCE / change.file)]
@@ -60,17 +62,21 @@ def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
         for change in defect.changes:
             place = copy / change.file
             place.write_text(change.applied_to(place.read_text()))
-        return _simulated(directory, seconds, workers) if seconds else "", _played(defect, directory)
+        yield directory
 
 
-def _played(defect: Defect, directory: str) -> str:
-    if not defect.schedule:
+def schedule_failure(directory: str, name: str) -> str:
+    """Return how a schedule fails on the code in `directory`, or an empty string. Exit if it never ran."""
+    run = _run(directory, "tests.simulator.schedules", name)
+    if run.returncode == 0:
         return ""
-    run = _run(directory, "tests.simulator.schedules", defect.schedule)
-    return run.stderr.splitlines()[-1][:110] if run.returncode else ""
+    if f"{name} fails" not in run.stdout.splitlines():
+        raise SystemExit(f"the schedule {name} was not played:\n{run.stderr}")
+    return run.stderr.strip().splitlines()[-1][:110]
 
 
-def _simulated(directory: str, seconds: float, workers: int) -> str:
+def _seed_failure(directory: str, seconds: float, workers: int) -> str:
+    """Return how a fresh seed fails on the code in `directory`, or an empty string."""
     began = time.monotonic()
     run = _run(directory, "tests.simulator", str(seconds), "--as-it-is", f"--workers={workers}")
     took = time.monotonic() - began
@@ -79,7 +85,7 @@ def _simulated(directory: str, seconds: float, workers: int) -> str:
     seed = re.search(r"seed (\d+) fails.*", run.stdout)
     if seed and _run(str(SOURCE.parent), "tests.simulator", "--seed", seed[1], "--as-it-is").returncode:
         raise SystemExit(f"even without a defect, {seed[0]}")
-    return f"after {took:.0f} s, {seed[0] if seed else run.stderr.splitlines()[-1]}"[:240]
+    return f"after {took:.0f} s, {seed[0] if seed else run.stderr.strip().splitlines()[-1]}"[:240]
 
 
 def _run(directory: str, module: str, *arguments: str) -> subprocess.CompletedProcess[str]:

@@ -13,11 +13,12 @@ from pathlib import Path
 import pytest
 
 from tests.simulator.defects import DEFECTS
+from tests.simulator.proof import SOURCE, schedule_failure
 from tests.simulator.schedules import MODULES
 
 SOURCES = "".join(Path(__file__).with_name(f"{name}.py").read_text() for name in MODULES)
 NAMES = set(re.findall(r"^async def ([a-z]\w+)\(stage: Stage\)", SOURCES, re.MULTILINE))
-CATCH_A_DEFECT = {defect.schedule for defect in DEFECTS if defect.schedule}
+CATCH_A_DEFECT = {defect.schedule for defect in DEFECTS}
 
 
 @pytest.fixture(scope="module")
@@ -43,3 +44,8 @@ def test_a_known_defect_has_not_returned(play, name: str) -> None:
 @pytest.mark.parametrize("name", sorted(NAMES - CATCH_A_DEFECT))
 def test_a_cluster_survives(play, name: str) -> None:
     assert play(name) == f"{name} passes"
+
+
+def test_a_misspelt_schedule_finds_no_defect() -> None:
+    with pytest.raises(SystemExit, match="the schedule misspelt was not played"):
+        schedule_failure(str(SOURCE.parent), "misspelt")

@@ -76,8 +76,7 @@ def test_a_story_has_every_fault_and_ends_at_the_violation() -> None:
 def test_a_defect_still_fits_the_source(defect: Defect) -> None:
     for change in defect.changes:
         ast.parse(change.applied_to((SOURCE / change.file).read_text()))
-    if defect.schedule:
-        assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("*.py"))
+    assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("*.py"))
 
 
 def test_no_drawn_limit_is_a_constant_that_compiled_code_would_inline() -> None:
