@@ -148,10 +148,10 @@ def test_python_on_pages_is_python() -> None:
 
 def test_pictures_say_what_they_show_and_fetch_nothing() -> None:
     pictures = list((ROOT / "docs" / "assets").glob("*.svg"))
-    design = (ROOT / "docs" / "design.md").read_text()
+    pages = "".join(page.read_text() for page in PAGES)
     assert pictures
     for picture in pictures:
         drawing = ElementTree.parse(picture).getroot()
         assert drawing.find("{http://www.w3.org/2000/svg}title") is not None, picture
         assert "href" not in picture.read_text(), picture
-        assert f"assets/{picture.name}" in design, picture
+        assert f"assets/{picture.name}" in pages, picture
