@@ -64,6 +64,7 @@ nav:
       - Space: operations/space.md
       - Versions: operations/versions.md
       - TLS and users: operations/security.md
+      - Proxies: operations/proxies.md
       - Monitoring: operations/monitoring.md
       - Inspecting a cluster: operations/data.md
       - Kubernetes: operations/kubernetes.md

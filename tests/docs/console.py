@@ -26,7 +26,7 @@ from random import Random
 
 SECONDS = 60.0
 PATIENCE = {"ETCDCTL_COMMAND_TIMEOUT": "30s", "ETCDCTL_DIAL_TIMEOUT": "20s"}  # for machines that are busy
-READY = b"ready to serve client requests"
+READY = re.compile(rb"ready to (serve|proxy) client requests|started gRPC proxy")
 FENCE = re.compile(r"^(?P<indent> *)```(?P<language>\S*)")
 PORTS = ("2379", "2380", "2381")
 PORT_DIGITS = ("", "1", "2", "3")
@@ -223,7 +223,7 @@ class Console:
         """Wait until the process is ready, has ended, or turns out not to be a server."""
         log = self._logs / str(pid)
         deadline = time.monotonic() + SECONDS
-        while not (log.exists() and READY in log.read_bytes()):
+        while not (log.exists() and READY.search(log.read_bytes())):
             if not _is_running(pid) or not _may_serve(pid):
                 return
             assert time.monotonic() < deadline, f"a server is not ready after {SECONDS:g} s:\n{self.logs()}"

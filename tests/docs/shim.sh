@@ -6,7 +6,7 @@ case $kind in
 etcdctl)
   [[ $given == *" --endpoints"* || -n $ETCDCTL_ENDPOINTS || $1 == completion ]] || set -- --endpoints=127.0.0.1:$client "$@" ;;
 etcd)
-  case $given in *" --version "*|*" --help "*|*" --config-file"*) ;; *)
+  case $given in *" --version "*|*" --help "*|*" --config-file"*|" gateway "*|" grpc-proxy "*) ;; *)
     name=default previous=
     for word in "$@"; do [[ $previous == --name ]] && name=$word; previous=$word; done
     [[ $given == *" --listen-client-urls"* ]] ||
