@@ -34,7 +34,7 @@ class Member(Server):
         self.name = name
         self.port, self.peer_port = ports
         self.initial_cluster = ""
-        self.executable = programs.etcd if kind == GO else programs.pyetcd / "etcd"
+        self.switch_to(kind)
         self.launcher: list[str] = []  # precedes the command
         self.flags: list[str] = []
         channel = grpc.insecure_channel(
@@ -46,6 +46,11 @@ class Member(Server):
             request_serializer=StatusRequest.SerializeToString,
             response_deserializer=StatusResponse.FromString,
         )
+
+    def switch_to(self, kind: str) -> None:
+        """Run that kind of server from the next start on, with the same data."""
+        self.kind = kind
+        self.executable = self._programs.etcd if kind == GO else self._programs.pyetcd / "etcd"
 
     @property
     def peer_url(self) -> str:

@@ -87,7 +87,7 @@ class Steps:
     def of(self, kind: str) -> Figures:
         member, snapshot, restored = self._member, self._scratch / "snapshot", self._scratch / "restored"
         tools = BUILT if kind == GO else self._programs.pyetcd
-        member.kind = kind
+        member.switch_to(kind)
         _warm(member.database)
         member.begin()
         yield START, member.wait_healthy()

@@ -2,12 +2,13 @@
 
 import json
 import socket
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from bench import waits
 from bench.__main__ import _names
 from bench.cluster import Cluster, Member
 from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline, without_stall
@@ -171,6 +172,19 @@ def test_the_members_of_a_cluster_know_each_other_and_cost_together(monkeypatch)
     monkeypatch.setattr(Member, "cpu_seconds", lambda member: 0.5)
     assert cluster.cpu_seconds() == 1.5
     cluster.discard()
+
+
+def test_each_kind_of_server_takes_its_own_turn_on_the_large_database(monkeypatch) -> None:
+    started = []
+    monkeypatch.setattr(waits, "_warm", lambda path: None)
+    monkeypatch.setattr(Member, "begin", lambda member: started.append(member._command()[0]))
+    monkeypatch.setattr(Member, "wait_healthy", lambda member: 0.0)
+    programs = Programs(Path("goetcd"), Path("go/etcd"), Path("load"), "go1", Path("ours"))
+    with ExitStack() as stack:
+        steps = waits.Steps(programs, 0, stack)
+        next(steps.of(PYETCD))
+        next(steps.of(GO))
+    assert started == ["ours/etcd", "go/etcd"]
 
 
 def test_only_known_workloads_can_be_chosen() -> None:
