@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +28,28 @@ func (counting) Unmarshal(data mem.BufferSlice, length any) error {
 
 func undecoded() []grpc.CallOption {
 	return []grpc.CallOption{grpc.ForceCodecV2(counting{encoding.GetCodecV2("proto")}), grpc.MaxCallRecvMsgSize(1<<31 - 1)}
+}
+
+// received is the number of bytes that a greedy client has read from its connection.
+var received atomic.Int64
+
+type meteredConn struct{ net.Conn }
+
+func (c meteredConn) Read(buffer []byte) (int, error) {
+	length, err := c.Conn.Read(buffer)
+	received.Add(int64(length))
+	return length, err
+}
+
+// dialOptions meters the connection of a greedy client, and leaves all others as they are.
+func dialOptions() []grpc.DialOption {
+	if !strings.HasPrefix(*workload, "greedy-") {
+		return nil
+	}
+	return []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		return meteredConn{conn}, err
+	})}
 }
 
 func span(prefix string) (key, end []byte) {
@@ -110,7 +134,11 @@ func greedy(ctx context.Context, c *clientv3.Client, op transfer) Result {
 			}()
 		}
 		pause()
-		return int(moved.Load())
+		if *workload == "greedy-puts" {
+			return int(moved.Load())
+		}
+		// Whole answers alone would understate a server that sends many large ones side by side.
+		return int(received.Load())
 	})
 	result.Errors = failed.Load()
 	return result

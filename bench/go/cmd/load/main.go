@@ -203,6 +203,7 @@ func dial() []*clientv3.Client {
 		c, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{members[i%len(members)]}, DialTimeout: 10 * time.Second, Logger: zap.NewNop(),
 			MaxCallRecvMsgSize: 1 << 30, Username: name, Password: password, TLS: mutualTLS(),
+			DialOptions: dialOptions(),
 		})
 		if err != nil {
 			fail(err)
