@@ -14,7 +14,7 @@ PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
 PART = $(findstring tests,$(ARGS))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd soak mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd soak mutate lint release tarball deb image test-packages test-chart wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
@@ -144,22 +144,30 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 
 ## Measure
 
-bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go, h2load and, for its last part, root)
-	$(PY) -m bench $(ARGS)
-	$(if $(ARGS),,$(PY) -m bench.latency)
-	$(if $(ARGS),,$(PY) -m bench.kubernetes)
-	$(if $(ARGS),,$(PY) -m bench.per_core)
-	$(if $(ARGS),,$(PY) -m bench.large_values)
-	$(if $(ARGS),,$(PY) -m bench.clients)
-	$(if $(ARGS),,$(PY) -m bench.mirror)
-	$(if $(ARGS),,$(PY) -m bench.stalls)
-	$(if $(ARGS),,$(PY) -m bench.waits)
-	$(if $(ARGS),,$(PY) -m bench.waits --megabytes 8192 --rounds 1 --out bench/results/waits-8gib.md)
-	$(if $(ARGS),,$(MAKE) bench-tarball)
-	$(if $(ARGS),,$(PY) -m bench.outages)
+# The pages of bench/results, each with its command. `make bench-latency` writes one of them.
+BENCH_PAGES := current kubernetes outages latency tarball mirror waits
+BENCH_REQUESTS := put-1,put-256,get-256,txn-256,list-1000,watch-1000,cluster-put-1,cluster-put-64,cluster-get-64
+BENCH_OTHERS := start,start-throttled,restart,cluster-restart,memory-fresh,memory,memory-watchers,defragment
+BENCH_FAULTS := leader-kill,leader-cut,leader-freeze,leader-disk,follower-cut,follower-link,follower-disk
+BENCH_OUT = bench/results/$*.md
+bench-current: BENCH_OUT = bench/results
+bench-current: BENCH = bench --rounds 3 --seconds 2 --keys 300000 --only $(BENCH_REQUESTS),$(BENCH_OTHERS)
+bench-kubernetes: BENCH = bench.kubernetes --runs 3 --seconds 15 --attempts 1 --no-compaction --members 3 --cases quiet,lists,puts,watches
+bench-outages: BENCH = bench.outages --rounds 3 --seconds 8 --faults $(BENCH_FAULTS)
+bench-latency: BENCH = bench.latency --rounds 3 --seconds 4
+bench-tarball: BENCH = bench.tarball --rounds 3 --seconds 1.5
+bench-mirror: BENCH = bench.mirror
+bench-waits: BENCH = bench.waits --rounds 3 --values large
 
-bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`
-	$(PY) -m bench.tarball $(ARGS)
+bench: setup  ## measure all of bench/results beside Go etcd (needs Go, micromamba and root); ARGS="--only put-64" prints one workload
+	$(if $(ARGS),$(PY) -m bench $(ARGS),$(MAKE) -j1 --keep-going $(BENCH_PAGES:%=bench-%) plots)
+
+bench-tarball: tarball
+$(BENCH_PAGES:%=bench-%): bench-%: setup
+	$(PY) -m $(BENCH) --out $(BENCH_OUT) $(ARGS)
+
+plots: $(STAMP)  ## draw docs/assets/plots from bench/results, without measuring
+	$(PY) -m bench.plot $(ARGS)
 
 ## Generate
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from statistics import mean, pstdev
 
 from bench.load import LoadFailed, Sample, run
-from bench.machine import Machine
-from bench.programs import Programs, pyetcd_version
+from bench.pages import write_page
+from bench.programs import Programs
 from bench.rounds import Settings, running
 from bench.servers import PYETCD, Server
 from bench.workloads import SMALL_KEYS
@@ -35,7 +35,7 @@ class _Member(Server):
         return [*super()._command(), *self._archive_flags]
 
 
-def measure(settings: Settings, machine: Machine, out: Path) -> str:
+def measure(settings: Settings, out: Path) -> str:
     """Write archive.md into `out`, and return its text."""
     programs = settings.programs
     with tempfile.TemporaryDirectory(prefix="bench-archive-") as place:
@@ -53,10 +53,8 @@ def measure(settings: Settings, machine: Machine, out: Path) -> str:
                     seen[name].append(run(programs, members[name], "put", **LOAD))
             if not all(any(Path(place, name).glob("*/bases/*.base")) for name in (PLAIN, ENCRYPTED)):
                 raise LoadFailed("a member did not archive")
-    text = _table(seen, machine)
-    out.mkdir(parents=True, exist_ok=True)
-    (out / "archive.md").write_text(text)
-    return text
+    method = f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s."
+    return write_page(out / "archive.md", None, "Puts with the archive on", method, _table(seen))
 
 
 def _cpu_us(samples: list[Sample]) -> float:
@@ -69,11 +67,8 @@ def _added(samples: list[Sample], without: list[Sample]) -> str:
     return f"{_cpu_us(samples) / _cpu_us(without) - 1:+.1%} ± {error / _cpu_us(without):.1%}"
 
 
-def _table(seen: dict[str, list[Sample]], machine: Machine) -> str:
+def _table(seen: dict[str, list[Sample]]) -> str:
     lines = [
-        "# Puts with the archive on\n",
-        f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s. "
-        f"{machine.cores} cores of {machine.cpu}, {machine.python}; pyetcd {pyetcd_version()}.\n",
         "| archive | puts per s | server CPU, µs per put | added, with its standard error |",
         "| --- | ---: | ---: | ---: |",
     ]
@@ -81,4 +76,4 @@ def _table(seen: dict[str, list[Sample]], machine: Machine) -> str:
         rate = mean(sample.throughput for sample in samples)
         added = "" if name == OFF else _added(samples, seen[OFF])
         lines.append(f"| {name} | {rate:,.0f} | {_cpu_us(samples):.1f} | {added} |")
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines)

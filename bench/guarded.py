@@ -1,5 +1,5 @@
 """`python -m bench.guarded`: what a put costs with authentication on, beside one with it off; pyetcd and real
-etcd. Writes a table to bench/results.
+etcd.
 
 Each server is measured by turns: a round open, a round locked, on the same member. Locked, every client has
 logged in as a user whose role may write the keys; a put then brings a token, and its permission is judged.
@@ -15,8 +15,8 @@ import grpc
 from google.protobuf.message import Message
 
 from bench.load import Sample, run
-from bench.machine import describe
-from bench.programs import REPOSITORY, Programs, build, pyetcd_version
+from bench.pages import add_out, write_page
+from bench.programs import Programs, build
 from bench.rounds import progress
 from bench.servers import GO, PYETCD, Server
 from pyetcd.proto import rpc_pb2
@@ -48,13 +48,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.guarded", description=__doc__)
     parser.add_argument("--rounds", type=int, default=5, help="of each kind (default 5)")
     parser.add_argument("--seconds", type=float, default=3.0, help="of one round (default 3)")
+    add_out(parser, "auth")
     options = parser.parse_args()
     programs = build()
     seen = {kind: measure(programs, kind, options.rounds, options.seconds) for kind in (PYETCD, GO)}
-    machine = describe(programs.go_version)
-    text = table(seen, f"{machine.cores} cores of {machine.cpu}, {machine.python}, {machine.go}.")
-    (REPOSITORY / "bench" / "results" / "auth.md").write_text(text)
-    print(text)
+    method = (
+        f"{CLIENTS} clients on {CONNECTIONS} connections, each logged in once; medians of rounds that "
+        "alternate between off and on."
+    )
+    print(write_page(options.out, programs, "Puts with authentication on", method, table(seen)))
 
 
 def measure(programs: Programs, kind: str, rounds: int, seconds: float) -> dict[str, list[Sample]]:
@@ -101,11 +103,8 @@ def ratio(seen: dict[str, list[Sample]]) -> float:
     return cost_us(seen[LOCKED]) / cost_us(seen[OPEN])
 
 
-def table(seen: dict[str, dict[str, list[Sample]]], machine: str) -> str:
+def table(seen: dict[str, dict[str, list[Sample]]]) -> str:
     lines = [
-        "# Puts with authentication on\n",
-        f"{CLIENTS} clients on {CONNECTIONS} connections, each logged in once; medians of rounds that "
-        f"alternate between off and on. {machine} Run from pyetcd {pyetcd_version()}.\n",
         "| | authentication | puts, per s | CPU of the server, us a put | on to off |",
         "| --- | --- | ---: | ---: | ---: |",
     ]
@@ -114,7 +113,7 @@ def table(seen: dict[str, dict[str, list[Sample]]], machine: str) -> str:
             rate = statistics.median(sample.throughput for sample in samples)
             beside = f"{ratio(kinds):.2f}x" if name == LOCKED else ""
             lines.append(f"| {kind} | {name} | {rate:,.0f} | {cost_us(samples):.1f} | {beside} |")
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines)
 
 
 if __name__ == "__main__":

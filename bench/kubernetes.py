@@ -16,15 +16,24 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
-from statistics import median
 
 from bench import disk
 from bench.load import LoadFailed, Sample
-from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
+from bench.pages import (
+    Rounds,
+    add_choices,
+    line,
+    median_and_range,
+    parser_of,
+    programs_of,
+    table,
+    write_page,
+    write_rounds,
+)
 from bench.process import peak_memory
 from bench.programs import Programs
 from bench.rounds import progress
-from bench.servers import GO, KINDS, PYETCD, ServerFailed
+from bench.servers import KINDS, ServerFailed
 from bench.tls_cluster import SLOW_SYNC_MS, TlsCluster, started
 
 PUT_BYTES = 100_000
@@ -35,7 +44,7 @@ COMPACT_SECONDS = 150.0
 QUIET, BURST, ALONE = "quiet", "burst", "-alone"
 GREEDY = {"streams": 1, "lists": 8, "puts": 256, "watches": 50}  # the calls in flight
 TITLES = {
-    QUIET: "nothing",
+    QUIET: "no other client",
     BURST: "a burst of pod updates",
     "streams": "an API server that starts again and again",
     "lists": "8 loops that list all pods",
@@ -44,6 +53,16 @@ TITLES = {
 }
 CASES = (*TITLES, *(name + ALONE for name in GREEDY))
 UPDATES, RENEWAL = ("node lease", "pod update"), "renewal"
+P50, P99, FAILED = "p50, ms", "p99, ms", "failed calls"
+CORES, PEAK, MOVED = "CPU, cores", "peak MiB of a member", "greedy client, MB/s"
+HEADLINE = (P50, P99, FAILED, CORES, PEAK, MOVED)
+LEGEND = """\
+- Latencies are those of the slowest of three kinds of call: updates of node leases, updates of pods, and
+  lease renewals. They count from the moment a call was due.
+- A call fails after 5 s, so a latency of about 5,000 ms means that calls timed out. Failed calls are those
+  of Kubernetes' load.
+- CPU is that of all members. The peak is the anonymous memory of the largest one.
+- The greedy client's rate counts its acknowledged puts, or all bytes that it has received."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +101,7 @@ def measure(cluster: TlsCluster, case: str, options: argparse.Namespace) -> Outc
     rates = {"scale": options.scale}
     if case == BURST:
         rates["pod_updates"] = BURST_UPDATES
-    if case != "watches":  # they need the history
+    if options.compaction and case != "watches":  # they need the history
         rates["compact_seconds"] = min(options.seconds, COMPACT_SECONDS)
     cluster.burden("fill", clients=4, **pods)
     disk.wait_until_calm()  # the last commit of the database also falls into this time
@@ -129,52 +148,76 @@ def row(outcome: Outcome) -> list[object]:
     return [outcome.members, outcome.case, outcome.kind, *latencies, *cost, *moved]
 
 
-def headline(outcomes: Sequence[Outcome]) -> Iterator[list[str]]:
-    """Yield a row for each case that both servers ran. Each figure is the median of the runs."""
-    for members, (case, title) in product((3, 1), TITLES.items()):
-        found = [one for one in outcomes if (one.members, one.case) == (members, case)]
-        if {one.kind for one in found} == set(KINDS):
-            ours, theirs = (_medians([one for one in found if one.kind == kind]) for kind in (PYETCD, GO))
-            pairs = zip(ours, theirs, strict=True)
-            yield [str(members), title, *(f"{our} ({their})" if our else "" for our, their in pairs)]
+def figures(outcome: Outcome) -> dict[str, float]:
+    """Return those of the `HEADLINE` figures that the run has."""
+    found = {CORES: outcome.cores, PEAK: outcome.peak_bytes / MIB}
+    if outcome.ordinary is not None:
+        parts = [outcome.ordinary.parts[name] for name in (*UPDATES, RENEWAL)]
+        found[P50] = max(part.p50_us for part in parts) / 1000
+        found[P99] = max(part.p99_us for part in parts) / 1000
+        found[FAILED] = outcome.ordinary.errors
+    if outcome.greedy is not None:
+        found[MOVED] = outcome.greedy.throughput / 1e6
+    return found
 
 
-def _medians(runs: Sequence[Outcome]) -> list[str]:
-    loads = [one.ordinary for one in runs if one.ordinary is not None]
-    p99_us = median(max(load.parts[name].p99_us for name in (*UPDATES, RENEWAL)) for load in loads)
-    moved = [one.greedy.throughput for one in runs if one.greedy is not None]
-    return [
-        f"{p99_us / 1000:,.0f}",
-        f"{median(load.errors for load in loads):,.0f}",
-        f"{median(one.cores for one in runs):.2f}",
-        f"{median(one.peak_bytes for one in runs) / MIB:,.0f}",
-        f"{median(moved) / 1e6:,.0f}" if moved else "",
-    ]
+def as_rounds(outcomes: Sequence[Outcome]) -> Rounds:
+    rounds: dict[str, dict[str, list[float]]] = {}
+    for one in outcomes:
+        for name, value in figures(one).items():
+            servers = rounds.setdefault(f"{one.members} members, {one.case}: {name}", {})
+            servers.setdefault(one.kind, []).append(value)
+    return rounds
+
+
+def headline(outcomes: Sequence[Outcome]) -> Iterator[list[object]]:
+    """Yield a row for each case and server, with the median and the range of its runs."""
+    for members, case, kind in product((3, 1), TITLES, KINDS):
+        runs = [
+            figures(one) for one in outcomes if (one.members, one.case, one.kind) == (members, case, kind)
+        ]
+        if runs:
+            cells = [median_and_range([run[name] for run in runs if name in run]) for name in HEADLINE]
+            yield [members, TITLES[case], kind, *cells]
+
+
+def _method(options: argparse.Namespace) -> str:
+    compaction = "No run has a compaction, which Kubernetes asks for only every few minutes."
+    if options.compaction:
+        compaction = "Each run has a compaction, except beside the watches of all history."
+    stalls = "Every run counts, also one in which the disk stalled."
+    if options.attempts > 1:
+        stalls = f"Of up to {options.attempts} attempts at a run, the one with the fewest slow syncs counts."
+    return (
+        f"The load has {options.scale:g} times the rates of 5,000 nodes, on {options.pods:,} of their "
+        f"150,000 pods, of {options.pod_bytes:,} bytes each, with mutual TLS. The servers take turns for "
+        f"{options.runs} runs of {options.seconds:g} s, each on a new cluster. {compaction} {stalls}\n\n"
+        "All members and clients share the cores and one disk, so a greedy client overloads the machine. "
+        "Go etcd could use more cores, while pyetcd runs its logic on one. Both get the same flags and no "
+        "memory limit. A real API server also limits its own clients, which this load leaves out."
+    )
 
 
 def write(
     programs: Programs, options: argparse.Namespace, outcomes: Sequence[Outcome], failures: Sequence[str]
 ) -> str:
     every = [f"{name} p50 / p99, ms" for name in UPDATES]
-    every += ["renewal p99, ms", "generator late p99, ms", "failed calls", "elections"]
-    every += [f"log syncs above {SLOW_SYNC_MS} ms", "CPU, cores", "peak MiB of a member"]
-    every += ["greedy client, MB/s", "its failures"]
-    medians = ["p99 of updates and renewals, ms", "failed calls", "CPU, cores", "peak MiB of a member"]
-    medians.append("greedy client, MB/s")
-    return write_page(
+    every += ["renewal p99, ms", "delay within the client p99, ms", FAILED, "elections"]
+    every += [f"log syncs above {SLOW_SYNC_MS} ms", CORES, PEAK, MOVED, "its failed calls"]
+    text = write_page(
         options.out,
         programs,
         "Kubernetes' load",
-        f"{options.scale:g} times the rates of 5,000 nodes, on {options.pods:,} of their 150,000 pods, "
-        f"of {options.pod_bytes:,} bytes each, for {options.seconds:g} s with mutual TLS. Latencies count "
-        "from the moment a call was due, and a call fails after 5 s. CPU is that of all members.",
-        "## The median of the runs",
-        "Go etcd's figures are in parentheses.",
-        table(["members", "beside Kubernetes' load"], medians, headline(outcomes)),
+        _method(options),
+        "## The median of the runs, and their range",
+        table(["members", "beside Kubernetes' load", "server"], HEADLINE, headline(outcomes)),
+        LEGEND,
         "## Every run",
         table(["members", "case", "server"], every, map(row, outcomes)),
         *failures,
     )
+    write_rounds(options.out, as_rounds(outcomes))
+    return text
 
 
 def main() -> int:
@@ -201,6 +244,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--runs", type=int, default=3, help="of each case (default 3)")
     parser.add_argument("--attempts", type=int, default=ATTEMPTS, help="of a run with slow syncs (default 3)")
     parser.add_argument("--seconds", type=float, default=30.0, help="of one case (default 30)")
+    parser.add_argument("--no-compaction", dest="compaction", action="store_false", help="during a run")
     parser.add_argument("--scale", type=float, default=0.5, help="of the rates of 5,000 nodes (default 0.5)")
     parser.add_argument("--pods", type=int, default=10_000, help="in the store (default 10000)")
     parser.add_argument("--pod-bytes", type=int, default=10_000, help="of one pod (default 10000)")

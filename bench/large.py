@@ -1,11 +1,11 @@
 """Measures memory, restart, reads and upkeep at a million keys, and many watchers and expiring leases.
 
-The keys are written once to each server. The rounds then alternate as usual.
+Each round of memory needs new servers. All other rounds alternate between the same two.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import partial
 
 from bench.load import run
@@ -43,12 +43,12 @@ def large(settings: Settings, wanted: Collection[str]) -> list[Comparison]:
     }
     if not made:
         return []
+    if "memory-fresh" in made or "memory" in made:
+        for _ in range(settings.rounds - 1):  # the last round's servers stay for the other workloads
+            with both(settings) as servers:
+                _fill(settings, servers, made)
     with both(settings) as servers:
-        if "memory-fresh" in made:
-            _memory(servers, made["memory-fresh"])
-        _fill(settings, servers)
-        if "memory" in made:
-            _memory(servers, made["memory"])
+        _fill(settings, servers, made)
         for name in ("stream", "keys-only", "large-pages"):
             if name in made:
                 _read_all(settings, servers, made[name])
@@ -65,10 +65,15 @@ def large(settings: Settings, wanted: Collection[str]) -> list[Comparison]:
     return list(made.values())
 
 
-def _fill(settings: Settings, servers: Pair) -> None:
+def _fill(settings: Settings, servers: Pair, made: Mapping[str, Comparison]) -> None:
+    """Write the keys, and note the memory before and after if `made` asks for it."""
+    if "memory-fresh" in made:
+        _memory(servers, made["memory-fresh"])
     for kind, server in servers.items():
         sample = run(settings.programs, server, "fill", clients=8, keys=settings.keys)
         progress(f"fill {kind:6}  {settings.keys:,} keys in {sample.seconds:.1f} s")
+    if "memory" in made:
+        _memory(servers, made["memory"])
 
 
 def _memory(servers: Pair, comparison: Comparison) -> None:
@@ -102,8 +107,8 @@ def _restart(
             progress(f"restart {number}/{settings.rounds} {kind:6}  {seconds:.2f} s")
             if restart is not None:
                 restart.note(kind, RESTART, seconds)
-    if memory is not None:
-        _memory(servers, memory)
+        if memory is not None:
+            _memory(servers, memory)
 
 
 def _page(settings: Settings, servers: Pair, comparison: Comparison) -> None:
@@ -137,9 +142,11 @@ def watcher_memory(settings: Settings) -> Comparison:
     """Measure the memory of new servers while they hold many watchers, each of its own key."""
     comparison = Comparison(WATCHER_MEMORY, WATCHER_MEMORY_TITLE)
     options = {"watchers": WATCHERS, "conns": WATCHERS // WATCHERS_PER_CONNECTION, "seconds": 1.0}
-    with both(settings) as servers:
-        for server in servers.values():
-            run(settings.programs, server, "watch-hold", partial(_note_memory, server, comparison), **options)
+    for _ in range(settings.rounds):
+        with both(settings) as servers:
+            for server in servers.values():
+                note = partial(_note_memory, server, comparison)
+                run(settings.programs, server, "watch-hold", note, **options)
     return comparison
 
 

@@ -8,18 +8,25 @@ import argparse
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from itertools import product
-from statistics import median
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from bench import floor, slow_syncs
 from bench.cluster import Cluster
 from bench.load import LoadFailed, Sample, run
-from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
+from bench.pages import (
+    add_choices,
+    line,
+    parser_of,
+    programs_of,
+    side_by_side,
+    table,
+    write_page,
+    write_rounds,
+)
 from bench.programs import Programs
 from bench.relays import RELAY_HOST, Relays
 from bench.rounds import progress
-from bench.servers import GO, KINDS, PYETCD
 from bench.tls_cluster import NICE
 
 
@@ -81,42 +88,41 @@ def measure(programs: Programs, delays: Delays, options: argparse.Namespace) -> 
     return rounds
 
 
-def cells(rounds: Mapping[str, Sequence[Sample]], part: str, figure: str) -> list[str]:
-    """Format the median of a figure for each server, and their ratio. What was not measured stays empty."""
-    milliseconds = {
-        kind: median(getattr(sample.parts[part], figure) for sample in samples) / 1000
-        for kind, samples in rounds.items()
-        if part in samples[0].parts
+def milliseconds(samples: Mapping[str, Sequence[Sample]], part: str, field: str) -> dict[str, list[float]]:
+    """Return one latency of each round, by server. A round without such a call is left out."""
+    return {
+        kind: [getattr(sample.parts[part], field) / 1000 for sample in rounds if part in sample.parts]
+        for kind, rounds in samples.items()
     }
-    texts = [f"{milliseconds[kind]:.1f}" if kind in milliseconds else "" for kind in KINDS]
-    ratio = f"{milliseconds[PYETCD] / milliseconds[GO]:.2f}×" if all(texts) else ""
-    return [*texts, ratio]
 
 
 def main() -> int:
     options = _parser().parse_args()
     programs = programs_of(options)
-    rows = []
+    rows, medians = [], {}
     for case in options.cases:
         delays = CASES[case]
         floors = floor.measure(*delays)
-        rounds = measure(programs, delays, options)
+        samples = measure(programs, delays, options)
         for call in CALLS:
-            row = [delays, call, *cells(rounds, call, "p50_us"), *cells(rounds, call, "p99_us")]
-            row += cells(rounds, f"{call} through a follower", "p50_us")
-            rows.append([*row, f"{floors[call] * 1000:.1f}"])
+            p50 = medians[f"{case}: {call}"] = milliseconds(samples, call, "p50_us")
+            p99 = milliseconds(samples, call, "p99_us")
+            forwarded = milliseconds(samples, f"{call} through a follower", "p50_us")
+            cells = [*side_by_side(p50), *side_by_side(p99), *side_by_side(forwarded)]
+            rows.append([delays, call, *cells, f"{floors[call] * 1000:.1f}"])
     method = (
         f"Three members without TLS get {300 * options.scale:g} puts of {VALUE_BYTES} bytes, "
         f"{150 * options.scale:g} linearizable gets and {50 * options.scale:g} renewals a second, each at a "
         "random moment and a random member. An event counts from the start of its put. The floor is that of "
-        f"a call through a follower. Times are in ms, and each is the median of {options.rounds} rounds of "
-        f"{options.seconds:g} s."
+        f"a call through a follower. Times are in ms, and each is the median of {options.rounds} alternating "
+        f"rounds of {options.seconds:g} s, with their range in parentheses."
     )
     heads = []
     for figure in ("median", "p99", "median through a follower"):
         heads += [f"{figure}: Go", "pyetcd", "ratio"]
     figures = table(["round trip, sync", "call"], [*heads, "floor"], rows)
     print(write_page(options.out, programs, "Latency between distant members", method, figures))
+    write_rounds(options.out, medians)
     return 0
 
 

@@ -15,10 +15,9 @@ class Machine:
     memory_gib: float
     kernel: str
     python: str
-    go: str
 
 
-def describe(go_version: str) -> Machine:
+def describe() -> Machine:
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return Machine(
         cpu=parse_cpu_model(Path("/proc/cpuinfo").read_text()) or platform.machine(),
@@ -26,7 +25,6 @@ def describe(go_version: str) -> Machine:
         memory_gib=round(memory / 2**30, 1),
         kernel=f"{platform.system()} {platform.release()}",
         python=f"{platform.python_implementation()} {platform.python_version()}",
-        go=go_version,
     )
 
 

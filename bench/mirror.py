@@ -7,12 +7,14 @@ a change and a snapshot are medians.
 
 from __future__ import annotations
 
+import argparse
 import random
 from statistics import median
 from tempfile import TemporaryDirectory
 from time import process_time
 
 import pyetcd
+from bench.pages import add_out, table, write_page
 from pyetcd.client.txn import put, when
 from pyetcd.testing import Server
 
@@ -54,17 +56,27 @@ class Subject:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench.mirror", description=__doc__)
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"of each size (default {ROUNDS})")
+    add_out(parser, "mirror")
+    options = parser.parse_args()
     with TemporaryDirectory() as directory, Server(directory) as server:
         client = server.client(timeout=60)
         subjects = [Subject(client, size) for size in SIZES]
         for measure in (Subject.time_changes, Subject.time_snapshot):
-            for subject in subjects * ROUNDS:
+            for subject in subjects * options.rounds:
                 measure(subject)
-    print(f"| keys | one change with its put, µs | a new snapshot, µs | loading, ms |\n{'| ---: ' * 4}|")
+    rows = []
     for subject in subjects:
         change, snapshot = median(subject.change_seconds), median(subject.snapshot_seconds)
         row = len(subject.keys), change * 1e6, snapshot * 1e6, subject.load_seconds * 1e3
-        print("|", " | ".join(f"{figure:,.0f}" for figure in row), "|")
+        rows.append([f"{figure:,.0f}" for figure in row])
+    method = (
+        f"CPU time of the blocking client, with values of {len(VALUE)} bytes. Each mirror is loaded once. "
+        f"The other figures are medians of {options.rounds} rounds that alternate between the sizes."
+    )
+    figures = table([], ["keys", "one change with its put, µs", "a new snapshot, µs", "loading, ms"], rows)
+    print(write_page(options.out, None, "The mirror of the Python client", method, figures))
 
 
 if __name__ == "__main__":

@@ -16,24 +16,35 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import cycle, pairwise, product
 from pathlib import Path
-from statistics import median
 from subprocess import PIPE, Popen
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+import grpc
+
 from bench import faults
 from bench.cluster import Cluster, Member
 from bench.load import LoadFailed
-from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
+from bench.pages import (
+    add_choices,
+    line,
+    median_and_range,
+    parser_of,
+    programs_of,
+    table,
+    write_page,
+    write_rounds,
+)
 from bench.programs import BUILT, Programs
 from bench.rounds import progress
-from bench.servers import GO, KINDS, PYETCD
+from bench.servers import GO, KINDS, PYETCD, ServerFailed
 from bench.slow_syncs import MEMORY
 
 SLOW_SECONDS = 0.25
 LATE_SECONDS = 4.0
 LEASE_NOT_FOUND = "etcdserver: requested lease not found"
 GROUPS = {"others": "Clients of the other members", "all": "A client with all endpoints"}
+FAILED = "failed calls of a client with all endpoints"
 
 Figures = dict[str, float]
 """By the heading of their column."""
@@ -124,11 +135,6 @@ def client_figures(record: Record, group: str) -> Figures:
     }
 
 
-def median_and_range(values: Sequence[float]) -> str:
-    middle, least, most = (f"{round(pick(values), 2):g}" for pick in (median, min, max))
-    return middle if least == most else f"{middle} ({least}–{most})"
-
-
 def table_of(rounds: Mapping[tuple[str, str], Sequence[Figures]]) -> str:
     """Format one row for each fault and mixture."""
     columns = list(next(iter(rounds.values()))[0])
@@ -144,20 +150,31 @@ def main() -> int:
     programs = programs_of(options)
     faults.enter_own_network()
     sections: dict[str, dict[tuple[str, str], list[Figures]]] = {}
+    rounds: dict[str, dict[str, list[float]]] = {}
+    failures = []
     for fault, _, mixture in product(options.faults, range(options.rounds), options.servers):
-        with running_members(mixture, programs, options) as members:
-            record = record_fault(fault, members, options.seconds)
+        try:
+            with running_members(mixture, programs, options) as members:
+                record = record_fault(fault, members, options.seconds)
+        except (ServerFailed, LoadFailed, grpc.RpcError) as error:
+            progress(str(error))
+            failures.append(f"A round of {mixture} in which {faults.FAULTS[fault]} could not be completed.")
+            continue
         by_title = {title: client_figures(record, group) for group, title in GROUPS.items()}
         by_title["The cluster"] = cluster_figures(record, options.seconds)
         for title, figures in by_title.items():
             sections.setdefault(title, {}).setdefault((fault, mixture), []).append(figures)
+        failed = by_title[GROUPS["all"]]["failed"]
+        rounds.setdefault(f"{fault}: {FAILED}", {}).setdefault(mixture, []).append(failed)
         errors = Counter(
             f"{call.group}, {call.kind}: {call.error:.70}" for call in record.calls if call.error
         )
         progress(line([fault, mixture, *(f"{count} × {error}" for error, count in sorted(errors.items()))]))
-    tables = [f"## {title}\n\n{table_of(rounds)}" for title, rounds in sections.items()]
-    print(write_page(options.out, programs, "What clients see of a fault", _method(options), *tables))
-    return 0
+    tables = [f"## {title}\n\n{table_of(rows)}" for title, rows in sections.items()]
+    paragraphs = [_method(options), *failures, *tables]
+    print(write_page(options.out, programs, "What clients see of a fault", *paragraphs))
+    write_rounds(options.out, rounds)
+    return 1 if failures else 0
 
 
 def _method(options: argparse.Namespace) -> str:
@@ -169,7 +186,7 @@ def _method(options: argparse.Namespace) -> str:
         f"A stopped or killed member starts again after {faults.DOWN_SECONDS:g} s. Other faults last. Cuts, "
         f"and the loss of {faults.LOSS_PERCENT} % of packets, affect only the links between members. A late "
         f"call began {LATE_SECONDS:g} s or more after the fault. A slow one succeeded after more than "
-        f"{SLOW_SECONDS:g} s. Figures are the median and the range of {options.rounds} rounds."
+        f"{SLOW_SECONDS:g} s. Figures are the median and the range of {options.rounds} alternating rounds."
     )
 
 

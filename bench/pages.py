@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Collection, Iterable, Sequence
+import json
+import shlex
+import sys
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from statistics import median
 
 from bench.machine import describe
 from bench.programs import ETCD, REPOSITORY, NotBuilt, Programs, build, pyetcd_version
 from bench.servers import KINDS
+
+SCRATCH = Path("build", "results")  # only `make bench` asks for bench/results
+
+Rounds = Mapping[str, Mapping[str, Sequence[float]]]
+"""What was measured → the server → one value for each round."""
 
 
 def parser_of(name: str, description: str | None) -> argparse.ArgumentParser:
@@ -21,9 +30,13 @@ def parser_of(name: str, description: str | None) -> argparse.ArgumentParser:
     )
     add_choices(parser, "--servers", KINDS)
     parser.add_argument("--pyetcd", type=Path, metavar="FOLDER", help="with the `etcd` of another build")
-    page = Path("bench", "results", f"{name}.md")
-    parser.add_argument("--out", type=Path, default=REPOSITORY / page, help=f"the page (default {page})")
+    add_out(parser, name)
     return parser
+
+
+def add_out(parser: argparse.ArgumentParser, name: str) -> None:
+    page = SCRATCH / f"{name}.md"
+    parser.add_argument("--out", type=Path, default=REPOSITORY / page, help=f"the page (default {page})")
 
 
 def add_choices(
@@ -50,6 +63,28 @@ def programs_of(options: argparse.Namespace, tools: Sequence[str] = ()) -> Progr
     return replace(programs, pyetcd=options.pyetcd or programs.pyetcd)
 
 
+def figure(value: float) -> str:
+    """Format with about three significant digits and thousands separators. A count stays whole."""
+    if value >= 100 or isinstance(value, int):
+        return f"{value:,.0f}"
+    return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
+
+
+def median_and_range(values: Sequence[float]) -> str:
+    """Format the median of some rounds, and their range if they differ. No rounds give an empty cell."""
+    if not values:
+        return ""
+    least, most = figure(min(values)), figure(max(values))
+    return least if least == most else f"{figure(median(values))} ({least}–{most})"
+
+
+def side_by_side(servers: Mapping[str, Sequence[float]]) -> list[str]:
+    """Format three cells: Go's rounds, pyetcd's, and the ratio of their medians."""
+    go, ours = (servers.get(kind, ()) for kind in KINDS)
+    ratio = f"{median(ours) / median(go):.2f}×" if ours and go and median(go) else ""
+    return [median_and_range(go), median_and_range(ours), ratio]
+
+
 def line(cells: Iterable[object]) -> str:
     return f"| {' | '.join(map(str, cells))} |"
 
@@ -60,11 +95,27 @@ def table(names: Sequence[str], figures: Sequence[str], rows: Iterable[Iterable[
     return "\n".join([line([*names, *figures]), line(rule), *map(line, rows)])
 
 
-def write_page(path: Path, programs: Programs, title: str, *paragraphs: str) -> str:
-    """Write the page, with the machine and the versions below its title, and return it."""
-    machine = describe(programs.go_version)
-    hardware = f"{machine.cpu}, {machine.cores} cores, {machine.memory_gib:g} GiB, {machine.python}."
-    versions = f"Run from pyetcd {pyetcd_version()}, with Go etcd {ETCD}."
-    text = "\n\n".join([f"# {title}", f"{hardware} {versions}", *paragraphs]) + "\n"
+def write_page(path: Path, programs: Programs | None, title: str, *paragraphs: str) -> str:
+    """Write the page, with the machine, the versions and the command below its title, and return it.
+
+    `programs` is None if Go etcd took no part.
+    """
+    machine = describe()
+    hardware = f"{machine.cpu}, {machine.cores} cores, {machine.memory_gib:g} GiB, {machine.kernel}."
+    versions = f"pyetcd {pyetcd_version()} on {machine.python}."
+    if programs is not None:
+        versions += f" Go etcd {ETCD}, built with {programs.go_version}."
+    command = shlex.join(["python", *sys.orig_argv[1:]])
+    text = "\n\n".join([f"# {title}", f"{hardware} {versions}", f"    {command}", *paragraphs]) + "\n"
+    path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
     return text
+
+
+def write_rounds(page: Path, rounds: Rounds) -> None:
+    """Write every round's figures as JSON beside the page, for `bench.plot`. Each measure takes one line."""
+    lines = []
+    for name, servers in rounds.items():
+        rounded = {kind: [round(value, 4) for value in values] for kind, values in servers.items()}
+        lines.append(f" {json.dumps(name, ensure_ascii=False)}: {json.dumps(rounded)}")
+    page.with_suffix(".json").write_text("{\n" + ",\n".join(lines) + "\n}\n")

@@ -9,10 +9,8 @@ there is one key and no TLS, and the members' own metrics count the successful c
 from __future__ import annotations
 
 import shutil
-import statistics
 import subprocess
 import time
-from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,9 +18,8 @@ from typing import NamedTuple
 
 from bench.cluster import Cluster
 from bench.load import LoadFailed
-from bench.pages import add_choices, parser_of, programs_of, table, write_page
+from bench.pages import add_choices, parser_of, programs_of, side_by_side, table, write_page
 from bench.rounds import progress, running
-from bench.servers import GO, KINDS, PYETCD
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest
 
 CONNECTIONS, STREAMS = 12, 32  # of all members together; on each connection
@@ -60,12 +57,6 @@ def saturate(cluster: Cluster, method: str, request: bytes, seconds: float) -> R
     return Rate(calls / cpu, calls / took)
 
 
-def cells(rates: dict[str, Sequence[float]]) -> list[str]:
-    medians = {kind: statistics.median(found) for kind, found in rates.items()}
-    ratio = f"{medians[PYETCD] / medians[GO]:.1f}×" if len(medians) == len(KINDS) else ""
-    return [*(f"{medians[kind]:,.0f}" if kind in medians else "" for kind in KINDS), ratio]
-
-
 def main() -> int:
     parser = parser_of("per_core", __doc__)
     add_choices(parser, "--members", ("1", "3"))
@@ -84,13 +75,13 @@ def main() -> int:
                 for _, kind in product(range(options.rounds), clusters):
                     rates[kind].append(rate := saturate(clusters[kind], method, request, options.seconds))
                     progress(f"{title} with {size} of {kind:6}  {rate.per_core:,.0f} per core")
-                per_core = cells({kind: [one.per_core for one in rates[kind]] for kind in rates})
-                per_second = cells({kind: [one.per_second for one in rates[kind]] for kind in rates})
+                per_core = side_by_side({kind: [one.per_core for one in rates[kind]] for kind in rates})
+                per_second = side_by_side({kind: [one.per_second for one in rates[kind]] for kind in rates})
                 rows.append([size, title, *per_core, *per_second])
     told = (
         f"h2load keeps {CONNECTIONS * STREAMS} requests in flight on {CONNECTIONS} connections, without TLS, "
         f"for one key with {VALUE_BYTES} bytes. Requests per core are those per second of all members' CPU. "
-        f"Each figure is the median of {options.rounds} rounds of {options.seconds:g} s."
+        f"Each figure is the median of {options.rounds} rounds of {options.seconds:g} s, with their range."
     )
     heads = ["per core: Go", "pyetcd", "ratio", "per second: Go", "pyetcd", "ratio"]
     figures = table(["members", "request"], heads, rows)

@@ -58,9 +58,15 @@ def build(tools: Sequence[str] = ()) -> Programs:
     return Programs(BUILT / "goetcd", BUILT / "etcd", BUILT / "load", version)
 
 
-def pyetcd_version() -> str:
-    """The package's version and, in a clone, the commit."""
-    commit = subprocess.run(
-        ["git", "rev-parse", "--short", "HEAD"], cwd=REPOSITORY, capture_output=True, text=True
-    )
-    return metadata.version("pyetcd") + (f" ({commit.stdout.strip()})" if commit.returncode == 0 else "")
+def pyetcd_version(clone: Path = REPOSITORY) -> str:
+    """Return the package's version and, in a clone, the commit and whether the measured code differs."""
+
+    def git(*arguments: str) -> str:
+        return subprocess.run(["git", *arguments], cwd=clone, capture_output=True, text=True).stdout.strip()
+
+    version, commit = metadata.version("pyetcd"), git("rev-parse", "--short", "HEAD")
+    if not commit:
+        return version
+    if git("status", "--porcelain", "--", "src", "native", "bench", ":!bench/results"):
+        return f"{version} ({commit}, with uncommitted changes)"
+    return f"{version} ({commit})"

@@ -1,86 +1,58 @@
-"""Formats a run as complete JSON and as a Markdown report."""
+"""Formats the comparisons of `python -m bench` as Markdown."""
 
 from __future__ import annotations
 
-import dataclasses
-import json
 import math
 from collections.abc import Sequence
 
-from bench.results import Comparison, Run
+from bench.pages import Rounds, figure, side_by_side, table
+from bench.results import Comparison
 from bench.servers import GO, PYETCD
 from bench.workloads import CPU, KERNEL, LABELS, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE
-
-
-def as_json(run: Run) -> str:
-    """Every round, with medians and ratios."""
-    document = dataclasses.asdict(run)
-    for one, comparison in zip(document["comparisons"], run.comparisons, strict=True):
-        one["median"] = {
-            kind: {metric: comparison.median(kind, metric) for metric in comparison.metrics}
-            for kind in (GO, PYETCD)
-        }
-        one["ratio"] = {metric: comparison.ratio(metric) for metric in comparison.metrics}
-    return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
-
-
-def as_markdown(run: Run, picture: str) -> str:
-    """The report; `picture` is the file name of the plot beside it."""
-    machine = run.machine
-    lines = [
-        f"# pyetcd beside etcd {run.versions['etcd']}, {run.when}",
-        "",
-        f"{machine.cpu}, {machine.cores} cores, {machine.memory_gib:g} GiB, {machine.kernel}; "
-        f"{machine.python}, {machine.go}; pyetcd {run.versions['pyetcd']}.",
-        "",
-        f"Alternating rounds of both servers, driven by the Go client on the same machine, nothing pinned: "
-        f"{run.rounds} rounds of {run.seconds:g} s, medians. A ratio is pyetcd : Go. CPU is user and system "
-        "time of the whole server process, in a cluster of all members, over the operations measured. In a "
-        "cluster each connection is to one member, all members in turn, as in etcd's own benchmark.",
-        "",
-        f"![ratios]({picture})",
-        "",
-    ]
-    repeated = [one for one in run.comparisons if THROUGHPUT in one.metrics]
-    if repeated:
-        lines += ["## Throughput, latency, CPU", "", *_operations(repeated), ""]
-    threaded = [one for one in repeated if LOOP in one.figures[PYETCD]]
-    if threaded:
-        lines += ["## Threads of pyetcd", "", *_threads(threaded), ""]
-        lines += ["## Shares of the cores", "", *_shares(threaded, machine.cores), ""]
-    other = [
-        (one, metric) for one in run.comparisons for metric in one.metrics if metric not in _OPERATION_METRICS
-    ]
-    if other:
-        lines += ["## Memory, start, leases, elections", "", *_others(other), ""]
-    failed = [one for one in run.comparisons if any(one.errors.values())]
-    lines += [
-        f"Failed operations in {one.title}: Go {one.errors[GO]}, pyetcd {one.errors[PYETCD]}."
-        for one in failed
-    ]
-    return "\n".join(lines).rstrip() + "\n"
-
 
 _OPERATION_METRICS = (THROUGHPUT, P50, P99, CPU)
 
 
-def _operations(comparisons: Sequence[Comparison]) -> list[str]:
-    heads = ["workload"]
-    for metric in _OPERATION_METRICS:
-        heads += [f"{LABELS[metric]}: Go", "pyetcd", "ratio"]
-    heads.append("noise: Go beside itself")
-    lines = ["| " + " | ".join(heads) + " |", "| --- " + "| ---: " * (len(heads) - 1) + "|"]
-    for one in comparisons:
-        cells = [one.title]
-        for metric in _OPERATION_METRICS:
-            if metric in one.metrics:
-                ratio = f"**{one.ratio(metric):.2f}**"
-                cells += [figure(one.median(GO, metric)), figure(one.median(PYETCD, metric)), ratio]
-            else:
-                cells += ["", "", ""]
-        cells.append("" if one.noise is None else f"{one.noise:.0%}")
-        lines.append("| " + " | ".join(cells) + " |")
-    return lines
+def as_rounds(comparisons: Sequence[Comparison]) -> Rounds:
+    return {f"{one.name}: {metric}": one.rounds(metric) for one in comparisons for metric in one.metrics}
+
+
+def as_markdown(comparisons: Sequence[Comparison], cores: int) -> str:
+    lines = []
+    repeated = [one for one in comparisons if THROUGHPUT in one.metrics]
+    if repeated:
+        lines += ["## Throughput and CPU", "", _operations(repeated, (THROUGHPUT, CPU)), ""]
+    timed = [one for one in repeated if P50 in one.metrics]
+    if timed:
+        lines += ["## Latency", "", _operations(timed, (P50, P99)), ""]
+    others = [
+        [one.title, LABELS[metric], *side_by_side(one.rounds(metric))]
+        for one in comparisons
+        for metric in one.metrics
+        if metric not in _OPERATION_METRICS
+    ]
+    if others:
+        figures = table(["what", "measure"], ["Go", "pyetcd", "ratio"], others)
+        lines += ["## Memory, starts and pauses", "", figures, ""]
+    threaded = [one for one in repeated if LOOP in one.figures[PYETCD]]
+    if threaded:
+        lines += ["## Threads of pyetcd", "", *_threads(threaded), ""]
+        lines += ["## Shares of the cores", "", *_shares(threaded, cores), ""]
+    failed = [one for one in comparisons if any(one.errors.values())]
+    lines += [
+        f"Failed operations in {one.title}: Go {one.errors[GO]}, pyetcd {one.errors[PYETCD]}."
+        for one in failed
+    ]
+    return "\n".join(lines).rstrip()
+
+
+def _operations(comparisons: Sequence[Comparison], metrics: Sequence[str]) -> str:
+    heads = [head for metric in metrics for head in (f"{LABELS[metric]}: Go", "pyetcd", "ratio")]
+    rows = [
+        [one.title, *(cell for metric in metrics for cell in side_by_side(one.rounds(metric)))]
+        for one in comparisons
+    ]
+    return table(["workload"], heads, rows)
 
 
 def _threads(comparisons: Sequence[Comparison]) -> list[str]:
@@ -111,18 +83,3 @@ def _shares(comparisons: Sequence[Comparison], cores: int) -> list[str]:
         least = kernel / go if (go := one.median(GO, CPU)) else math.inf
         lines.append(f"| {one.title} | {' | '.join(cells)} | {one.ceiling(cores):.2f}× | {least:.2f}× |")
     return lines
-
-
-def _others(rows: Sequence[tuple[Comparison, str]]) -> list[str]:
-    lines = ["| what | measure | Go | pyetcd | ratio |", "| --- | --- | ---: | ---: | ---: |"]
-    for one, metric in rows:
-        go, pyetcd = figure(one.median(GO, metric)), figure(one.median(PYETCD, metric))
-        lines.append(f"| {one.title} | {LABELS[metric]} | {go} | {pyetcd} | **{one.ratio(metric):.2f}** |")
-    return lines
-
-
-def figure(value: float) -> str:
-    """Format with about three significant digits and thousands separators."""
-    if value >= 100:
-        return f"{value:,.0f}"
-    return f"{value:.1f}" if value >= 10 else f"{value:.2f}"

@@ -1,14 +1,11 @@
-"""The results of a run: for each workload, both servers' rounds, their medians and the ratio of those."""
+"""The results of a run: for each workload, both servers' rounds and their medians."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
-from itertools import pairwise
 from statistics import median
 
 from bench.load import Sample
-from bench.machine import Machine
 from bench.process import MAIN_THREAD, WIRE_THREAD
 from bench.servers import GO, KINDS, PYETCD
 from bench.workloads import CPU, KERNEL, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE
@@ -51,10 +48,8 @@ class Comparison:
     def median(self, kind: str, metric: str) -> float:
         return median(self.figures[kind][metric])
 
-    def ratio(self, metric: str) -> float:
-        """pyetcd's median divided by Go's; infinite if Go's is 0."""
-        go = self.median(GO, metric)
-        return self.median(PYETCD, metric) / go if go else float("inf")
+    def rounds(self, metric: str) -> dict[str, list[float]]:
+        return {kind: self.figures[kind][metric] for kind in KINDS}
 
     def ceiling(self, cores: int) -> float:
         """The highest throughput ratio that pyetcd could reach if its own code took no time.
@@ -67,22 +62,3 @@ class Comparison:
         shortened = 1e6 / self.median(PYETCD, THROUGHPUT) - own
         least = max(shortened, (kernel + self.median(PYETCD, LOAD)) / cores)
         return 1e6 / least / self.median(GO, THROUGHPUT) if least > 0 else float("inf")
-
-    @property
-    def noise(self) -> float | None:
-        """etcd beside itself: the median share by which its throughput differs from one round to the next."""
-        steps = [abs(b / a - 1) for a, b in pairwise(self.figures[GO][THROUGHPUT]) if a]
-        return median(steps) if steps else None
-
-
-@dataclass(slots=True)
-class Run:
-    """Everything that goes into the results."""
-
-    when: str
-    machine: Machine
-    versions: Mapping[str, str]
-    rounds: int
-    seconds: float
-    keys: int
-    comparisons: list[Comparison] = field(default_factory=list)

@@ -16,9 +16,8 @@ from pathlib import Path
 from statistics import median
 
 from bench.load import LoadFailed, run
-from bench.machine import describe
-from bench.programs import BUILT, REPOSITORY, NotBuilt, Programs, build, pyetcd_version
-from bench.report import figure
+from bench.pages import Rounds, add_out, median_and_range, table, write_page, write_rounds
+from bench.programs import BUILT, REPOSITORY, NotBuilt, Programs, build
 from bench.rounds import progress
 from bench.servers import GO, PYETCD, Server, ServerFailed
 from bench.workloads import SMALL_KEYS
@@ -65,20 +64,19 @@ def _get_ms(etcdctl: Path, server: Server) -> float:
     return (time.monotonic() - began) * 1000
 
 
-def table(rounds: dict[str, list[Round]]) -> list[str]:
-    lines = [f"| | {' | '.join(rounds)} | tarball : checkout |", "| --- " + "| ---: " * 4 + "|"]
-    for measure in rounds["tarball"][0]:
-        medians = {name: median(one[measure] for one in its) for name, its in rounds.items()}
-        cells = [measure, *map(figure, medians.values()), f"{medians['tarball'] / medians['checkout']:.2f}"]
-        lines.append(f"| {' | '.join(cells)} |")
-    return lines
+def _table(rounds: Rounds) -> str:
+    rows = []
+    for measure, servers in rounds.items():
+        ratio = median(servers["tarball"]) / median(servers[PYETCD])
+        rows.append([measure, *map(median_and_range, servers.values()), f"{ratio:.2f}×"])
+    return table([""], ["Go etcd", "checkout", "tarball", "tarball : checkout"], rows)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.tarball", description=__doc__)
     parser.add_argument("--rounds", type=int, default=5, help="rounds of each server (default 5)")
     parser.add_argument("--seconds", type=float, default=3.0, help="of one load (default 3)")
-    parser.add_argument("--out", type=Path, default=REPOSITORY / "bench" / "results" / "tarball.md")
+    add_out(parser, "tarball")
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be positive")
@@ -86,21 +84,20 @@ def main() -> None:
         sys.exit("There is no tarball yet: run `make tarball`.")
     programs = build(["etcdctl"])
     contestants = {
-        "Go etcd": (GO, programs),
-        "checkout": (PYETCD, programs),
+        GO: (GO, programs),
+        PYETCD: (PYETCD, programs),
         "tarball": (PYETCD, dataclasses.replace(programs, pyetcd=UNPACKED)),
     }
-    rounds: dict[str, list[Round]] = {name: [] for name in contestants}
+    rounds: dict[str, dict[str, list[float]]] = {}
     for number in range(1, options.rounds + 1):
         for name, (kind, its_programs) in contestants.items():
             progress(f"round {number}/{options.rounds} {name}")
-            rounds[name].append(one_round(kind, its_programs, options.seconds))
-    machine = describe(programs.go_version)
-    about = f"{machine.cpu}, {machine.cores} cores. Medians of {options.rounds} alternating rounds."
-    about += f" Run from pyetcd {pyetcd_version()}."
-    text = "\n".join(["# The tarball beside Go etcd and the checkout", "", about, "", *table(rounds), ""])
-    print(text)
-    options.out.write_text(text)
+            for measure, value in one_round(kind, its_programs, options.seconds).items():
+                rounds.setdefault(measure, {}).setdefault(name, []).append(value)
+    title = "The tarball beside Go etcd and the checkout"
+    method = f"Medians of {options.rounds} alternating rounds, with the range in parentheses."
+    print(write_page(options.out, programs, title, method, _table(rounds)))
+    write_rounds(options.out, rounds)
 
 
 if __name__ == "__main__":

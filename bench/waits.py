@@ -14,7 +14,6 @@ import shutil
 import subprocess
 import threading
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -26,12 +25,21 @@ from bench.cluster import Member
 from bench.databases import KEPT_ENTRIES, objects_in, write_objects
 from bench.disk import wait_until_calm
 from bench.load import run
-from bench.pages import add_choices, parser_of, programs_of, table, write_page
+from bench.pages import (
+    Rounds,
+    add_choices,
+    parser_of,
+    programs_of,
+    side_by_side,
+    table,
+    write_page,
+    write_rounds,
+)
 from bench.process import anonymous_bytes
 from bench.programs import BUILT, Programs
 from bench.recovery import RECEIVED
 from bench.rounds import progress
-from bench.servers import GO, PYETCD, ServerFailed, free_ports
+from bench.servers import GO, ServerFailed, free_ports
 from pyetcd import connect
 from pyetcd._native import crc32c, write_back
 
@@ -187,14 +195,13 @@ def _output(command: Sequence[object]) -> str:
     return done.stdout
 
 
-def _table(rounds: dict[tuple[str, str], list[float]]) -> str:
-    figures = defaultdict(float, {key: median(values) for key, values in rounds.items()})
+def _table(rounds: Rounds, values: str) -> str:
     rows = []
     for step in [*STEPS, MEMORY]:
-        go, ours = figures[GO, step], figures[PYETCD, step]
-        floor = max((figures[FLOOR, part] for part in STEPS.get(step, ())), default=0.0)
-        cells = [f"{each:,.{0 if step == MEMORY else 2}f}" if each else "" for each in (floor, go, ours)]
-        rows.append([step, *cells, f"{ours / go:.2f}×" if go and ours else ""])
+        floors = [median(rounds[f"{values}: {part}"][FLOOR]) for part in STEPS.get(step, ())]
+        rows.append(
+            [step, f"{max(floors):.2f}" if floors else "", *side_by_side(rounds[f"{values}: {step}"])]
+        )
     return table(["step, in seconds"], ["floor", "Go", "pyetcd", "ratio"], rows)
 
 
@@ -205,20 +212,24 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, help="whose median counts (default 3)")
     options = parser.parse_args()
     programs = programs_of(options, tools=["etcdctl", "etcdutl"])
-    paragraphs = [f"Rounds: {options.rounds}. docs/performance.md has the method."]
+    paragraphs = [
+        f"Medians of {options.rounds} alternating rounds, with the range in parentheses. The floor is the "
+        "slowest of reading, hashing and writing the database once, as far as a step needs them."
+    ]
+    rounds: dict[str, dict[str, list[float]]] = {}
     for values in options.values:
-        rounds = defaultdict(list)
         with ExitStack() as stack:
             steps = Steps(programs, options.megabytes * MIB, stack)
             keys = steps.fill(*VALUES[values])
             for kind in [FLOOR, *options.servers] * options.rounds:
                 for step, figure in steps.floors() if kind == FLOOR else steps.of(kind):
                     progress(f"{values} values, {kind:6} {step}: {figure:.2f}")
-                    rounds[kind, step].append(figure)
-        paragraphs += [f"## {keys:,} keys with values of {VALUES[values][0]:,} bytes", _table(rounds)]
+                    rounds.setdefault(f"{values}: {step}", {}).setdefault(kind, []).append(figure)
+        paragraphs += [f"## {keys:,} keys with values of {VALUES[values][0]:,} bytes", _table(rounds, values)]
     print(
         write_page(options.out, programs, f"Waits with a database of {options.megabytes:,} MiB", *paragraphs)
     )
+    write_rounds(options.out, rounds)
     return 0
 
 

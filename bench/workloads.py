@@ -17,7 +17,6 @@ MEMORY, RESTART, LATE, ELECTION = "memory_mib", "restart_s", "late_s", "election
 START, DURATION, WORK, SLOWEST = "start_s", "duration_s", "cpu_s", "slowest_ms"
 LOOP, WIRE = "loop_us", "wire_us"  # CPU per operation in these threads; only pyetcd has them
 KERNEL, LOAD = "kernel_us", "load_us"  # per operation: pyetcd's system time, and the load generator's CPU
-HIGHER_IS_BETTER = frozenset({THROUGHPUT})
 
 LABELS = {
     THROUGHPUT: "throughput, per s",
@@ -124,7 +123,7 @@ FIRST_START = "start"
 FIRST_START_TITLE = "one member in an empty directory"
 SLOW_START = "start-throttled"
 SLOW_START_TITLE = "one member in an empty directory, at a tenth of a core"
-STARTS_PER_ROUND = 12  # Go waits for a random election timeout, so it takes many
+STARTS_PER_ROUND = 4  # Go waits for a random election timeout, so it takes several
 
 LARGE = {
     "memory-fresh": "memory of an empty member",
@@ -136,13 +135,13 @@ LARGE = {
     "large-pages": "{keys} keys, 10,000 a page",
     "page": "{keys} keys at an old revision, 500 a page, others writing",
     "defragment": "{keys} keys: defragmentation, others writing",
-    "memory-deleted": "{keys} keys: memory after one request has deleted them",
+    "memory-deleted": "{keys} keys: memory after one request has deleted them, in one round",
 }
 WATCHERS, WATCHERS_PER_CONNECTION = 100_000, 100
 WATCHER_MEMORY = "memory-watchers"
 WATCHER_MEMORY_TITLE = "memory with 100,000 watchers on 1,000 connections"
 EXPIRE = "expire"
-EXPIRE_TITLE = "{leases} leases that end together"
+EXPIRE_TITLE = "{leases} leases that end together, in one round"
 LEASES_PER_KEY = 1 / 20  # 50,000 at a million keys
 
 ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LARGE, WATCHER_MEMORY, EXPIRE)

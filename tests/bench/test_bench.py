@@ -1,30 +1,30 @@
 """The benchmark's arithmetic and its texts; what needs servers is the benchmark itself."""
 
-import json
+import re
 import socket
+import subprocess
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 import pytest
 
-from bench import waits
+from bench import plot, waits
 from bench.__main__ import _names
 from bench.cluster import Cluster, Member
 from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline, without_stall
 from bench.load import Sample, parse_result
-from bench.machine import Machine, parse_cpu_model
-from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster_figures, median_and_range
-from bench.plot import advantage, draw, rows
+from bench.machine import parse_cpu_model
+from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster_figures
+from bench.pages import figure, median_and_range, write_page, write_rounds
 from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
-from bench.programs import Programs
+from bench.programs import Programs, pyetcd_version
 from bench.relays import HOST, RELAY_HOST, Relays
-from bench.report import as_json, as_markdown, figure
-from bench.results import Comparison, Run
+from bench.report import as_markdown, as_rounds
+from bench.results import Comparison
 from bench.servers import GO, PYETCD
-from bench.workloads import CLUSTERS, CPU, ELECT, ELECTION, MEMORY, P99, THROUGHPUT
-
-MACHINE = Machine("A processor", 2, 4.0, "Linux 6.1", "CPython 3.11.2", "go1.26.1")
+from bench.workloads import CLUSTERS, CPU, ELECT, ELECTION, MEMORY, THROUGHPUT
 
 
 def sample(ops: int, seconds: float, cpu: float, p50: float = 100.0, errors: int = 0) -> Sample:
@@ -41,9 +41,8 @@ def puts() -> Comparison:
     return comparison
 
 
-def a_run(*comparisons: Comparison) -> Run:
-    versions = {"etcd": "3.7.4", "pyetcd": "0.1.0"}
-    return Run("2026-01-02", MACHINE, versions, 3, 1.0, 1_000_000, list(comparisons))
+def report(comparison: Comparison) -> str:
+    return as_markdown([comparison], cores=2)
 
 
 def test_cpu_time_is_read_past_a_name_with_blanks_and_parentheses() -> None:
@@ -73,25 +72,16 @@ def test_a_load_s_line_becomes_throughput_and_cost_per_operation() -> None:
     assert (seen.throughput, seen.cpu_us_per_op, seen.p50_us, seen.errors) == (250, 20, 7.5, 1)
 
 
-def test_a_ratio_is_that_of_the_medians() -> None:
-    comparison = puts()
-    assert comparison.median(GO, THROUGHPUT) == 1000
-    assert comparison.median(PYETCD, THROUGHPUT) == 2000
-    assert comparison.ratio(THROUGHPUT) == 2
-    assert comparison.ratio(CPU) == pytest.approx(0.6)
-
-
 def test_only_what_both_servers_were_measured_for_is_compared() -> None:
     comparison = Comparison("memory", "memory")
     comparison.note(GO, MEMORY, 100.0)
     assert comparison.metrics == []
 
 
-def test_the_report_has_the_ratios_the_picture_and_the_machine() -> None:
-    text = as_markdown(a_run(puts()), "picture.png")
-    assert "| put, 64 clients | 1,000 | 2,000 | **2.00** |" in text
-    assert "(picture.png)" in text
-    assert "A processor, 2 cores, 4 GiB" in text
+def test_the_report_has_the_medians_their_ranges_and_their_ratio() -> None:
+    throughput = "1,000 (100–10,000) | 2,000 (200–20,000) | 2.00×"
+    cpu = "50.0 (5.00–500) | 30.0 (3.00–300) | 0.60×"
+    assert f"| put, 64 clients | {throughput} | {cpu} |" in report(puts())
 
 
 def test_the_report_shows_the_busiest_loop_and_wire() -> None:
@@ -99,7 +89,7 @@ def test_the_report_shows_the_busiest_loop_and_wire() -> None:
     after = {(MAIN_THREAD, 1): 5.5, (WIRE_THREAD, 2): 9.125, (WIRE_THREAD, 3): 0.25}
     comparison = puts()
     comparison.note_sample(PYETCD, replace(sample(100_000, 1, 1), busiest_seconds=busiest(before, after)))
-    assert "| put, 64 clients | 5.00 | 2.50 |" in as_markdown(a_run(comparison), "x.png")
+    assert "| put, 64 clients | 5.00 | 2.50 |" in report(comparison)
 
 
 @pytest.mark.parametrize(
@@ -115,33 +105,57 @@ def test_the_report_bounds_what_faster_code_could_gain(load_seconds: float, row:
     threads = {MAIN_THREAD: 0.4, WIRE_THREAD: 0.2}
     shares = {"busiest_seconds": threads, "kernel_seconds": 0.2, "load_seconds": load_seconds}
     comparison.note_sample(PYETCD, replace(sample(2000, 1.0, 0.6), **shares))
-    assert row in as_markdown(a_run(comparison), "picture.png").splitlines()
+    assert row in report(comparison).splitlines()
 
 
 def test_the_report_counts_operations_that_failed() -> None:
     comparison = puts()
     comparison.note_sample(PYETCD, sample(10, 1.0, 0.1, errors=7))
-    assert "Failed operations in put, 64 clients: Go 0, pyetcd 7." in as_markdown(a_run(comparison), "x.png")
+    assert "Failed operations in put, 64 clients: Go 0, pyetcd 7." in report(comparison)
 
 
-def test_the_json_holds_rounds_medians_and_ratios() -> None:
-    document = json.loads(as_json(a_run(puts())))
-    (one,) = document["comparisons"]
-    assert one["figures"]["go"][THROUGHPUT] == [1000, 10000, 100]
-    assert one["median"]["pyetcd"][THROUGHPUT] == 2000
-    assert one["ratio"][THROUGHPUT] == 2
-    assert document["machine"]["cpu"] == "A processor"
+def test_a_plot_reads_the_rounds_that_a_benchmark_wrote(tmp_path) -> None:
+    write_rounds(tmp_path / "page.md", as_rounds([puts()]))
+    faster, cheaper = (plot.Row("", "page", f"put-64: {metric}") for metric in (THROUGHPUT, CPU))
+    assert plot.read(tmp_path, faster) == {GO: (1000, 100, 10_000), PYETCD: (2000, 200, 20_000)}
+    assert plot.advantage(faster, plot.read(tmp_path, faster)) == (2, 0.02, 200)
+    assert plot.advantage(cheaper, plot.read(tmp_path, cheaper)) == (50 / 30, 5 / 300, 500 / 3)
 
 
-def test_the_picture_shows_better_to_the_right_whatever_is_measured(tmp_path) -> None:
-    comparison = puts()
-    assert advantage(comparison, THROUGHPUT) == 2
-    assert advantage(comparison, CPU) == pytest.approx(1 / 0.6)
-    run = a_run(comparison)
-    assert rows(run, [CPU]) == [("put, 64 clients", pytest.approx(1 / 0.6))]
-    assert rows(run, [P99]) == [("put, 64 clients", 1.0)]
-    draw(run, tmp_path / "picture.png")
-    assert (tmp_path / "picture.png").read_bytes().startswith(b"\x89PNG")
+def test_a_plot_without_its_results_names_the_command_that_measures_them(tmp_path) -> None:
+    with pytest.raises(SystemExit, match="Run `make bench-current`"):
+        plot.draw(tmp_path, tmp_path)
+
+
+def test_the_same_results_give_the_same_plots(tmp_path) -> None:
+    rows = list(chain(plot.RATIOS, *plot.PANELS.values()))
+    rounds = {row.measure: {GO: [1000, 1234, 2000], PYETCD: [2468]} for row in rows}
+    for row in rows:
+        write_rounds(tmp_path / row.page, rounds)
+    plot.draw(tmp_path, tmp_path / "first")
+    plot.draw(tmp_path, tmp_path / "second")
+    for name, label in (("headline.svg", ">1,234<"), ("ratios.svg", ">2.0×<")):
+        picture = (tmp_path / "first" / name).read_text()
+        assert label in picture
+        assert picture == (tmp_path / "second" / name).read_text()
+
+
+def test_a_page_records_its_version_and_its_command(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("sys.orig_argv", ["/some/python3", "-m", "bench.latency", "--rounds", "7"])
+    page = tmp_path / "new" / "page.md"
+    write_page(page, None, "Title")
+    assert pyetcd_version() in page.read_text()
+    assert "    python -m bench.latency --rounds 7\n" in page.read_text()
+
+
+def test_changed_code_is_told_with_the_commit_but_new_results_are_not(tmp_path) -> None:
+    git = ["git", "-C", tmp_path, "-c", "user.name=test", "-c", "user.email=test@example.com"]
+    subprocess.run([*git, "init"], check=True)
+    subprocess.run([*git, "commit", "--allow-empty", "--no-gpg-sign", "--message=first"], check=True)
+    write_page(tmp_path / "bench" / "results" / "page.md", None, "Title")
+    assert re.search(r"\([0-9a-f]+\)$", pyetcd_version(tmp_path))
+    (tmp_path / "bench" / "new.py").touch()
+    assert pyetcd_version(tmp_path).endswith("with uncommitted changes)")
 
 
 def test_figures_have_three_significant_digits() -> None:
@@ -152,13 +166,11 @@ def test_a_group_of_workloads_can_be_chosen_by_its_name() -> None:
     assert _names("put-1,clusters") == ("put-1", *CLUSTERS)
 
 
-def test_a_cluster_s_election_is_reported_and_drawn() -> None:
+def test_a_cluster_s_election_is_reported() -> None:
     comparison = Comparison(ELECT, "a new leader")
     comparison.note(GO, ELECTION, 1.5)
     comparison.note(PYETCD, ELECTION, 1.2)
-    run = a_run(comparison)
-    assert "| a new leader | until another leads, s | 1.50 | 1.20 | **0.80** |" in as_markdown(run, "x.png")
-    assert rows(run, [ELECTION]) == [("a new leader", pytest.approx(1.25))]
+    assert "| a new leader | until another leads, s | 1.50 | 1.20 | 0.80× |" in report(comparison)
 
 
 def test_the_members_of_a_cluster_know_each_other_and_cost_together(monkeypatch) -> None:
@@ -193,11 +205,7 @@ def test_only_known_workloads_can_be_chosen() -> None:
         _names("put-1,nonsense")
 
 
-def test_the_noise_compares_each_round_of_go_with_the_one_before() -> None:
-    assert puts().noise == pytest.approx((9 + 0.99) / 2)
-
-
-def test_the_headline_has_the_median_of_the_runs_that_both_servers_made() -> None:
+def test_the_headline_has_the_median_and_the_range_of_each_server_s_runs() -> None:
     def outcome(case: str, kind: str, renewal_ms: float, failed: int, cpu: float, mib: int) -> Outcome:
         parts = {name: Sample(1, 10.0, 0.0, 20_000.0, 0.0, 0, 0.0) for name in UPDATES}
         parts[RENEWAL] = Sample(1, 10.0, 0.0, renewal_ms * 1000, 0.0, 0, 0.0)
@@ -208,11 +216,13 @@ def test_the_headline_has_the_median_of_the_runs_that_both_servers_made() -> Non
         outcome("quiet", PYETCD, 7, 1, 3.0, 120),
         outcome("quiet", PYETCD, 900, 5, 9.0, 500),
         outcome("quiet", GO, 90, 0, 8.0, 250),
-        outcome("lists", PYETCD, 5, 0, 4.0, 100),
     ]
-    assert list(headline(runs)) == [["3", "nothing", "20 (90)", "1 (0)", "0.40 (0.80)", "120 (250)", ""]]
+    assert [row[2:] for row in headline(runs)] == [
+        [GO, "0.00", "90.0", "0", "0.80", "250", ""],
+        [PYETCD, "0.00", "20.0 (20.0–900)", "1 (0–5)", "0.40 (0.30–0.90)", "120 (100–500)", ""],
+    ]
     lists = [replace(run, case="lists", greedy=sample(8_000_000, 2.0, 0.0)) for run in runs]
-    assert [row[-1] for row in headline(lists)] == ["4 (4)"]
+    assert [row[-1] for row in headline(runs + lists)] == ["", "", "4.00", "4.00"]
 
 
 def test_a_relay_passes_on_all_bytes_and_then_the_end_of_a_connection() -> None:
@@ -267,4 +277,4 @@ def test_a_group_s_calls_count_if_they_end_after_the_fault() -> None:
 
 def test_a_range_is_shown_only_if_the_rounds_differ() -> None:
     assert median_and_range([0, 0]) == "0"
-    assert median_and_range([3, 1.004, 1.256]) == "1.26 (1–3)"
+    assert median_and_range([3, 1.004, 1.256]) == "1.26 (1.00–3)"
