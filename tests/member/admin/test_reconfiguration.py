@@ -277,13 +277,15 @@ def test_a_change_waits_for_a_leader() -> None:
     assert len(world.proposed) == 1
 
 
-@pytest.mark.parametrize("dropping", [True, False])
-def test_an_unapplied_change_times_out_and_its_late_result_is_dropped(dropping: bool) -> None:
+@pytest.mark.parametrize(
+    ("dropping", "error"), [(True, "context deadline exceeded"), (False, errors.TIMEOUT_LEADER_FAIL.message)]
+)
+def test_an_unapplied_change_times_out_and_its_late_result_is_dropped(dropping: bool, error: str) -> None:
     world = trio()
     world.applies, world.dropping = False, dropping
 
     async def scenario() -> float:
-        with pytest.raises(errors.TIMEOUT_LEADER_FAIL):
+        with pytest.raises(EtcdError, match=error):
             await world.changing.remove(2)
         for change in world.proposed:
             world.changing.applied(change.id, None)

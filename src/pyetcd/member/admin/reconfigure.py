@@ -24,6 +24,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.retries import TOO_LATE
 from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, ProposalDropped
 from pyetcd.raft.codec import conf_change_of
 
@@ -161,12 +162,16 @@ class Reconfiguration:
         waiter: asyncio.Future[Sequence[Member]] = asyncio.get_running_loop().create_future()
         self._waiting[change.id] = waiter
         since = self._clock()
+        is_proposed = False
         try:
             async with asyncio.timeout(self._config.request_timeout_seconds):
                 while not (waiter.done() or self._proposed(change)):
                     await asyncio.sleep(RETRY_SECONDS)
+                is_proposed = True
                 members = await waiter
         except TimeoutError:
+            if not is_proposed:  # Go's client sends the change again after this error
+                raise EtcdError(errors.DEADLINE_EXCEEDED_CODE, TOO_LATE) from None
             raise self._timed_out(since) from None
         finally:
             self._waiting.pop(change.id, None)
