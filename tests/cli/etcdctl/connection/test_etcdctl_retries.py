@@ -65,6 +65,20 @@ def test_a_write_is_never_sent_twice(serve) -> None:
     assert sum(len(handler.calls) for handler in handlers) == 3
 
 
+@pytest.mark.parametrize(
+    ("message", "timeout", "is_repeated"),
+    [
+        ("context deadline exceeded", "1m", True),
+        ("context deadline exceeded", "1s", False),  # it may be the command's own deadline
+        ("upstream request timeout", "1m", False),
+    ],
+)
+def test_a_write_that_met_no_leader_is_sent_again(serve, message, timeout, is_repeated) -> None:
+    member = Counting(grpc.StatusCode.DEADLINE_EXCEEDED, message, refusals=1)
+    ran = Etcdctl(serve(member))("put", "a", "b", "--command-timeout", timeout)
+    assert (ran.code == 0) is is_repeated
+
+
 def test_a_write_is_not_retried_when_a_proxy_reports_a_lost_connection(serve) -> None:
     """Go's gRPC proxy passes on what grpc-go says of a connection that broke while it waited."""
     lost = 'connection error: desc = "error reading from server: EOF"'

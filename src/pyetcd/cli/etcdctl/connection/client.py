@@ -1,8 +1,8 @@
 """etcdctl's blocking client: enforces deadlines, logs in and retries.
 
 A call waits for a reachable endpoint until its deadline. `proto.retries` decides whether a failed call may be
-sent again. Each retry goes to the next endpoint. If the server rejects a stale token, the client logs in
-again first.
+sent again. Like Go's etcdctl, it also repeats a call that has waited for a leader in vain. Each retry goes to
+the next endpoint. If the server rejects a stale token, the client logs in again first.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ LOGGER = "etcd-client"
 
 CANCELED = 1
 RESOURCE_EXHAUSTED = 8
+_DEADLINE_MARGIN_SECONDS = 1.0  # a server may see the call's own deadline pass slightly before we do
 
 
 class Client:
@@ -121,7 +122,8 @@ class Client:
             if stale and self._has_login():
                 self._authenticate(deadline)
             attempt += 1
-            if not (stale or self._may_repeat(failure, reads)) or attempt >= retries.ATTEMPTS_MAX:
+            may_repeat = stale or self._may_repeat(failure, reads) or _met_no_leader(failure, deadline)
+            if not may_repeat or attempt >= retries.ATTEMPTS_MAX:
                 raise failure
             self._balancer.leave()
             if attempt % (len(self._balancer.targets) // 2 + 1) == 0:
@@ -180,6 +182,13 @@ def _encoded(request: lite.Message) -> bytes:
     except UnicodeEncodeError:
         text = "grpc: error while marshaling: string field contains invalid UTF-8"
         raise CallError(INTERNAL, text) from None
+
+
+def _met_no_leader(failure: CallError, deadline: Deadline) -> bool:
+    """Return whether a member gave up on a request that it could not propose, well before `deadline`."""
+    left = deadline.left()
+    is_early = left is None or left > _DEADLINE_MARGIN_SECONDS
+    return is_early and (failure.code, failure.message) == (DEADLINE_EXCEEDED, retries.TOO_LATE)
 
 
 def _check_size(size: int, limit: int, *, sent: bool) -> None:
