@@ -37,6 +37,8 @@ class Config:
     * `max_uncommitted_bytes` limits the payload of unapplied proposals; more are dropped (0: no limit).
     * `max_inflight_messages` and `max_inflight_bytes` set each follower's window (0 bytes: no byte limit).
     * `applied` is the state machine's last applied index at a restart.
+    * `founding_term` is the term of the entries of `Node.bootstrap`, if a founder may instead start with an
+      empty log. It then commits those entries all at once.
     * `async_storage` is explained in the package's docstring.
     """
 
@@ -59,6 +61,7 @@ class Config:
     disable_proposal_forwarding: bool = False
     disable_conf_change_validation: bool = False
     step_down_on_removal: bool = False
+    founding_term: int = 0
     logger: Logger = field(default_factory=SilentLogger)
 
     def validate(self) -> None:

@@ -32,6 +32,7 @@ class Raft:
         "disable_proposal_forwarding",
         "election_elapsed",
         "election_timeout",
+        "founding_term",
         "gather_reads",
         "heartbeat_elapsed",
         "heartbeat_timeout",
@@ -95,6 +96,7 @@ class Raft:
         self.heartbeat_timeout = config.heartbeat_ticks
         self.check_quorum = config.check_quorum
         self.pre_vote = config.pre_vote
+        self.founding_term = config.founding_term
         self.gather_reads = config.gather_reads
         self.lease_reads = config.read_only is ReadOnlyOption.LEASE
         self.max_message_bytes = config.max_message_bytes

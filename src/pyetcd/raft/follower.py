@@ -30,8 +30,9 @@ def handle_append(raft: Raft, message: Message) -> None:
         # The message is stale or repeated. Committed entries always match, so report the commit index.
         raft.send(Message(MessageType.MsgAppResp, to=message.from_, index=log.committed))
         return
-    last_new = log.append_after(message.index, message.log_term, message.entries, message.commit)
+    last_new = log.append_after(message.index, message.log_term, message.entries, log.committed)
     if last_new is not None:
+        _commit(raft, min(message.commit, last_new))
         raft.send(Message(MessageType.MsgAppResp, to=message.from_, index=last_new))
         return
     raft.logger.debug(
@@ -54,8 +55,18 @@ def handle_append(raft: Raft, message: Message) -> None:
 
 def handle_heartbeat(raft: Raft, message: Message) -> None:
     hear_leader(raft, message)
-    raft.log.commit_to(message.commit)
+    _commit(raft, message.commit)
     raft.send(Message(MessageType.MsgHeartbeatResp, to=message.from_, context=message.context))
+
+
+def _commit(raft: Raft, index: int) -> None:
+    """Advance the commit index, unless it might then cover only some of the founding entries.
+
+    Those would describe a smaller cluster, whose quorum could elect a second leader.
+    """
+    log = raft.log
+    if log.committed or log.term_or_zero(min(index + 1, log.last_index())) > raft.founding_term:
+        log.commit_to(index)
 
 
 def handle_snapshot(raft: Raft, message: Message) -> None:

@@ -411,6 +411,7 @@ class _Opening:
                 max_inflight_bytes=MAX_INFLIGHT_BYTES,
                 check_quorum=True,
                 pre_vote=self.config.pre_vote,
+                founding_term=BOOTSTRAP_TERM,
                 logger=RaftLogger(),
             )
         )
