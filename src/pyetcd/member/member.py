@@ -175,7 +175,7 @@ class Member:
         self._build_log(config, opened)
         self._build_requests(config, opened)
         self._build_administration(config, opened)
-        self._connect_parts()
+        self._connect_parts(wire)
 
     def _build_state(self, config: ServerConfig, opened: Opened, tokens: Tokens | None) -> None:
         """Build the replicated state, and the parts that only read or maintain it."""
@@ -231,6 +231,7 @@ class Member:
             ask_seconds=config.peer_answer_seconds,
             token=config.initial_cluster_token,
             admits_pre_vote=lambda request: self._early_election.admits_pre_vote(request),
+            admits=self.incarnation_guard.admits,
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(
@@ -477,8 +478,9 @@ class Member:
             go_hash_seconds=config.corrupt_check_time_seconds if config.asks_for_periodic_check else None,
         )
 
-    def _connect_parts(self) -> None:
+    def _connect_parts(self, wire: PeerWire) -> None:
         """Set the hooks by which a part calls one that was built after it."""
+        wire.on_stream = self.incarnation_guard.note_connected
         self.backend.on_failure = self._on_failure
         self.jobs.kept = lambda: self.store.kept_bytes
         self.quota.on_exceeded = self.writes.raise_no_space

@@ -207,7 +207,7 @@ class Served:
             )
             replies.error(self._server, call, 412, "to field mismatch", self._stream)
             return
-        self._server.http_reply(call, 200, self._accepted_stream, b"", end=False)
+        self._server.http_reply(call, 200, (*self._accepted_stream, *self._wire.headers), b"", end=False)
         self._members.attach(sender, call, kind, parse_announcement(request.headers))
 
     def _knows(self, sender: int) -> bool:

@@ -124,6 +124,7 @@ class IncomingStream:
     def accepted(self, url: Url, response: HttpResponse) -> None:
         """Note which process has accepted the request."""
         self._link.status.announcement = parse_announcement(response.headers)
+        self._link.wire.on_stream(self._link.id, response.headers)
         self._on_dialled(url, False)
 
     def established(self) -> None:

@@ -112,7 +112,9 @@ class PeerWire:
         self._failures = 0
         self._closed = False
         self.internal_errors = 0  # unexpected exceptions and panics while serving peers
-        self.headers: Sequence[tuple[str, str]] = ()  # added to every request
+        self.headers: Sequence[tuple[str, str]] = ()  # added to every request and accepted stream
+        # Gets the ID and the response headers of a peer that has accepted a request for a stream.
+        self.on_stream: Callable[[int, Sequence[tuple[str, str]]], None] = lambda id, headers: None
         self.on_request: OnRequest = self._not_ready  # until a `PeerPort` takes over
         self.run_turn: Callable[[Callable[[], None]], None] = lambda handle_events: handle_events()
 

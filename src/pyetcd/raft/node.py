@@ -343,6 +343,9 @@ class Node:
     def last_term(self) -> int:
         return self._raft.log.last_term()
 
+    def has_entry(self, index: int, term: int) -> bool:
+        return self._raft.log.matches(index, term)
+
     def entries_after(self, index: int) -> list[Entry]:
         """The rest of the log, durable or not. `index` must not lie beyond its end. Raises Compacted."""
         return self._raft.log.slice(index + 1, self.last_index + 1)

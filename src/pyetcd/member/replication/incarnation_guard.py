@@ -5,6 +5,8 @@ the restored data. Rules that hold here:
 
 * Each request to a peer names this member's incarnation, and says if it is empty. A request that names a
   conflicting incarnation is refused, and `cluster.yielding` decides what else happens.
+* A member that has not applied the birth entry cannot tell a conflict from its own lag, and refuses no birth.
+  It checks each message of a peer that names one against its log instead (`admits`).
 * A member is outvoted if the voters that it has just refused leave it no quorum. It records nothing, so it
   starts again once the operator has finished a restore on the other machines.
 * So is a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
@@ -33,11 +35,13 @@ from pyetcd.cluster.yielding import Stake, Verdict, who_yields
 from pyetcd.member.applying.emptiness import has_applied_write, has_unapplied_write
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.member.replication._birth_entry import agreed_entries, birth_entry
 from pyetcd.peer.calls import CLUSTER_ID, EMPTY, INCARNATION, Calls, has_served
-from pyetcd.peer.headers import header, parse_id
+from pyetcd.peer.headers import Headers, header, parse_id
 from pyetcd.peer.port import Response
 from pyetcd.peer.replies import TEXT
 from pyetcd.peer.wire import PeerWire
+from pyetcd.raft import Message, MessageType
 from pyetcd.runtime.version import SERVER_VERSION
 
 if TYPE_CHECKING:
@@ -57,6 +61,10 @@ _REMOVED: Final = 410, (*TEXT, ("X-Server-Version", SERVER_VERSION)), b"removed 
 _LAST_COPY_REMEDY: Final = (
     "That member is empty, and gives way. If too few members with data are left for a quorum, restart one of "
     "them once with --force-new-cluster."
+)
+# With MsgApp, these let a peer lead this member, and bring it the birth entry.
+_FOR_A_FOLLOWER: Final = frozenset(
+    (MessageType.MsgPreVote, MessageType.MsgVote, MessageType.MsgHeartbeat, MessageType.MsgSnap)
 )
 
 _log = logs.get("member")
@@ -93,6 +101,7 @@ class IncarnationGuard:
         self._reconnect = reconnect
         self._on_failure = on_failure
         self._peer_states: dict[int, _PeerState] = {}  # the latest request of each member
+        self._connected: dict[int, _PeerState] = {}
         self._warned_at = clock() - WARN_SECONDS
         self._state: ReplicatedState | None = None
         self._is_assumed = False  # the incarnation holds only for this run
@@ -244,13 +253,13 @@ class IncarnationGuard:
         """Return the response that refuses a request, or None if it may be served."""
         cluster = self._opened.cluster
         headers = request.headers
-        theirs = parse_incarnation(header(headers, INCARNATION.lower()))
+        peer = self._peer_state(headers)
+        theirs = peer.incarnation
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
         if not sender:  # only raft's requests name one
             return _CONFLICT if self.incarnation.conflicts_with(theirs) else None
-        peer = _PeerState(theirs, has_data=not header(headers, EMPTY.lower()), at=self._clock())
         ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
         if sender not in cluster.removed:
             if len(self._peer_states) >= HEARD_MAX:
@@ -258,10 +267,51 @@ class IncarnationGuard:
             self._peer_states.update(dict.fromkeys(ids or [sender], peer))
         if self.incarnation.conflicts_with(theirs):
             return self._resolve_conflict(sender, peer, is_listed=bool(ids))
+        self.note_connected(sender, headers)
         amnesia = self._opened.amnesia
         if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
             amnesia.on_peer_answer(has_served=False)  # this member may be unable to dial it and ask
         return None
+
+    def _peer_state(self, headers: Headers) -> _PeerState:
+        incarnation = parse_incarnation(header(headers, INCARNATION.lower()))
+        return _PeerState(incarnation, has_data=not header(headers, EMPTY.lower()), at=self._clock())
+
+    def note_connected(self, id: int, headers: Headers) -> None:
+        """Remember what a peer has said in an accepted request, or in its response for a stream."""
+        if len(self._connected) >= HEARD_MAX:
+            self._connected.clear()
+        self._connected[id] = self._peer_state(headers)
+
+    def admits(self, message: Message) -> bool:
+        """Return whether raft may get a message, whose connection may date from before this member's birth.
+
+        A member whose log lacks the sender's birth entry can only follow it. It is no current leader or
+        candidate of the sender's cluster, because that entry is committed there.
+        """
+        peer = self._connected.get(message.from_)
+        if peer is None or not peer.incarnation.birth:
+            return True
+        own = self.incarnation
+        if own.birth:
+            return own.birth == peer.incarnation.birth
+        node = self._opened.node
+        if self._state is None or not self._awaits_birth(self._state) or message.type in _FOR_A_FOLLOWER:
+            return True
+        if message.type is not MessageType.MsgApp:
+            entry = birth_entry(node.entries_after(self._state.applied_index))
+            return entry is not None and own.born_by(entry.data) == peer.incarnation
+        entry = birth_entry(agreed_entries(node, self._state.applied_index, message))
+        if entry is None or own.born_by(entry.data) == peer.incarnation:
+            return True
+        self._resolve_conflict(message.from_, peer._replace(at=self._clock()), is_listed=True)
+        return False
+
+    def _awaits_birth(self, state: ReplicatedState) -> bool:
+        """Return whether this member will find its birth in the log. A leader's snapshot skips that entry."""
+        opened = self._opened
+        has_snapshot = opened.node.restoring_index or state.applied_index + 1 < opened.storage.first_index()
+        return bool(self.incarnation.origin) and not opened.cluster.has_served and not has_snapshot
 
     def _resolve_conflict(self, sender: int, peer: _PeerState, *, is_listed: bool) -> Response:
         """Act on the request of another incarnation's member, and return the response."""

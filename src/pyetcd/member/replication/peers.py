@@ -13,6 +13,7 @@ Rules that hold here:
   and entries are judged by terms and logs, not by membership (Raft thesis, section 4.1).
 * While this member may have lost acknowledged entries (`amnesia`), it neither grants nor requests votes, and
   its log stays as it is.
+* `admits` keeps out the messages of another incarnation (`incarnation_guard`).
 * A message that cannot be processed is dropped, with no other effect. So is a proposal that no correct member
   would make: some of those crash etcd when applied, on every member and at every restart.
 * A member whose new peer URLs are unusable keeps its old ones, or stays unconnected until it has usable ones.
@@ -98,7 +99,9 @@ class Peers:
         ask_seconds: float = INTRODUCTION_SECONDS,
         token: str = "",
         admits_pre_vote: Callable[[Message], bool] = lambda request: True,
+        admits: Callable[[Message], bool] = lambda message: True,
     ) -> None:
+        self._admits = admits
         self._admits_pre_vote = admits_pre_vote
         self._token = token
         self._cluster = cluster
@@ -217,6 +220,8 @@ class Peers:
         """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""
         self._check_addresses(message)
         if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
+            return
+        if not self._admits(message):
             return
         deliver: Callable[[Message], None] = self._node.step
         if message.type is MessageType.MsgProp:
