@@ -40,6 +40,26 @@ def _defect(name: str, *changes: tuple[str, str, str], schedule: str) -> Defect:
 
 ONCE_THERE = (  # faults that pyetcd has had
     _defect(
+        "a late founder commits only some of the founding entries",
+        ("member/bootstrap/opening.py", "founding_term=BOOTSTRAP_TERM", "founding_term=0"),
+        schedule="a_late_founder_with_one_entry_does_not_lead",
+    ),
+    _defect(
+        "before its birth, a member leads one of another incarnation",
+        ("member/replication/incarnation_guard.py", "return entry is not None and own", "return True or own"),
+        schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it",
+    ),
+    _defect(
+        "a stream's response names no birth",
+        ("peer/served.py", "(*self._accepted_stream, *self._wire.headers)", "self._accepted_stream"),
+        schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials",
+    ),
+    _defect(
+        "before its birth, a member appends another incarnation's entries to its own",
+        ("member/replication/incarnation_guard.py", "if entry is None or own", "if True or own"),
+        schedule="a_founder_takes_no_entries_of_the_last_copy_after_its_own",
+    ),
+    _defect(
         "a forwarded write whose answer gets lost is sent again",
         (
             "peer/pipeline.py",
@@ -492,6 +512,20 @@ ONCE_THERE = (  # faults that pyetcd has had
 )
 
 IMAGINED = (
+    _defect(
+        "an uncommitted entry counts as the birth entry",
+        ("member/replication/_birth_entry.py", " if entry.index <= last_kept", ""),
+        schedule="a_founder_whose_first_entries_were_lost_follows_the_next_leader",
+    ),
+    _defect(
+        "before its birth, a member leads nobody who knows that birth",
+        (
+            "member/replication/incarnation_guard.py",
+            "return entry is not None and own",
+            "return False and own",
+        ),
+        schedule="a_founder_that_has_not_applied_the_birth_entry_can_lead",
+    ),
     _defect(
         "a member that keeps crashing gets the leadership each time",
         ("member/replication/_succession.py", "self.note_setback(former)", "pass"),

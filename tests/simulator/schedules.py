@@ -30,6 +30,7 @@ MODULES = (
     "crowding",
     "slow_leaders",
     "yielding",
+    "first_entries",
     "flowing",
     "storing",
     "leasing",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import permutations
 from pathlib import Path
 
 from pyetcd.member.lost_files import RESTORE_SECONDS
@@ -160,6 +161,31 @@ class Blunders:
         for site in last:
             site.switch_on()
         await self._connect(mends)
+        await self._pause(15, 40)
+        return self._home
+
+    async def return_during_founding(self) -> Incarnation:
+        """The last copies are connected again just as a wiped majority, on slow links, elects a leader."""
+        estate = self._estate
+        count = self._choice.randint(1, (len(self._sites) - 1) // 2)
+        last, wiped = self._sites[:count], self._sites[count:]
+        mends = [estate.cut_off(each) for each in last]
+        links = list(permutations([each.name for each in wiped], 2))
+        for link in links:
+            estate.network.slow_down(link, self._choice.uniform(0.01, 0.15))
+        for site in wiped:
+            self._steps.wipe(site)
+        for site in wiped:
+            site.flag(self._home, site.named, NEW)
+            self._steps.start(site)
+        await estate.within(
+            PATIENCE_SECONDS,
+            lambda: any(each.member and each.member.consensus.node.term > 1 for each in wiped),
+        )
+        await self._pause(0, 0.5)
+        await self._connect(mends)
+        for link in links:
+            estate.network.slow_down(link, None)
         await self._pause(15, 40)
         return self._home
 
@@ -508,6 +534,7 @@ KINDS: dict[str, tuple[int, Callable[[Blunders], Awaitable[Incarnation]]]] = {  
     "partial restore": (3, Blunders.partial_restore),
     "restore missed": (2, Blunders.restore_missed),
     "majority wiped": (3, Blunders.majority_wiped),
+    "return during founding": (2, Blunders.return_during_founding),
     "empty majority first": (3, Blunders.empty_majority_first),
     "skewed volume snapshots": (2, Blunders.skewed_volume_snapshots),
     "restore under running members": (2, Blunders.restore_under_running_members),

@@ -1,0 +1,155 @@
+"""Schedules in which a member has only the first entries of a cluster. See `schedules`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from pyetcd.cluster.side_files import GaveWay
+from pyetcd.raft import Message, MessageType
+from tests.simulator.belonging import ends_with, fork, wipe
+from tests.simulator.machine import Machine
+from tests.simulator.piloting import settled
+from tests.simulator.stage import Schedule, Stage, failure_of
+
+
+def drop(machine: Machine, is_lost: Callable[[Message], bool]) -> None:
+    machine.intercept(lambda message, send: None if is_lost(message) else send())
+
+
+def acknowledges(message: Message) -> bool:
+    return message.type is MessageType.MsgAppResp
+
+
+async def found_again(
+    stage: Stage, founders: Sequence[Machine], is_lost: Callable[[Message], bool]
+) -> Machine:
+    """Start these machines without data, lose some of their messages, and return their leader."""
+    fork(stage)
+    for machine in founders:
+        wipe(machine)
+    for machine in founders:
+        stage.start_again(machine)
+    await stage.until(lambda: all(machine.member for machine in founders), "they do not open", step=0.001)
+    for machine in founders:
+        drop(machine, is_lost)
+    leader = await stage.leader(*founders)
+    await asyncio.sleep(1.0)
+    return leader
+
+
+def is_born(machine: Machine) -> bool:
+    return machine.member.incarnation_guard.incarnation.is_complete
+
+
+async def a_late_founder_with_one_entry_does_not_lead(stage: Stage) -> None:
+    """That entry adds the founder itself."""
+    late = min(stage.machines, key=lambda machine: machine.member.id)
+    late_id = late.member.id
+    wipe(late)
+    leader = await found_again(stage, stage.others(late), lambda message: False)
+
+    def send_only_the_first(message: Message, send: Callable[[], None]) -> None:
+        if message.to == late_id:
+            message.entries = [entry for entry in message.entries if entry.index == 1]
+        send()
+
+    leader.intercept(send_only_the_first)
+    stage.start_again(late)
+    await asyncio.sleep(3.0)
+    assert late.member.consensus.node.last_index == 1
+    links = stage.cut_off(late)
+    await asyncio.sleep(5.0)
+    assert not late.member.consensus.node.is_leader
+    leader.intercept(None)
+    stage.heal(late, links)
+    await stage.serves()
+
+
+# The last copy returns before a wiped majority has applied its birth entry.
+
+
+async def write_to_the_last_copy(stage: Stage, *, can_dial: bool) -> None:
+    survivor = await settled(stage)
+    pair = stage.others(survivor)
+    links = stage.cut_off(survivor)
+    leader = await found_again(stage, pair, acknowledges)
+    if can_dial:
+        stage.cluster.network.reject((machine.name, survivor.name) for machine in pair)
+    else:
+        stage.cluster.network.reject((survivor.name, machine.name) for machine in pair)
+    stage.heal(survivor, links)
+    await stage.until(lambda: survivor.member.leader == leader.member.id, "it follows nobody")
+    await asyncio.sleep(1.0)
+    assert await failure_of(stage.put(survivor, b"foreign", seconds=1.0))
+    assert not any(b"foreign" in entry.data for entry in leader.member.consensus.node.entries_after(0))
+    stage.cluster.network.heal()
+    for machine in pair:
+        machine.intercept(None)
+    await ends_with(stage, leader, GaveWay)
+    assert survivor.failure is None
+
+
+async def a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it(stage: Stage) -> None:
+    await write_to_the_last_copy(stage, can_dial=True)
+
+
+async def a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials(stage: Stage) -> None:
+    await write_to_the_last_copy(stage, can_dial=False)
+
+
+async def a_founder_takes_no_entries_of_the_last_copy_after_its_own(stage: Stage) -> None:
+    """The two logs have different entries with the same indexes and terms."""
+    survivor = await settled(stage)
+    pair = stage.others(survivor)
+    term = survivor.member.consensus.node.term
+    survivor.kill()
+    leader = await found_again(stage, pair, acknowledges)
+    member = leader.member
+    assert member.consensus.node.last_term == term
+    [follower] = [machine for machine in pair if machine is not leader]
+    follower.kill()
+    leader.intercept(None)
+    stage.start_again(survivor)
+    await ends_with(stage, leader, GaveWay)
+    assert (member.store.revision, survivor.failure) == (1, None)
+
+
+# A member of the same incarnation lags behind the birth.
+
+
+async def a_founder_whose_first_entries_were_lost_follows_the_next_leader(stage: Stage) -> None:
+    first = await found_again(stage, stage.machines, lambda message: message.type is MessageType.MsgApp)
+    first.kill()
+    for machine in stage.others(first):
+        machine.kill()  # so that they publish themselves with other entries
+        stage.start_again(machine)
+    await stage.serves(*stage.others(first))
+    stage.start_again(first)
+    await stage.serves()
+    await stage.all_alike()
+
+
+async def a_founder_that_has_not_applied_the_birth_entry_can_lead(stage: Stage) -> None:
+    *pair, absent = stage.machines
+    wipe(absent)
+    first_term_began_at = len(stage.machines) + 1
+    born = await found_again(stage, pair, lambda message: message.commit > first_term_began_at)
+    [lagging] = [machine for machine in pair if machine is not born]
+    assert (is_born(born), is_born(lagging)) == (True, False)
+    born.kill()
+    stage.start_again(born)
+    await stage.until(lambda: born.member is not None, "it does not open", step=0.001)
+    drop(born, lambda message: message.type is MessageType.MsgPreVote)
+    lagging.intercept(None)
+    await stage.serves(*pair)
+
+
+SCHEDULES = (
+    Schedule(a_late_founder_with_one_entry_does_not_lead),
+    Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it),
+    Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials),
+    Schedule(a_founder_takes_no_entries_of_the_last_copy_after_its_own),
+    Schedule(a_founder_whose_first_entries_were_lost_follows_the_next_leader),
+    Schedule(a_founder_that_has_not_applied_the_birth_entry_can_lead),
+)
