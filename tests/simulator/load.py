@@ -13,6 +13,7 @@ from functools import cache, lru_cache, partial
 
 from mypy_extensions import mypyc_attr
 
+from pyetcd.proto import errors
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
@@ -42,6 +43,7 @@ KEYS = 5
 HEADER_TAG = 0x0A  # one byte of length follows
 DELETED = Event.DELETE
 SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
+_STALE_TOKEN = (errors.INVALID_AUTH_TOKEN.message, errors.AUTH_OLD_REVISION.message)
 
 
 @mypyc_attr(native_class=False)
@@ -232,6 +234,8 @@ class Watcher:
             cancel_reason, revisions = _decode(message[2 + message[1] :])
             if cancel_reason is not None:
                 self.trouble = f"cancelled: {cancel_reason}"
+                if cancel_reason.endswith(_STALE_TOKEN):
+                    self._around.metadata = ()  # makes `Users` log in again
                 return
             for told in revisions:
                 self.seen.append(told)
