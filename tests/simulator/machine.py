@@ -63,6 +63,7 @@ class Machine:
         self.settings: dict[str, object] = {}  # for the current member
         self.shared_settings: dict[str, object] = {}  # those of the whole cluster
         self.own_settings: dict[str, object] = {}  # for every member on this machine
+        self.started_among = ""  # the `--initial-cluster` of its latest process
         self.exit_code: int | None = None
         self.is_ending = False  # it was told to stop, and a hanging disk may hold it up
         self.goes_on = False  # a start was requested while it was stopping
@@ -161,6 +162,7 @@ class Machine:
         self.power_back()
         self.is_ready, self.exit_code, self.failure = False, None, None
         self.is_ending = self.goes_on = False
+        self.started_among = str(self.settings.get("initial_cluster", ""))
 
         def log(level: int, line: bytes) -> None:
             if not around.files.dead:  # else the power is gone, and only the simulated process unwinds

@@ -5,7 +5,8 @@ machine of one that was removed. `Reconfiguring` asks for the changes. It repeat
 unknown until the member list shows it, so that no forgotten request strikes later.
 
 With the autopilot, the operator leaves the machine of a member that has lost its data alone, unless they add
-it again as a voter. The other changes go on while it is healed, and some race with the autopilot's.
+it again as a voter, or have removed all peers that its flags name. The other changes go on while it is
+healed, and some race with the autopilot's.
 """
 
 from __future__ import annotations
@@ -104,6 +105,21 @@ class Staffing:
             cluster.start(machine)
         if listed is not None and "initial_cluster_state" in machine.settings:
             machine.settings["initial_cluster"] = cluster.initial_cluster()
+        if machine is cluster.lost or (listed is not None and not listed.client_urls):
+            self._correct_outdated_peers(machine)
+
+    def _correct_outdated_peers(self, machine: Machine) -> None:
+        """Restart a waiting member with the present peers, if all those in its flags have been removed."""
+        cluster = self._cluster
+        named = [
+            each for each in cluster.pool if each is not machine and each.peer_url in machine.started_among
+        ]
+        if machine.is_up and machine.member is None and named and not any(map(cluster.listed, named)):
+            present = [each for each in cluster.pool if each is machine or cluster.listed(each)]
+            initial = ",".join(f"{each.name}={each.peer_url}" for each in present)
+            machine.settings = {"initial_cluster": initial, "initial_cluster_state": "existing"}
+            machine.stop()
+            cluster.start(machine)
 
 
 async def promote_oversized(around: Surroundings, cluster: Cluster) -> None:

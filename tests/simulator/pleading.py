@@ -36,6 +36,7 @@ from tests.simulator.belonging import (
     wipe,
 )
 from tests.simulator.machine import Machine
+from tests.simulator.membership import Staffing
 from tests.simulator.piloting import PILOTED, behind_its_back, garble, settled, spoiled, votes_anew
 from tests.simulator.stage import MEMBERS, Schedule, Stage
 
@@ -313,6 +314,21 @@ async def no_member_is_removed_while_a_shadow_has_its_successors_place(stage: St
     assert listed(leader) == before
 
 
+async def healing_waits_for_flags_that_name_a_present_peer(stage: Stage) -> None:
+    leader = await settled(stage)
+    victim, former, _ = stage.others(leader)
+    await stage.remove(former)
+    stage.cluster.retire(former)
+    stage.cluster.look()
+    wipe(victim)
+    stage.cluster.note_loss(victim, {})
+    start_among(stage, victim, [former], **EXISTING)
+    await says(stage, victim, "check --initial-cluster")
+    operator = asyncio.create_task(Staffing(stage.around, stage.cluster).run())
+    await stage.until(lambda: votes_anew(stage, victim, victim.member_id), "it is not healed", 60.0, 0.1)
+    operator.cancel()
+
+
 SCHEDULES = (
     Schedule(a_member_pleads_with_no_other_cluster, settings=PILOTED),
     Schedule(healing_passes_over_a_voter_whose_address_another_cluster_has, 5, PILOTED),
@@ -328,4 +344,5 @@ SCHEDULES = (
     Schedule(half_of_the_voters_heal_nobody, 4, PILOTED),
     Schedule(a_learner_holds_up_healing_and_makes_no_quorum, settings=TWO_LEARNERS),
     Schedule(no_member_is_removed_while_a_shadow_has_its_successors_place, settings=PILOTED),
+    Schedule(healing_waits_for_flags_that_name_a_present_peer, 4, PILOTED),
 )
