@@ -177,7 +177,23 @@ async def writes_in_a_queue_that_moves(stage: Stage) -> None:
     assert stage.world.now - began > leader.member.config.request_timeout_seconds
 
 
+async def a_member_stops_while_many_watchers_catch_up(stage: Stage) -> None:
+    """They are removed over many turns, and the database closes before the last."""
+    slow = ("hub.CLOSE_PER_TURN", "catchup.ROUND_WATCHERS", "catchup.SLICE_CHANGES", "catchup.ADMIT_PER_TURN")
+    limits.apply({f"mvcc.watch.{name}": 1 for name in slow})
+    [machine] = stage.machines
+    await stage.put_many(machine, range(100))
+    await asyncio.sleep(1.0)  # until the records are in the file
+    stage.watch(machine, b"key", revision=1, watchers=1000)
+    hub = machine.member.turn.watches
+    await stage.until(lambda: hub.slow_watchers > 900, "they are not behind", step=0.0001)
+    machine.stop()
+    await stage.until(lambda: not machine.is_up, "it does not stop")
+    assert not any(b"internal error" in line for *_, line in stage.cluster.journal.lines)
+
+
 SCHEDULES = (
+    Schedule(a_member_stops_while_many_watchers_catch_up, size=1),
     Schedule(streams_read_in_turn, size=1, settings={"memory_budget_bytes": 32 << 20}),
     Schedule(all_memory_is_held, size=1, settings=SMALL_BUDGET),
     Schedule(paused_readers_that_fit_into_memory, size=1),

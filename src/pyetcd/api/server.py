@@ -366,6 +366,7 @@ class ClientServer:
         self._connections.close()
         if self._leadership_timer is not None:
             self._leadership_timer.cancel()
+        self.hub.stop()
         await self._dispatcher.close()
         await self._http.close()
         if self._metrics_port is not None:

@@ -110,6 +110,7 @@ class CatchUp:
         self._rounds: list[Round] = []
         self._turns: Turns[Round] = Turns()
         self._scheduled = False
+        self._is_stopped = False
 
     def __len__(self) -> int:
         return len(self._queue) + sum(each.audience.watchers for each in self._rounds)
@@ -156,6 +157,10 @@ class CatchUp:
                     each.audience.leave(watcher)
                     self.add(watcher)
 
+    def stop(self) -> None:
+        """Read no more history."""
+        self._is_stopped = True
+
     def _schedule(self, soon: bool) -> None:
         if not self._scheduled:
             self._scheduled = True
@@ -165,6 +170,8 @@ class CatchUp:
                 self._loop.call_later(RETRY_SECONDS, self._turn)
 
     def _turn(self) -> None:
+        if self._is_stopped:
+            return
         self._scheduled = False
         self._admit()
         read = not self._rounds

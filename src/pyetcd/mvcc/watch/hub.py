@@ -170,6 +170,10 @@ class WatchHub:
         if self._closing:
             self._loop.call_soon(self._close_some)
 
+    def stop(self) -> None:
+        """Stop reading the database, which may close before the watchers of closed streams are all gone."""
+        self._catch_up.stop()
+
     def set_overrun(self, on_overrun: Callable[[int], None]) -> None:
         """Set the callback for a stream whose client keeps sending requests but reads no responses."""
         # The callback is deferred, because it closes a stream that the hub may be working on.
