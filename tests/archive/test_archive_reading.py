@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.archive import fetching
-from pyetcd.archive.catalog import read_catalogs
+from pyetcd.archive.catalog import find, read_catalogs
 from pyetcd.archive.errors import Missing
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import Wish, rebuild
@@ -55,6 +55,20 @@ def test_a_restore_skips_the_empty_segments_of_a_day_and_stops_at_its_target(tmp
         assert len(store.reads) < 100
         assert progress == sorted(progress)
         assert 0 < progress[0][0] < progress[-1][0] <= progress[-1][1]
+
+
+def test_bases_whose_names_are_out_of_order_share_one_window() -> None:
+    """A member names its base after the last segment that it knows, however much it has applied since."""
+    objects = Objects(CountingStore())
+    made = Made(objects)
+    made.segment()
+    made.base()
+    made.segment([put(b"key")])
+    [catalog] = read_catalogs(objects)
+    catalog.bases[0] = catalog.bases[0]._replace(moment=made.end)
+    assert find([catalog], unix_ms=made.end.unix_ms).revision == 2
+    [window] = catalog.windows()
+    assert [base.moment.revision for base in window.bases] == [1, 2]
 
 
 def test_progress_follows_the_reads_of_small_segments(tmp_path: Path) -> None:

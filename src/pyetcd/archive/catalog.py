@@ -167,7 +167,8 @@ class Catalog:
         """Return the windows in log order. Between two of them lies a gap."""
         runs = self.runs()
         windows: list[Window] = []
-        for base in self.bases:
+        # If two members copy at once, the base with the later name may have the earlier state.
+        for base in sorted(self.bases, key=lambda base: base.moment.entry):
             if runs and base.origin != self.header(runs[0].numbers[0]).origin:
                 continue  # it is left from an earlier timeline of this name
             if windows and windows[-1].start.entry <= base.moment.entry <= windows[-1].end.entry:
