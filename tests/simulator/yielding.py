@@ -59,6 +59,22 @@ async def a_member_that_is_ahead_of_an_idle_cluster_takes_itself_out(stage: Stag
     await leaves_alone(stage, victim)
 
 
+async def one_of_two_that_is_ahead_raises_the_alarm(stage: Stage) -> None:
+    """No write follows, so the members never differ at a revision that both have."""
+    for victim in stage.others(await settled(stage))[: len(stage.machines) // 2]:
+        behind_its_back(victim, lambda member: member.store.put(PutRequest(key=b"unasked")))
+    await stage.until(lambda: is_alarmed(stage), "no alarm is raised")
+
+
+async def two_of_four_that_are_ahead_raise_the_alarm(stage: Stage) -> None:
+    await one_of_two_that_is_ahead_raises_the_alarm(stage)
+
+
+async def a_member_that_is_ahead_of_its_one_slow_peer_raises_no_alarm(stage: Stage) -> None:
+    await a_member_that_is_ahead_of_slow_peers_stays(stage)
+    assert not any(machine.member.alarms.seen for machine in stage.machines)
+
+
 async def a_member_that_is_ahead_of_slow_peers_stays(stage: Stage) -> None:
     leader = await settled(stage)
     for machine in stage.others(leader):
@@ -293,6 +309,9 @@ async def a_process_that_has_had_data_founds_nothing(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_leader_that_differs_takes_only_itself_out, settings=OFTEN),
     Schedule(a_member_that_is_ahead_of_an_idle_cluster_takes_itself_out, settings=OFTEN),
+    Schedule(one_of_two_that_is_ahead_raises_the_alarm, size=2, settings=OFTEN),
+    Schedule(two_of_four_that_are_ahead_raise_the_alarm, size=4, settings=OFTEN),
+    Schedule(a_member_that_is_ahead_of_its_one_slow_peer_raises_no_alarm, size=2, settings=OFTEN),
     Schedule(a_member_that_is_ahead_of_slow_peers_stays, settings=OFTEN),
     Schedule(a_member_whose_compaction_differs_takes_itself_out, 3, {"compact_hash_check_time_seconds": 3.0}),
     Schedule(a_member_that_has_taken_itself_out_is_healed, settings=OFTEN | PILOTED),

@@ -185,8 +185,9 @@ class SelfCheck:
             revision, corruption.HASHING_SECONDS, FromGo.NOTHING
         )
         behind = {each.member.id for each in answers if isinstance(each.error, errors.FUTURE_REVISION)}
-        if self._is_quorum(behind & current):
-            return await self._hashes_behind(behind & current)
+        if 2 * len(behind & current) >= len(self._voters()):  # so no quorum has this revision
+            earlier = await self._hashes_behind(behind & current)
+            return hashes | earlier if earlier else {}
         return hashes
 
     async def _current_voters(self) -> set[int]:
@@ -203,7 +204,7 @@ class SelfCheck:
         return current
 
     async def _hashes_behind(self, ids: Collection[int]) -> _Hashes:
-        """Compare voters that lack this member's revision. Return no hashes unless a quorum agrees."""
+        """Compare voters that lack this member's revision. Return no hashes unless half of all agree."""
         latest = await self._comparisons.ask_all(0, corruption.HASHING_SECONDS, FromGo.NOTHING)
         revisions = [each.hash.revision for each in latest if each.hash and each.member.id in ids]
         revision = min(revisions, default=0)
@@ -212,7 +213,7 @@ class SelfCheck:
         answers = await self._comparisons.ask_all(revision, corruption.HASHING_SECONDS, FromGo.NOTHING)
         hashes = {each.member.id: each.hash.hash for each in answers if each.hash and each.member.id in ids}
         agreeing = max(Counter(hashes.values()).values(), default=0)
-        return {**hashes, self._cluster.local_id: _AHEAD} if 2 * agreeing > len(self._voters()) else {}
+        return {**hashes, self._cluster.local_id: _AHEAD} if 2 * agreeing >= len(self._voters()) else {}
 
     def _voters(self) -> set[int]:
         return {voter.id for voter in self._cluster.voters()}
