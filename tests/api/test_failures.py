@@ -6,13 +6,12 @@ import asyncio
 import json
 from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
 
-from pyetcd._native import HttpRequest, Limits, Map, Meta, Server, Wake
+from pyetcd._native import HttpRequest, Limits, Meta, Server, Wake
 from pyetcd.api import failures
 from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import exchanges, streams, unary
@@ -34,16 +33,11 @@ from tests.native.wire_harness import (
     message,
 )
 from tests.support.metrics import exposed
+from tests.support.panics import panic
 
 RANGE, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"
 LATER = "/t.T/Later"
 METHODS = [(RANGE, False), (LATER, False), (WATCH, True)]
-
-
-def panic(*_: object, **__: object) -> Any:
-    """Make the crate divide by zero."""
-    with Path(__file__).open() as file:
-        Map(file.fileno(), 1).has(0, 1, 0, bytearray(1))
 
 
 def throw(error: type[BaseException]) -> Any:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from pyetcd.archive import inspection
 from pyetcd.archive.archiver import CONFIRM_SECONDS
@@ -25,6 +26,7 @@ from tests.simulator.base_requests import BaseRequests
 from tests.simulator.machine import Machine
 from tests.simulator.piloting import votes_anew
 from tests.simulator.stage import Schedule, Stage, failure_of
+from tests.support.panics import panic
 
 INTERVAL = 1.0
 CONFIG = ArchiveConfig("simulated", INTERVAL)
@@ -700,7 +702,17 @@ def _schedule(
     return Schedule(steps, size, {"archive": replace(CONFIG, **archive), "autopilot": autopilot, **log})
 
 
+async def archive_after_a_panic(stage: Stage) -> None:
+    [machine] = stage.machines
+    await archived(stage)
+    with mock.patch.object(machine.member.archive, "_read_tips", panic):
+        await write(stage, machine, 30)
+    assert "PanicException" in report(machine)["last_error"]
+    await check(stage, machine)
+
+
 SCHEDULES = (
+    _schedule(archive_after_a_panic, 1),
     _schedule(archive_of_a_killed_member, 1),
     _schedule(archive_of_a_member_killed_after_a_snapshot, 1, snapshot_count=3, max_pending_bytes=30_000),
     _schedule(archive_of_a_member_with_a_long_log, 1, max_pending_bytes=30_000),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
+from unittest import mock
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -40,6 +41,7 @@ from tests.simulator.cluster import CLIENTS
 from tests.simulator.failing_over import AS_ETCD
 from tests.simulator.pages import ColdMap, watched_lookups
 from tests.simulator.stage import KV, LIMITS, MANY, MANY_END, Schedule, Stage, failure_of
+from tests.support.panics import panic
 
 
 async def new_member_whose_disk_hangs(stage: Stage) -> None:
@@ -463,7 +465,18 @@ async def power_cuts_on_an_smb_share(stage: Stage) -> None:
     await stage.all_alike()
 
 
+async def panic_during_a_start(stage: Stage) -> None:
+    """It is reported like any other unforeseen error, and the next start works."""
+    [machine] = stage.machines
+    machine.kill()
+    with mock.patch("pyetcd.server.run.Member", panic):
+        stage.start_again(machine)
+        await stage.until(lambda: "PanicException" in repr(machine.failure), "it reports no panic")
+    await stage.serves()
+
+
 SCHEDULES = (
+    Schedule(panic_during_a_start, size=1),
     Schedule(power_cuts_on_an_smb_share, settings={"snapshot_count": 20, "snapshot_catchup_entries": 5}),
     Schedule(end_of_a_lease_with_many_keys),
     Schedule(database_that_is_not_in_memory, size=1),

@@ -30,3 +30,10 @@ class Submitted(Future[Any]):
 
     def result(self, timeout: float | None = None) -> Any:
         return super().result() if self.done() else self.perform()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        try:
+            self.result()
+        except BaseException as error:
+            return error
+        return None

@@ -29,6 +29,7 @@ from contextlib import suppress
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, ProvingRecorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
@@ -177,7 +178,7 @@ class Archiver:
                 await self._round()
             except Taken:
                 await asyncio.sleep(min(self._config.interval_seconds, 0.1))
-            except Exception as error:  # no failure of the archive may end the member, or the archiving
+            except FAILURES as error:  # no failure of the archive may end the member, or the archiving
                 self._status.failed("log", error)
                 return False
             else:
@@ -493,7 +494,7 @@ class Archiver:
         """Upload a base's parts, which serves the first `requests` requests. Back off after a failure."""
         try:
             self._uploaded_base = await copy.upload(moment)
-        except Exception as error:
+        except FAILURES as error:
             self._status.failed("base", error)
             self._base_retry_at = self._clock() + self._base_retry_seconds
             self._base_retry_seconds = min(2 * self._base_retry_seconds, BASE_RETRY_SECONDS_MAX)
@@ -530,7 +531,7 @@ class Archiver:
         """Remove the objects that the retention no longer needs."""
         try:
             await aside(expire_cluster, self._objects, own.cluster_id, self._config, self._unix(), own.name)
-        except Exception as error:
+        except FAILURES as error:
             self._status.failed("expiry", error)
         else:
             self._status.succeeded("expiry")
@@ -547,7 +548,7 @@ class Archiver:
             try:
                 if self._tip is not None:
                     await aside(twins.check, self._tip)
-            except Exception as error:
+            except FAILURES as error:
                 self._status.failed("timelines", error)
             else:
                 self._status.succeeded("timelines")
@@ -572,7 +573,7 @@ class Archiver:
             # After a newer base, the objects may simply have expired.
             if self._tip and inspection.concerns(self._tip.segment) and not self._completed_base:
                 self._schedule_repair(error)
-        except Exception as error:
+        except FAILURES as error:
             self._status.failed("inspection", error)
         else:
             self._status.inspected()

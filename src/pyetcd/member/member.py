@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import Meta
+from pyetcd._native import FAILURES, Meta
 from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
@@ -926,7 +926,7 @@ class Member:
             await self.backend.close()
             if self._exit_reason:  # the next start may find no peer to compare with
                 await in_thread(self._opened.executor, self._condemn_database)
-        except Exception as error:  # an embedded member's process lives on, and must not keep the log locked
+        except FAILURES as error:  # an embedded member's process lives on, and must not keep the log locked
             failure = error
         await in_thread(self._opened.executor, self._opened.wal.close)
         if failure is not None:

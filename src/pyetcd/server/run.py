@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
-from pyetcd._native import Appender, Wake
+from pyetcd._native import FAILURES, Appender, Wake
 from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
 from pyetcd.api.interceptors.permissions import peer_refusal
 from pyetcd.api.server import ClientServer
@@ -166,7 +166,7 @@ async def _start_and_serve(
         except REFUSALS as error:
             _log.fatal(heading(error), log_fields(error))
             host.failed(error)
-        except Exception as error:
+        except FAILURES as error:
             if lacks_threads(error):
                 _log.fatal(UNFORESEEN, log_fields(error))
             else:  # probably a bug, so the log line includes the traceback
@@ -368,7 +368,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     except (BadLease, DecodeError, ValueError) as error:
         await opened.discard()
         raise CannotOpen(f"{opened.backend.path}: its contents cannot be read: {error}") from None
-    except Exception:
+    except FAILURES:
         await opened.discard()
         raise
     opened.backend.resume_commits()
@@ -443,7 +443,7 @@ async def _serve(
         await peer_wire.close()
         appender.close()
         await member.stop()
-    except Exception as error:
+    except FAILURES as error:
         ending.failed(error)
     _log.info("closed etcd server", {"name": config.name, "data-dir": config.data_dir})
     return FAILED if ending.has_failed else code
