@@ -40,6 +40,24 @@ def _defect(name: str, *changes: tuple[str, str, str], schedule: str) -> Defect:
 
 ONCE_THERE = (  # faults that pyetcd has had
     _defect(
+        "a founder that has taken the old cluster's birth does not tell the others",
+        (
+            "member/replication/incarnation_guard.py",
+            "self._reconnect_all(Incarnation(self.incarnation.origin))",
+            "pass",
+        ),
+        schedule="a_founder_takes_no_entries_of_the_last_copy_through_another",
+    ),
+    _defect(
+        "a member goes on following a leader whose birth it has disproved",
+        (
+            "member/replication/incarnation_guard.py",
+            "self._disproved_births.add(peer.incarnation.birth)",
+            "pass",
+        ),
+        schedule="a_repeated_restore_goes_on_after_electing_a_member_that_missed_it",
+    ),
+    _defect(
         "a late founder commits only some of the founding entries",
         ("member/bootstrap/opening.py", "founding_term=BOOTSTRAP_TERM", "founding_term=0"),
         schedule="a_late_founder_with_one_entry_does_not_lead",

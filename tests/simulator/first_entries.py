@@ -5,16 +5,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
+from pyetcd.cluster.datadir import OtherIncarnation
 from pyetcd.cluster.side_files import GaveWay
 from pyetcd.raft import Message, MessageType
-from tests.simulator.belonging import ends_with, fork, wipe
+from tests.simulator.belonging import backup, ends_with, fork, restore, value_at, wipe
 from tests.simulator.machine import Machine
 from tests.simulator.piloting import settled
 from tests.simulator.stage import Schedule, Stage, failure_of
 
+FIRST_OF_A_LEADER = 4  # the index of the empty entry after the three that add the founders
+
 
 def drop(machine: Machine, is_lost: Callable[[Message], bool]) -> None:
     machine.intercept(lambda message, send: None if is_lost(message) else send())
+
+
+def appends(message: Message) -> bool:
+    return message.type is MessageType.MsgApp
 
 
 def acknowledges(message: Message) -> bool:
@@ -22,14 +29,17 @@ def acknowledges(message: Message) -> bool:
 
 
 async def found_again(
-    stage: Stage, founders: Sequence[Machine], is_lost: Callable[[Message], bool]
+    stage: Stage, founders: Sequence[Machine], is_lost: Callable[[Message], bool], database: bytes = b""
 ) -> Machine:
-    """Start these machines without data, lose some of their messages, and return their leader."""
+    """Start these machines empty or restored, lose some of their messages, and return their leader."""
     fork(stage)
     for machine in founders:
         wipe(machine)
     for machine in founders:
-        stage.start_again(machine)
+        if database:
+            restore(stage, machine, database)
+        else:
+            stage.start_again(machine)
     await stage.until(lambda: all(machine.member for machine in founders), "they do not open", step=0.001)
     for machine in founders:
         drop(machine, is_lost)
@@ -115,11 +125,53 @@ async def a_founder_takes_no_entries_of_the_last_copy_after_its_own(stage: Stage
     assert (member.store.revision, survivor.failure) == (1, None)
 
 
+async def a_founder_takes_no_entries_of_the_last_copy_through_another(stage: Stage) -> None:
+    """The other founder has followed the last copy. The two were connected before that."""
+    survivor = await settled(stage)
+    pair = stage.others(survivor)
+    survivor.kill()
+    first = await found_again(stage, pair, appends)
+    member = first.member
+    [relay] = [machine for machine in pair if machine is not first]
+    stage.cluster.network.cut([(first.name, survivor.name), (survivor.name, first.name)])
+    drop(first, lambda message: True)
+    relay.intercept(None)
+    stage.start_again(survivor)
+    await stage.serves(survivor, relay)
+    survivor.kill()
+    first.intercept(None)
+    await ends_with(stage, first, GaveWay)
+    assert member.store.revision == 1
+
+
+async def a_repeated_restore_goes_on_after_electing_a_member_that_missed_it(stage: Stage) -> None:
+    database = await backup(stage)
+    missed = await found_again(stage, stage.machines, lambda message: False, database)
+    await stage.put(missed, b"key", b"ruined")
+    missed.kill()
+    pair = stage.others(missed)
+    await found_again(
+        stage, pair, lambda message: acknowledges(message) and message.index > FIRST_OF_A_LEADER, database
+    )
+    for machine in pair:
+        machine.kill()
+        stage.start_again(machine)
+    await stage.until(lambda: all(machine.member for machine in pair), "they do not open", step=0.001)
+    for machine in pair:
+        drop(machine, lambda message: message.type is MessageType.MsgPreVote)
+    stage.start_again(missed)
+    await stage.until(lambda: missed.member and missed.member.consensus.node.is_leader, "it is not elected")
+    for machine in pair:
+        machine.intercept(None)
+    await ends_with(stage, missed, OtherIncarnation)
+    assert [await value_at(stage, machine) for machine in pair] == [b"value"] * 2
+
+
 # A member of the same incarnation lags behind the birth.
 
 
 async def a_founder_whose_first_entries_were_lost_follows_the_next_leader(stage: Stage) -> None:
-    first = await found_again(stage, stage.machines, lambda message: message.type is MessageType.MsgApp)
+    first = await found_again(stage, stage.machines, appends)
     first.kill()
     for machine in stage.others(first):
         machine.kill()  # so that they publish themselves with other entries
@@ -133,8 +185,7 @@ async def a_founder_whose_first_entries_were_lost_follows_the_next_leader(stage:
 async def a_founder_that_has_not_applied_the_birth_entry_can_lead(stage: Stage) -> None:
     *pair, absent = stage.machines
     wipe(absent)
-    first_term_began_at = len(stage.machines) + 1
-    born = await found_again(stage, pair, lambda message: message.commit > first_term_began_at)
+    born = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER)
     [lagging] = [machine for machine in pair if machine is not born]
     assert (is_born(born), is_born(lagging)) == (True, False)
     born.kill()
@@ -150,6 +201,8 @@ SCHEDULES = (
     Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it),
     Schedule(a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials),
     Schedule(a_founder_takes_no_entries_of_the_last_copy_after_its_own),
+    Schedule(a_founder_takes_no_entries_of_the_last_copy_through_another),
+    Schedule(a_repeated_restore_goes_on_after_electing_a_member_that_missed_it),
     Schedule(a_founder_whose_first_entries_were_lost_follows_the_next_leader),
     Schedule(a_founder_that_has_not_applied_the_birth_entry_can_lead),
 )

@@ -5,8 +5,8 @@ the restored data. Rules that hold here:
 
 * Each request to a peer names this member's incarnation, and says if it is empty. A request that names a
   conflicting incarnation is refused, and `cluster.yielding` decides what else happens.
-* A member that has not applied the birth entry cannot tell a conflict from its own lag, and refuses no birth.
-  It checks each message of a peer that names one against its log instead (`admits`).
+* A member that has not applied the birth entry cannot tell a conflict from its own lag. It checks the
+  messages of a peer that names a birth against its log (`admits`), and refuses one that the log disproves.
 * A member is outvoted if the voters that it has just refused leave it no quorum. It records nothing, so it
   starts again once the operator has finished a restore on the other machines.
 * So is a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
@@ -105,6 +105,7 @@ class IncarnationGuard:
         self._warned_at = clock() - WARN_SECONDS
         self._state: ReplicatedState | None = None
         self._is_assumed = False  # the incarnation holds only for this run
+        self._disproved_births: set[int] = set()
 
     @property
     def incarnation(self) -> Incarnation:
@@ -172,6 +173,15 @@ class IncarnationGuard:
         """Handle the entry that publishes the cluster's first member."""
         if self.incarnation.origin and not self.incarnation.is_complete:
             self._complete(self.incarnation.born_by(entry_data))
+            if self._state is not None and self._state.position.term < self._opened.node.term:
+                # A later leader may have brought that entry from another cluster than the other founders'.
+                self._reconnect_all(Incarnation(self.incarnation.origin))
+
+    def _reconnect_all(self, incarnation: Incarnation) -> None:
+        """End the streams with the peers that have named this incarnation, so that they compare again."""
+        for id, peer in self._connected.items():
+            if peer.incarnation == incarnation:
+                self._reconnect(id)
 
     async def learn(self) -> None:
         """Ask the peers until the incarnation is complete. Call it once this member has published itself."""
@@ -265,13 +275,17 @@ class IncarnationGuard:
             if len(self._peer_states) >= HEARD_MAX:
                 self._peer_states.clear()
             self._peer_states.update(dict.fromkeys(ids or [sender], peer))
-        if self.incarnation.conflicts_with(theirs):
+        if self._conflicts_with(theirs):
             return self._resolve_conflict(sender, peer, is_listed=bool(ids))
         self.note_connected(sender, headers)
         amnesia = self._opened.amnesia
         if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
             amnesia.on_peer_answer(has_served=False)  # this member may be unable to dial it and ask
         return None
+
+    def _conflicts_with(self, other: Incarnation) -> bool:
+        is_disproved = not self.incarnation.birth and other.birth in self._disproved_births
+        return is_disproved or self.incarnation.conflicts_with(other)
 
     def _peer_state(self, headers: Headers) -> _PeerState:
         incarnation = parse_incarnation(header(headers, INCARNATION.lower()))
@@ -295,6 +309,8 @@ class IncarnationGuard:
         own = self.incarnation
         if own.birth:
             return own.birth == peer.incarnation.birth
+        if self._conflicts_with(peer.incarnation):
+            return False
         node = self._opened.node
         if self._state is None or not self._awaits_birth(self._state) or message.type in _FOR_A_FOLLOWER:
             return True
@@ -304,6 +320,8 @@ class IncarnationGuard:
         entry = birth_entry(agreed_entries(node, self._state.applied_index, message))
         if entry is None or own.born_by(entry.data) == peer.incarnation:
             return True
+        self._disproved_births.add(peer.incarnation.birth)
+        self._reconnect_all(peer.incarnation)
         self._resolve_conflict(message.from_, peer._replace(at=self._clock()), is_listed=True)
         return False
 
@@ -364,7 +382,7 @@ class IncarnationGuard:
         refused = {
             id
             for id, peer in self._peer_states.items()
-            if own.conflicts_with(peer.incarnation)
+            if self._conflicts_with(peer.incarnation)
             and peer.has_data == latest.has_data
             and latest.at - peer.at < RECENT_SECONDS
         }
