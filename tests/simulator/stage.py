@@ -41,6 +41,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.simulator import limits
 from tests.simulator.client import CallFailed, Stream, unary
 from tests.simulator.cluster import CLIENTS, START_SECONDS, Cluster
+from tests.simulator.journal import OUR_FAULT
 from tests.simulator.machine import Machine
 from tests.simulator.surroundings import Surroundings
 from tests.simulator.users import Users
@@ -310,3 +311,6 @@ class Schedule:
         loop.call_soon(lambda: tasks.append(loop.create_task(whole())))
         stage.cluster.until(lambda: bool(tasks) and tasks[0].done(), SECONDS_MAX)
         tasks[0].result()
+        for _, name, _, line in stage.cluster.journal.lines:
+            is_unforeseen = OUR_FAULT in line or b"internal error" in line
+            assert not is_unforeseen, f"{name} logged {line.decode()}"
