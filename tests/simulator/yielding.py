@@ -70,6 +70,26 @@ async def two_of_four_that_are_ahead_raise_the_alarm(stage: Stage) -> None:
     await one_of_two_that_is_ahead_raises_the_alarm(stage)
 
 
+async def one_of_four_that_is_ahead_leaves_alone_beside_writes(stage: Stage) -> None:
+    """In each comparison, two writes reach a distant voter just before the question for its hash."""
+    leader = await settled(stage)
+    victim, distant, _ = stage.others(leader)
+    restart(stage, victim, **OFTEN)
+    await stage.serves()
+    await asyncio.sleep(1.0)
+    stage.cluster.network.slow_down((victim.name, distant.name), 0.2)
+    behind_its_back(victim, lambda member: member.store.put(PutRequest(key=b"unasked")))
+    comparisons = victim.member.corruption
+    with mock.patch.object(comparisons, "hashes_at", wraps=comparisons.hashes_at) as asked:
+        for count in (1, 2):
+            await stage.until(lambda count=count: asked.call_count == count, "it does not compare")
+            await asyncio.sleep(0.02)
+            await stage.put(leader, b"one")
+            await stage.put(leader, b"other")
+    await stage.until(lambda: victim.failure is not None, "it serves on", 120.0)
+    assert not leader.member.alarms.seen
+
+
 async def a_member_that_is_ahead_of_its_one_slow_peer_raises_no_alarm(stage: Stage) -> None:
     await a_member_that_is_ahead_of_slow_peers_stays(stage)
     assert not any(machine.member.alarms.seen for machine in stage.machines)
@@ -310,6 +330,7 @@ SCHEDULES = (
     Schedule(a_leader_that_differs_takes_only_itself_out, settings=OFTEN),
     Schedule(a_member_that_is_ahead_of_an_idle_cluster_takes_itself_out, settings=OFTEN),
     Schedule(one_of_two_that_is_ahead_raises_the_alarm, size=2, settings=OFTEN),
+    Schedule(one_of_four_that_is_ahead_leaves_alone_beside_writes, size=4),
     Schedule(two_of_four_that_are_ahead_raise_the_alarm, size=4, settings=OFTEN),
     Schedule(a_member_that_is_ahead_of_its_one_slow_peer_raises_no_alarm, size=2, settings=OFTEN),
     Schedule(a_member_that_is_ahead_of_slow_peers_stays, settings=OFTEN),

@@ -187,7 +187,9 @@ class SelfCheck:
         behind = {each.member.id for each in answers if isinstance(each.error, errors.FUTURE_REVISION)}
         if 2 * len(behind & current) >= len(self._voters()):  # so no quorum has this revision
             earlier = await self._hashes_behind(behind & current)
-            return hashes | earlier if earlier else {}
+            # Any other voter may have reached this revision by a later write, and agree with those behind.
+            alike = {id: hash for id, hash in hashes.items() if hash == hashes[self._cluster.local_id]}
+            return alike | earlier if earlier else {}
         return hashes
 
     async def _current_voters(self) -> set[int]:
