@@ -40,6 +40,16 @@ def _defect(name: str, *changes: tuple[str, str, str], schedule: str) -> Defect:
 
 ONCE_THERE = (  # faults that pyetcd has had
     _defect(
+        "hashes of two revisions count as a split",
+        ("member/admin/self_check.py", "return alike | earlier", "return hashes | earlier"),
+        schedule="one_of_four_that_is_ahead_leaves_alone_beside_writes",
+    ),
+    _defect(
+        "a leader's snapshot brings no birth",
+        ("member/replication/incarnation_guard.py", "if sender is not None and", "if False and"),
+        schedule="a_snapshot_of_the_old_cluster_brings_its_birth",
+    ),
+    _defect(
         "a founder that has taken the old cluster's birth does not tell the others",
         (
             "member/replication/incarnation_guard.py",

@@ -167,6 +167,24 @@ async def a_repeated_restore_goes_on_after_electing_a_member_that_missed_it(stag
     assert [await value_at(stage, machine) for machine in pair] == [b"value"] * 2
 
 
+async def a_snapshot_of_the_old_cluster_brings_its_birth(stage: Stage) -> None:
+    """Only one member of a repeated restore has served. The other elects the member that missed it."""
+    database = await backup(stage)
+    missed = await found_again(stage, stage.machines, lambda message: False, database)
+    for _ in range(40):
+        await stage.put(missed, b"key", b"old")
+    await asyncio.sleep(2.0)
+    missed.kill()
+    pair = stage.others(missed)
+    born = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER, database)
+    drop(born, lambda message: True)
+    [lagging] = [machine for machine in pair if machine is not born]
+    lagging.intercept(None)
+    stage.start_again(missed)
+    assert await value_at(stage, lagging) == b"old"
+    await ends_with(stage, born, OtherIncarnation)
+
+
 # A member of the same incarnation lags behind the birth.
 
 
@@ -203,6 +221,10 @@ SCHEDULES = (
     Schedule(a_founder_takes_no_entries_of_the_last_copy_after_its_own),
     Schedule(a_founder_takes_no_entries_of_the_last_copy_through_another),
     Schedule(a_repeated_restore_goes_on_after_electing_a_member_that_missed_it),
+    Schedule(
+        a_snapshot_of_the_old_cluster_brings_its_birth,
+        settings={"snapshot_count": 10, "snapshot_catchup_entries": 5},
+    ),
     Schedule(a_founder_whose_first_entries_were_lost_follows_the_next_leader),
     Schedule(a_founder_that_has_not_applied_the_birth_entry_can_lead),
 )

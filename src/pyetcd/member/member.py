@@ -767,6 +767,7 @@ class Member:
             conf_state = node.config.conf_state()
         configuration.check(conf_state, self.cluster, snapshot.index)
         self.peers.replaced()
+        self.incarnation_guard.snapshot_installed(snapshot.index)
         self.retention.installed(snapshot.index)
         self.store.resume_compaction()
         self._immediate_reads.decide()

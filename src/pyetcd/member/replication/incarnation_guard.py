@@ -106,6 +106,7 @@ class IncarnationGuard:
         self._state: ReplicatedState | None = None
         self._is_assumed = False  # the incarnation holds only for this run
         self._disproved_births: set[int] = set()
+        self._snapshot_senders: dict[int, Incarnation] = {}  # by the snapshot's index
 
     @property
     def incarnation(self) -> Incarnation:
@@ -176,6 +177,13 @@ class IncarnationGuard:
             if self._state is not None and self._state.position.term < self._opened.node.term:
                 # A later leader may have brought that entry from another cluster than the other founders'.
                 self._reconnect_all(Incarnation(self.incarnation.origin))
+
+    def snapshot_installed(self, index: int) -> None:
+        """Take the birth of the leader whose snapshot has replaced this member's data."""
+        sender = self._snapshot_senders.pop(index, None)
+        if sender is not None and self.incarnation == Incarnation(sender.origin):
+            self._complete(sender)
+            self._reconnect_all(Incarnation(sender.origin))
 
     def _reconnect_all(self, incarnation: Incarnation) -> None:
         """End the streams with the peers that have named this incarnation, so that they compare again."""
@@ -311,6 +319,8 @@ class IncarnationGuard:
             return own.birth == peer.incarnation.birth
         if self._conflicts_with(peer.incarnation):
             return False
+        if message.type is MessageType.MsgSnap and message.snapshot is not None:
+            self._snapshot_senders[message.snapshot.index] = peer.incarnation
         node = self._opened.node
         if self._state is None or not self._awaits_birth(self._state) or message.type in _FOR_A_FOLLOWER:
             return True
