@@ -38,7 +38,7 @@ class Config:
     * `max_inflight_messages` and `max_inflight_bytes` set each follower's window (0 bytes: no byte limit).
     * `applied` is the state machine's last applied index at a restart.
     * `founding_term` is the term of the entries of `Node.bootstrap`, if a founder may instead start with an
-      empty log. It then commits those entries all at once.
+      empty log. It then commits those entries all at once, unlike etcd-raft.
     * `async_storage` is explained in the package's docstring.
     """
 

@@ -30,6 +30,7 @@ def handle_append(raft: Raft, message: Message) -> None:
         # The message is stale or repeated. Committed entries always match, so report the commit index.
         raft.send(Message(MessageType.MsgAppResp, to=message.from_, index=log.committed))
         return
+    # The append keeps the commit index, because `_commit` must first see the new entries.
     last_new = log.append_after(message.index, message.log_term, message.entries, log.committed)
     if last_new is not None:
         _commit(raft, min(message.commit, last_new))

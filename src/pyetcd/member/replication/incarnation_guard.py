@@ -101,6 +101,7 @@ class IncarnationGuard:
         self._reconnect = reconnect
         self._on_failure = on_failure
         self._peer_states: dict[int, _PeerState] = {}  # the latest request of each member
+        # Who is behind each open connection. A refused request may come from another process with that ID.
         self._connected: dict[int, _PeerState] = {}
         self._warned_at = clock() - WARN_SECONDS
         self._state: ReplicatedState | None = None
@@ -309,7 +310,8 @@ class IncarnationGuard:
         """Return whether raft may get a message, whose connection may date from before this member's birth.
 
         A member whose log lacks the sender's birth entry can only follow it. It is no current leader or
-        candidate of the sender's cluster, because that entry is committed there.
+        candidate of the sender's cluster, because that entry is committed there. An append that would leave
+        another birth entry in the log proves a conflict, which ends the streams and may stop this member.
         """
         peer = self._connected.get(message.from_)
         if peer is None or not peer.incarnation.birth:
