@@ -55,7 +55,11 @@ HOT = (
     "archive/{backlog,batches}.py",
     "client/codec.py",
 )
-SIMULATED = ("{availability,client,disk,leases,load,loop,network,surroundings,threads,wire,world}.py",)
+SIMULATED = (
+    "world/{client,clock,disk,loop,network,surroundings,threads,wire}.py",
+    "loads/{keys,leases}.py",
+    "checks/availability.py",
+)
 # Calls between files, and into the interpreter, need no detour through a table. Debian's Python would add
 # debugging information, which doubles the time to compile.
 C_FLAGS = ("-fvisibility=hidden", "-fno-plt", "-g0")

@@ -1,4 +1,4 @@
-"""Real members archive, and `etcdutl` reads what they wrote. The simulator's `archiving` tests the faults."""
+"""Real members archive, and `etcdutl` reads what they wrote. The simulator's schedules test the faults."""
 
 from __future__ import annotations
 

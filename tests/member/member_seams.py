@@ -38,8 +38,8 @@ from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
 from pyetcd.storage.files import Files, OsFiles
-from tests.simulator.surroundings import idle_process
-from tests.simulator.wire import GrpcCall, Server, Wake
+from tests.simulator.world.surroundings import idle_process
+from tests.simulator.world.wire import GrpcCall, Server, Wake
 from tests.support.direct_storage import DirectAppender
 
 CHUNK_BYTES = 16 << 10

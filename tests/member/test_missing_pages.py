@@ -32,7 +32,7 @@ from pyetcd.storage.paging import Paging
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.watching_clients import Streams
 from tests.member.whole_members import configured, content, put, serving
-from tests.simulator.pages import ColdMap, watched_lookups
+from tests.simulator.world.pages import ColdMap, watched_lookups
 
 T = TypeVar("T")
 

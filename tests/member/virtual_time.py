@@ -8,8 +8,8 @@ from math import inf
 from typing import Any, TypeVar, cast
 
 from tests.member.member_seams import InPlace
-from tests.simulator.loop import Loop
-from tests.simulator.world import World
+from tests.simulator.world.clock import World
+from tests.simulator.world.loop import Loop
 
 Result = TypeVar("Result")
 

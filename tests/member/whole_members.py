@@ -50,7 +50,7 @@ from tests.member.member_seams import (
     UnsyncedFiles,
     silent_wire,
 )
-from tests.simulator.loop import Loop
+from tests.simulator.world.loop import Loop
 from tests.support.direct_storage import DirectAppender
 from tests.support.waiting import until_async
 

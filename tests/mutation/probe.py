@@ -80,8 +80,8 @@ class Probe:
 
     def run_seeds(self) -> int:
         with self.step(START):
-            from tests.simulator.patches import install, prepare
-            from tests.simulator.run import Run
+            from tests.simulator.runs.with_faults import Run
+            from tests.simulator.world.patches import install, prepare
 
             install()
             prepare()

@@ -60,8 +60,8 @@ def test_flaky():
 def test_broken_after_its_record():
     fails_in("broken", range(2, 99))
 """,
-    "tests/simulator/patches.py": "install = prepare = lambda: None",
-    "tests/simulator/run.py": """\
+    "tests/simulator/world/patches.py": "install = prepare = lambda: None",
+    "tests/simulator/runs/with_faults.py": """\
 from pyetcd.lease.clock import *
 class Run:
     def __init__(self, seed, seconds):

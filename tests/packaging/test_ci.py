@@ -38,7 +38,7 @@ def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
     called = {call.split()[1] for call in calls}
     targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     assert status == 0
-    assert called
+    assert "simulate-proof" in called
     assert called <= set(targets)
 
 

@@ -1,6 +1,10 @@
 """Simulates whole clusters of the production member code in one process, in virtual time, from one seed.
 
-A member's environment is simulated: its clock (`world`), loop (`loop`), disk (`disk`), threads (`threads`)
-and network (`network`, `wire`). The member itself is real: `server.run` assembles it as in production
-(`machine`, `surroundings`, `patches`). `scripts/compile.py` lists the modules that run compiled.
+* `world` is what a member runs on: clock, loop, disk, threads and network. The member itself is real.
+* `loads` are the clients, `faults` is what goes wrong, and `checks` say what must hold nevertheless.
+* `runs` draws all of these from a seed, and `schedules` scripts them by hand.
+* `defects` are faults of the code, which `proof` expects the schedules to find.
+* `coverage_report` lists the branches that no run takes, except those in `unreachable`.
+
+`scripts/compile.py` lists the modules that run compiled.
 """

@@ -15,6 +15,6 @@ ENVIRONMENT = {"PYTHONHASHSEED": "0"}  # a run depends on the iteration order of
 if __name__ == "__main__":
     if not ENVIRONMENT.items() <= os.environ.items():
         os.execve(sys.executable, sys.orig_argv, {**os.environ, **ENVIRONMENT})
-    from tests.simulator.drive import main
+    from tests.simulator.runs.many_seeds import main
 
     sys.exit(main(sys.argv[1:]))

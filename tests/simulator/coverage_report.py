@@ -104,8 +104,8 @@ def _fresh(seconds: float) -> Iterator[int]:
 def _simulate(seeds: Iterator[int], seconds: float, workers: int, arcs: Arcs) -> int:
     """Run each seed in a process of its own and add to `arcs`. Return how many failed."""
     tracer = Tracer(SOURCE, PACKAGES)
-    from tests.simulator import run  # noqa: F401
-    from tests.simulator.patches import install, prepare
+    from tests.simulator.runs import with_faults  # noqa: F401
+    from tests.simulator.world.patches import install, prepare
 
     install()
     prepare()
@@ -137,7 +137,7 @@ def _simulate(seeds: Iterator[int], seconds: float, workers: int, arcs: Arcs) ->
 def _attempt(seed: int, seconds: float) -> tuple[str, Arcs]:
     """Run one seed. Return its failure, if any, and its arcs."""
     from tests.clusters.history import Violation
-    from tests.simulator.kinds import run_of
+    from tests.simulator.runs.kinds import run_of
 
     tracer, run, failure = Tracer(SOURCE, PACKAGES), None, ""
     try:

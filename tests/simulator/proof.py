@@ -20,7 +20,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.simulator.defects import DEFECTS, Defect
+from tests.simulator.defects import DEFECTS
+from tests.simulator.defects.defect import Defect
 
 SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
 OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing

@@ -162,7 +162,7 @@ def test_runs_are_traced_beside_compiled_modules_and_go_on_after_a_violation(
         shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("*.cpython-*.so"))
     monkeypatch.chdir(tmp_path)
     (tmp_path / "src/pyetcd/raft" / f"log{EXTENSION_SUFFIXES[0]}").write_text("importing this fails")
-    with (tmp_path / "tests/simulator/run.py").open("a") as run:
+    with (tmp_path / "tests/simulator/runs/with_faults.py").open("a") as run:
         run.write(
             "\nfrom tests.clusters.history import Violation\ndef go(self, go=Run.go):\n"
             "    if self.seed == 1: raise Violation('as planned')\n    go(self)\nRun.go = go\n"

@@ -16,7 +16,7 @@ from tests.simulator.defects import DEFECTS
 from tests.simulator.proof import SOURCE, schedule_failure
 from tests.simulator.schedules import MODULES
 
-SOURCES = "".join(Path(__file__).with_name(f"{name}.py").read_text() for name in MODULES)
+SOURCES = "".join((Path(__file__).with_name("schedules") / f"{name}.py").read_text() for name in MODULES)
 NAMES = set(re.findall(r"^async def ([a-z]\w+)\(stage: Stage\) -> None", SOURCES, re.MULTILINE))
 CATCH_A_DEFECT = {defect.schedule for defect in DEFECTS}
 

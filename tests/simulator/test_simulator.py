@@ -13,15 +13,16 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import CANCEL, UNARY
-from tests.simulator import limits
-from tests.simulator.defects import DEFECTS, Defect
-from tests.simulator.disk import SECTOR, Disk, SimulatedFiles
-from tests.simulator.loop import Loop
-from tests.simulator.network import Network
-from tests.simulator.story import LINES_MAX, story
-from tests.simulator.surroundings import idle_process
-from tests.simulator.wire import Server, Wake
-from tests.simulator.world import World
+from tests.simulator.defects import DEFECTS
+from tests.simulator.defects.defect import Defect
+from tests.simulator.runs.story import LINES_MAX, story
+from tests.simulator.world import limits
+from tests.simulator.world.clock import World
+from tests.simulator.world.disk import SECTOR, Disk, SimulatedFiles
+from tests.simulator.world.loop import Loop
+from tests.simulator.world.network import Network
+from tests.simulator.world.surroundings import idle_process
+from tests.simulator.world.wire import Server, Wake
 from tests.support.missing import missing
 
 HERE = Path(__file__).parent
@@ -76,7 +77,7 @@ def test_a_story_has_every_fault_and_ends_at_the_violation() -> None:
 def test_a_defect_still_fits_the_source(defect: Defect) -> None:
     for change in defect.changes:
         ast.parse(change.applied_to((SOURCE / change.file).read_text()))
-    assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("*.py"))
+    assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("schedules/*.py"))
 
 
 def test_no_drawn_limit_is_a_constant_that_compiled_code_would_inline() -> None:

@@ -1,6 +1,6 @@
 """A fake clock, with the timers and callbacks of an event loop.
 
-It runs no coroutines. For those, `tests.simulator.loop` is a whole asyncio loop in virtual time.
+It runs no coroutines. For those, `tests.simulator.world.loop` is a whole asyncio loop in virtual time.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ Synced data and names always survive. The mode `how` says which of the unsynced 
 A subset of a directory's changes is harsher than real file systems, but POSIX allows it. The last two modes
 may keep a write without an earlier one to the same sector. The database survives that; the log need not.
 
-Two other disks lose power, but only at the present moment: `tests.simulator.disk` under a running cluster,
+Two other disks lose power, but only at the present moment: the simulator's under a running cluster,
 and `tests.storage.wal_disk` in memory.
 """
 

@@ -1,4 +1,4 @@
-"""Which round trips make a leader hand over. `tests/simulator/sick_leaders.py` has whole clusters."""
+"""Which round trips make a leader hand over. The simulator's `sick_leaders` has whole clusters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who leads next. `tests/simulator/priorities.py` has the same rules in whole clusters."""
+"""Who leads next. `tests/simulator/schedules/leader_priority.py` has the same rules in whole clusters."""
 
 from __future__ import annotations
 

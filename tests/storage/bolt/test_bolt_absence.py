@@ -10,7 +10,7 @@ from pyetcd.storage.bolt import Database
 from pyetcd.storage.bolt.absence import absent_after
 from pyetcd.storage.bolt.tree import SCAN_BYTES, Pages
 from pyetcd.storage.files import OsFiles
-from tests.simulator.pages import PAGE_BYTES, ColdMap, watched_lookups
+from tests.simulator.world.pages import PAGE_BYTES, ColdMap, watched_lookups
 from tests.storage.bolt_disk import change
 
 

@@ -1,0 +1,63 @@
+"""Checks the archive of a random run against what its clients and watchers have seen."""
+
+from __future__ import annotations
+
+import math
+import random
+import re
+from typing import TYPE_CHECKING
+
+from pyetcd.archive.catalog import Catalog, find
+from pyetcd.archive.errors import ArchiveError
+from tests.clusters.history import Outcome, Violation
+from tests.simulator.world.surroundings import EPOCH
+
+if TYPE_CHECKING:
+    from tests.simulator.runs.with_faults import Run
+
+MOMENTS = 100
+ROUNDING_SECONDS = 0.001  # a time includes its whole millisecond
+FLOAT_SECONDS = 1e-6  # the precision of a Unix time
+NEAREST = re.compile(r"the nearest moments are revision (\d+) at \S+ and revision (\d+) at")
+
+
+def check(run: Run) -> None:
+    """Raise Violation unless the cluster has one timeline, in which any time is exact or refused."""
+    catalogs = run.cluster.archive.catalogs()
+    if len(catalogs) > 1 + bool(run.plan.disaster):
+        raise Violation(f"one cluster has the timelines {[each.timeline.name for each in catalogs]}")
+    if any(fault.kind == "clock set" for fault in run.schedule):
+        return  # the members' times are not the clients'
+    answered = [each for client in run.clients for each in client.done if each.outcome is Outcome.OK]
+    known = [(each.returned, each.revision) for each in answered]
+    for watcher in run.watchers:
+        known += [(at, revision) for at, (revision, _) in zip(watcher.told, watcher.seen, strict=True)]
+    if not known:
+        return
+    choice, first, last = random.Random(run.seed), min(known)[0], max(known)[0]
+    moments = [choice.uniform(first, last) for _ in range(MOMENTS)]
+    moments += [at + ROUNDING_SECONDS for at, _ in choice.choices(known, k=MOMENTS)]
+    moments += [
+        each.invoked - ROUNDING_SECONDS for each in choice.sample(answered, min(len(answered), MOMENTS))
+    ]
+    for unix_ms in (int((EPOCH + each) * 1000) for each in moments):
+        moment = unix_ms / 1000 - EPOCH
+        before, after = moment - FLOAT_SECONDS, moment + ROUNDING_SECONDS + FLOAT_SECONDS
+        least = max((revision for at, revision in known if at < before), default=0)
+        unasked = (each.revision for each in answered if each.changed and each.invoked > after)
+        _check_moment(catalogs, unix_ms, least, min(unasked, default=math.inf) - 1)
+
+
+def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float) -> None:
+    moment = unix_ms / 1000 - EPOCH
+    try:
+        low = high = find(catalogs, unix_ms=unix_ms).revision
+    except ArchiveError as error:
+        windows = [window for catalog in catalogs for window in catalog.windows()]
+        if not windows[0].start.unix_ms <= unix_ms <= windows[-1].end.unix_ms:
+            return
+        if (nearest := NEAREST.search(str(error))) is None:
+            raise Violation(f"the archive refuses {moment:.3f} without the revisions: {error}") from None
+        low, high = int(nearest[1]), int(nearest[2])
+    if high < least or low > most:
+        raise Violation(f"the archive has revisions {low} to {high} for {moment:.3f}, not {least} to {most}")

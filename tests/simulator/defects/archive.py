@@ -1,0 +1,23 @@
+"""Defects in the continuous archive."""
+
+from tests.simulator.defects.defect import defect
+
+ONCE_THERE = (
+    defect(
+        "entries that a member fetches late are archived with the time of that",
+        ("archive/backlog.py", "return self._current_at", "return self._unix_seconds()"),
+        schedule="archive_of_a_follower_that_lags_a_little",
+    ),
+    defect(
+        "a leader that was replaced archives the times of its own commits",
+        ("archive/backlog.py", "self._backlog.doubt_since(self._term_confirmed_at)", "pass"),
+        schedule="archive_of_a_leader_that_was_replaced_in_a_pause",
+    ),
+    defect(
+        "a member whose log begins after the archive's end starts a second timeline",
+        ("archive/archiver.py", "return next(iter(older), None)", "return None"),
+        schedule="archive_of_a_healed_member",
+    ),
+)
+
+DEFECTS = ONCE_THERE

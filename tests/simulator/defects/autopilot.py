@@ -1,0 +1,144 @@
+"""Defects of the autopilot, beyond the single rules in `decisions`."""
+
+from tests.simulator.defects.defect import defect
+
+IMAGINED = (
+    defect(
+        "the autopilot replaces a founder that starts late",
+        ("autopilot/decisions.py", "if member.client_urls}", "if member.is_started}"),
+        schedule="a_founder_that_starts_late_keeps_its_id",
+    ),
+    defect(
+        "the autopilot moves data aside before the removal",
+        (
+            "autopilot/rejoining.py",
+            "if refusal or decisions.successor(claimant, lists, has_data=True) is None:",
+            "if False:",
+        ),
+        schedule="healing_waits_for_a_quorum",
+    ),
+    defect(
+        "the autopilot forgets that its member has begun to join",
+        (
+            "autopilot/rejoining.py",
+            "if may_found and has_claim:",
+            "if may_found and has_claim and not claimant.lost_id:",
+        ),
+        schedule="a_member_that_has_begun_to_join_founds_nothing",
+    ),
+    defect(
+        "the autopilot founds a cluster beside the one that it has seen",
+        (
+            "autopilot/rejoining.py",
+            "not running and await pleas.are_empty(self._wire, silent)",
+            "not running",
+        ),
+        schedule="a_majority_without_data_founds_nothing_until_its_marks_are_deleted",
+    ),
+    defect(
+        "the autopilot clears the alarm CORRUPT while members differ",
+        ("autopilot/alarms.py", "why = await _disagreement(member)", 'why = ""'),
+        schedule="the_alarm_corrupt_stays_while_no_majority_agrees",
+    ),
+    defect(
+        "the autopilot heals without disk space",
+        ("autopilot/rejoining.py", "            if missing:", "            if False:"),
+        schedule="healing_waits_for_disk_space",
+    ),
+    defect(
+        "the autopilot defragments without disk space",
+        ("autopilot/space.py", "return not missing", "return True"),
+        schedule="defragmentation_waits_for_disk_space",
+    ),
+    defect(
+        "the autopilot heals beside a voter that differs",
+        ("autopilot/replacing.py", "if hashes.get(id) == hashes[self._node.id]}", "if id in hashes}"),
+        schedule="half_of_the_voters_heal_nobody",
+    ),
+    defect(
+        "the autopilot promotes a shadow",
+        ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
+        schedule="a_learner_is_promoted_unless_it_is_a_shadow",
+    ),
+)
+
+_LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or claimant.token == token", "or token")
+_ONE_INCARNATION = (
+    "cluster/incarnation.py",
+    "return any(ours and theirs",
+    "return False and any(ours and theirs",
+)
+
+OF_HEALING = (  # harm that the autopilot has done; the runs with a careless operator find it
+    defect(
+        "healing joins a member to another cluster",
+        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or not founded]"),
+        ("autopilot/decisions.py", "and len(ids) > 1:", "and len(ids) > 9:"),
+        _LEADER_TAKES_ANY_TOKEN,
+        schedule="a_member_whose_peers_are_in_two_clusters_waits",
+    ),
+    defect(
+        "healing ignores the token",
+        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or claimant.token]"),
+        _LEADER_TAKES_ANY_TOKEN,
+        schedule="machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token",
+    ),
+    defect(
+        "healing removes a member that cannot write",
+        ("autopilot/rejoining.py", "        datadir.check_reachable(files, data_dir)\n", ""),
+        ("autopilot/rejoining.py", "            await self._commit(self._pending_claim)\n", ""),
+        schedule="a_link_to_nowhere_costs_no_member",
+    ),
+    defect(
+        "healing undoes a restore",
+        _ONE_INCARNATION,
+        ("member/bootstrap/opening.py", "if identity.incarnation.origin == RESTORED and", "if False and"),
+        ("autopilot/decisions.py", "if theirs == own or not", "if theirs or not"),
+        schedule="a_rolling_restore_lasts",
+    ),
+    defect(
+        "an empty member founds beside restored ones",
+        _ONE_INCARNATION,
+        ("member/bootstrap/joining.py", "        if running:\n", "        if not running and running:\n"),
+        schedule="empty_members_join_one_restored_copy",
+    ),
+    defect(
+        "healing brings back a removed member",
+        (
+            "autopilot/decisions.py",
+            "if claimant.has_data and (old is None or claimant.lost_id):",
+            "if False:",
+        ),
+        schedule="a_removed_member_stays_out_with_a_damaged_directory",
+    ),
+    defect(
+        "healing locks a sound majority out",
+        ("server/run.py", "except Undecided as error:", "except () as error:"),
+        schedule="a_sound_majority_starts_after_the_member_that_differs",
+    ),
+)
+
+OF_PROMOTIONS = (
+    defect(
+        "a healed learner stays one although the cluster is full anyway",
+        ("member/admin/auto_promote.py", "if not (is_packed and alarms.no_space):", "if True:"),
+        schedule="a_full_cluster_gets_its_voter_back",
+    ),
+    defect(
+        "a healed learner is promoted before it has applied its log",
+        ("autopilot/replacing.py", "return not why", "return True"),
+        schedule="a_healed_learner_applies_its_log_before_it_votes",
+    ),
+    defect(
+        "a healed learner promotes itself beyond its quota",
+        ("member/member.py", "self.cluster, self.check_fit_to_vote,", "self.cluster, self.read_barrier,"),
+        schedule="a_healed_learner_beyond_its_quota_does_not_vote",
+    ),
+    defect(
+        "a healed learner waits for an alarm that it may not raise",
+        ("member/admin/auto_disarm.py", "elif delays_vote or ", "elif "),
+        schedule="a_healed_learner_defragments_before_it_votes",
+    ),
+)
+
+DEFECTS = IMAGINED + OF_HEALING + OF_PROMOTIONS

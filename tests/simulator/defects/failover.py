@@ -1,0 +1,100 @@
+"""Defects in what hides a failed leader or a slow disk from clients."""
+
+from tests.simulator.defects.defect import defect
+
+DEFECTS = (
+    defect(
+        "failover: a leader takes a proposal that is bound to an earlier term",
+        ("member/replication/proposals.py", " and self._node.term == term:", ":"),
+        schedule="a_late_proposal_meets_the_same_leader_in_a_later_term",
+    ),
+    defect(
+        "failover: a leader passes bound proposals on to its successor",
+        ("member/replication/proposals.py", "self._binding.add(follower(member_id))", "pass"),
+        schedule="a_write_that_arrives_during_a_transfer_is_done_once",
+    ),
+    defect(
+        "failover: writes are repeated before an entry of the new term is applied",
+        ("member/member.py", "take(self.consensus.applied_term)", "take(self.consensus.node.term)"),
+        schedule="a_follower_that_lags_repeats_no_committed_write",
+    ),
+    defect(
+        "failover: a write is repeated although its leader has announced no support",
+        ("member/client_requests/_lost_writes.py", "        if is_bound:\n", "        if batch:\n"),
+        ("member/client_requests/_lost_writes.py", " if is_bound else UNBOUND", ""),
+        schedule="a_leader_without_support_is_waited_for",
+    ),
+    defect(
+        "failover: a bound proposal goes to a leader that has been rolled back",
+        ("peer/peer.py", " and not self._reader.takes_bound_proposals:", " and False:"),
+        schedule="a_late_proposal_never_reaches_a_leader_that_was_rolled_back",
+    ),
+    defect(
+        "failover: a member that was cut off repeats a write",
+        ("member/member.py", "self.lost_writes.stop_repeating()", "pass"),
+        schedule="a_cancellation_that_is_cut_off_too_overwrites_nothing",
+    ),
+    defect(
+        "failover: candidates of an early election grant each other pre-votes",
+        ("member/replication/_early_election.py", "            return False\n", "            return True\n"),
+        schedule="slow_disks_split_no_vote",
+    ),
+    defect(
+        "failover: a stranded member turns away writes that it has proposed",
+        ("member/client_requests/writes.py", "with_term(QUEUED)", "_by_header.values()"),
+        schedule="a_member_that_is_cut_off_turns_calls_away",
+    ),
+    defect(
+        "failover: a write that is turned away stays in the queue",
+        ("member/client_requests/writes.py", "]\n        self._consensus.withdraw(entries)\n", "]\n"),
+        schedule="a_queued_write_that_is_turned_away_is_withdrawn",
+    ),
+    defect(
+        "failover: a member that was cut off proposes the writes that it has held",
+        ("member/member.py", "self.writes.note_cut_off()", "pass"),
+        schedule="a_held_write_whose_cancellation_is_cut_off_overwrites_nothing",
+    ),
+    defect(
+        "failover: a watch is moved without a progress notice",
+        ("api/interceptors/_moving.py", " and self._watches.confirm_progress(watch):", ":"),
+        schedule="a_moved_watch_misses_and_repeats_no_event",
+    ),
+    defect(
+        "failover: a watch with a token is moved although the quorum may be lost",
+        ("api/interceptors/_moving.py", "self._member.stranding.sees_others_go_on and ", ""),
+        schedule="a_watch_with_a_token_moves_only_if_a_quorum_lives",
+    ),
+    defect(
+        "disks: the database does not wait for the log",
+        ("storage/backend.py", "await _wait_until(is_logged, math.inf)", "pass"),
+        schedule="a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut",
+    ),
+    defect(
+        "disks: a receipt counts as an acknowledgement",
+        (
+            "raft/leader.py",
+            "progress.note_receipt(message.index)",
+            "handle_append_response(raft, message, progress)",
+        ),
+        schedule="a_write_needs_the_disks_of_a_quorum",
+    ),
+    defect(
+        "disks: a heartbeat commits what a follower has only received",
+        (
+            "raft/replication.py",
+            "min(progress.match, committed)",
+            "min(max(progress.match, progress.received), committed)",
+        ),
+        schedule="a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut",
+    ),
+    defect(
+        "disks: a change of members is applied ahead of the disk",
+        ("member/replication/consensus.py", "return not self._waits_for_commit", "return True"),
+        schedule="a_change_of_members_waits_for_the_own_disk",
+    ),
+    defect(
+        "failover: a member is stranded while it receives a snapshot",
+        ("member/_stranding.py", "is_applying or has_snapshot", "is_applying"),
+        schedule="a_member_that_catches_up_is_not_stranded",
+    ),
+)

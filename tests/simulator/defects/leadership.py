@@ -1,0 +1,55 @@
+"""Defects in the choice of who leads next, and when."""
+
+from tests.simulator.defects.defect import defect
+
+ONCE_THERE = (
+    defect(
+        "a leader whose disk hangs goes on leading",
+        (
+            "member/replication/slow_disks.py",
+            "elif self._node.is_leader and not self._node.transferee:",
+            "elif False:",
+        ),
+        schedule="leader_whose_disk_hangs",
+    ),
+)
+
+IMAGINED = (
+    defect(
+        "a member that keeps crashing gets the leadership each time",
+        ("member/replication/_succession.py", "self.note_setback(former)", "pass"),
+        schedule="a_member_that_keeps_crashing_stops_getting_the_leadership",
+    ),
+    defect(
+        "priority moves the leadership to a member that a voter cannot reach",
+        ("member/admin/_links.py", "if linked is None:", "if True:"),
+        schedule="a_preferred_member_that_a_voter_cannot_reach_is_passed_over",
+    ),
+    defect(
+        "a distant leader counts as sick",
+        ("member/admin/_round_trips.py", "2 * min(times, default=0.0) + JITTER_SECONDS", "JITTER_SECONDS"),
+        schedule="a_distant_leader_stays",
+    ),
+    defect(
+        "a busy leader counts as sick",
+        ("member/admin/_sick_leader.py", "if not candidates or is_busy:", "if not candidates:"),
+        schedule="a_busy_leader_stays",
+    ),
+    defect(
+        "a load that stalls each leader drives the leadership around",
+        ("member/admin/_sick_leader.py", "if now < self._rests_until or await", "if await"),
+        schedule="a_load_that_stalls_each_leader_moves_the_leadership_once",
+    ),
+    defect(
+        "priority brings the leadership back to a starved member",
+        ("member/admin/_sick_leader.py", "if voter.id in self._stalled and", "if False and"),
+        schedule="a_preferred_leader_that_was_starved_returns_only_when_it_is_well",
+    ),
+    defect(
+        "priority brings the leadership back to a slow disk",
+        ("member/peer_service.py", "if sync_seconds >= _SLOW_SYNC_SECONDS:", "if False:"),
+        schedule="a_slow_disk_outranks_priority",
+    ),
+)
+
+DEFECTS = ONCE_THERE + IMAGINED

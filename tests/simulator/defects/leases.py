@@ -1,0 +1,93 @@
+"""Defects in leases and locks."""
+
+from tests.simulator.defects.defect import defect
+
+ONCE_THERE = (
+    defect(
+        "a lease with very many keys ends in one step",
+        (
+            "lease/lessor.py",
+            "yield from job\n        self._end(lease)",
+            "yield\n        list(job)\n        self._end(lease)",
+        ),
+        schedule="end_of_a_lease_with_many_keys",
+    ),
+    defect(
+        "a member releases a place that a retry has won",
+        (
+            "member/client_requests/abandoned_places.py",
+            "failure=[delete])",
+            "success=[delete], failure=[delete])",
+        ),
+        (
+            "member/client_requests/abandoned_places.py",
+            "if _may_mention(node, place.key, place.seen):",
+            "if False:",
+        ),
+        ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
+        schedule="a_place_that_a_retry_has_won_stays",
+    ),
+    defect(
+        "a place is released where a retry may be about to find it",
+        (
+            "member/client_requests/abandoned_places.py",
+            "if _may_mention(node, place.key, place.seen):",
+            "if False:",
+        ),
+        schedule="a_place_stays_if_a_retry_overtakes_its_release",
+    ),
+    defect(
+        "a lost revocation keeps its room in the window",
+        (
+            "lease/revoker.py",
+            "        self._under_way -= lease.revoking\n",
+            "        self._under_way -= lease.revoking\n"
+            "        self._uncommitted += lease.revoking * (error is not None)\n",
+        ),
+        schedule="a_lost_revocation_is_repeated_in_an_idle_cluster",
+    ),
+    defect(
+        "a leader that is cut off denies a lease that its successor has granted",
+        ("member/leasing/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
+        schedule="lease_at_a_cut_off_leader",
+    ),
+    defect(
+        "a lease ends while its renewal waits at an uncertain leader",
+        ("lease/lessor.py", "self._held_at = when", "pass"),
+        schedule="renewals_in_time_at_an_uncertain_leader",
+    ),
+    defect(
+        "a renewal takes away the time that a new leader has added to a lease",
+        ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
+        schedule="renewals_at_two_leaders",
+    ),
+    defect(
+        "a leader that is cut off renews leases for as long as raft lets it lead",
+        ("member/replication/ticker.py", "self._last_confirmed_at() + ", "self._last_confirmed_at() + 2 * "),
+        schedule="renewals_at_two_leaders",
+    ),
+    defect(
+        "a leader takes old answers of its quorum for fresh ones",
+        ("member/replication/ticker.py", "return began", "return self._ticked_at"),
+        schedule="answers_that_wait_for_a_replaced_leader",
+    ),
+)
+
+IMAGINED = (
+    defect(
+        "a renewal is granted by a leader that was suspended",
+        ("member/replication/ticker.py", "return now < self._certain_until", "return True"),
+        schedule="renewal_at_a_paused_leader",
+    ),
+    defect(
+        "a new leader does not know how long leases were promised",
+        (
+            "lease/lessor.py",
+            "self._refreshed_at = self._clock() + extend_seconds",
+            "self._refreshed_at = self._clock() - 3 * extend_seconds",
+        ),
+        schedule="lease_behind_a_change_of_leader",
+    ),
+)
+
+DEFECTS = ONCE_THERE + IMAGINED

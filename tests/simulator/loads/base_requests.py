@@ -1,0 +1,30 @@
+"""Asks members for bases over HTTP, as `etcdctl archive base` does. That changes the writer at any time."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyetcd.api.routes import ARCHIVE_BASE
+from tests.simulator.world.cluster import Cluster
+from tests.simulator.world.machine import Machine
+from tests.simulator.world.surroundings import Surroundings
+from tests.simulator.world.wire import Server, Wake
+
+
+class BaseRequests:
+    """Asks until `is_stopped` is set. The final checks find a request that is never served."""
+
+    def __init__(self, around: Surroundings, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._random = around.chance
+        self._wire = Server(around, Wake(around), [], None)
+        self.is_stopped = False
+
+    async def run(self) -> None:
+        while not self.is_stopped:
+            self.ask(self._random.choice(self._cluster.machines))
+            await asyncio.sleep(20 * self._random.random())
+
+    def ask(self, machine: Machine) -> None:
+        self._wire.drain(100)
+        self._wire.dial(machine.client_address, "POST", ARCHIVE_BASE, (), timeout=3.0)

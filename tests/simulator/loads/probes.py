@@ -1,0 +1,81 @@
+"""Probes and scrapes the members over HTTP, as Kubernetes and Prometheus do, and asks for their status.
+
+No such request may fail inside the member, and a member that calls itself ready must be current.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NamedTuple
+
+from pyetcd._native import RESPONSE
+from pyetcd.member.member import Member
+from pyetcd.proto.rpc_pb2 import StatusRequest, StatusResponse
+from tests.clusters.history import Violation
+from tests.simulator.world.client import CallFailed, unary
+from tests.simulator.world.cluster import Cluster
+from tests.simulator.world.machine import Machine
+from tests.simulator.world.surroundings import Surroundings
+from tests.simulator.world.wire import Server, Wake
+
+LINEARIZABLE = "/readyz", "/health"
+PATHS = *LINEARIZABLE, "/health?serializable=true", "/livez", "/metrics"
+OK, UNAVAILABLE = 200, 503
+
+
+class _Probe(NamedTuple):
+    path: str
+    machine: Machine
+    member: Member
+    applied: int  # by any member, when the probe began
+
+
+class Monitor:
+    """Asks until `is_stopped` is set. `run` raises Violation."""
+
+    def __init__(self, around: Surroundings, cluster: Cluster) -> None:
+        self._around = around
+        self._cluster = cluster
+        self._random = around.chance
+        self._wire = Server(around, Wake(around), [], None)
+        self._probes: dict[int, _Probe] = {}  # by call
+        self.is_stopped = False
+
+    async def run(self) -> None:
+        await asyncio.gather(self._probe_for_ever(), self._ask_for_ever())
+
+    async def _probe_for_ever(self) -> None:
+        while not self.is_stopped:
+            await asyncio.sleep(0.05)
+            if self._random.random() < 0.1:
+                self._probe(self._random.choice(PATHS), self._random.choice(self._cluster.machines))
+            for kind, call, _, response, _ in self._wire.drain(100):
+                probe = self._probes.pop(call, None)
+                if probe is not None and kind == RESPONSE:
+                    self._check(probe, response.status)
+
+    def _probe(self, path: str, machine: Machine) -> None:
+        if machine.member is not None:
+            applied = max(each.member.applied_index for each in self._cluster.machines if each.member)
+            call = self._wire.dial(machine.client_address, "GET", path, (), timeout=3.0)
+            self._probes[call] = _Probe(path, machine, machine.member, applied)
+
+    def _check(self, probe: _Probe, status: int) -> None:
+        what = f"{probe.path} of {probe.machine.name} answers {status} at {self._cluster.world.now:.3f}"
+        if status not in (OK, UNAVAILABLE):
+            raise Violation(what)
+        is_behind = probe.machine.member is probe.member and probe.member.applied_index < probe.applied
+        if status == OK and probe.path in LINEARIZABLE and is_behind:
+            raise Violation(f"{what}, though it lacks entry {probe.applied}")
+
+    async def _ask_for_ever(self) -> None:
+        path = "/etcdserverpb.Maintenance/Status"
+        while not self.is_stopped:
+            await asyncio.sleep(4 * self._random.random())
+            address = self._random.choice(self._cluster.machines).client_address
+            try:
+                status = await unary(self._around, address, path, StatusRequest(), StatusResponse, 3.0)
+            except CallFailed:
+                continue
+            if status.raftAppliedIndex > status.raftIndex or status.dbSizeInUse > status.dbSize:
+                raise Violation(f"the status of {address} is impossible: {' '.join(str(status).split())}")

@@ -1,0 +1,108 @@
+"""A third kind of run: the schedules that hold the autopilot to its rules, with drawn timing and flags.
+
+Most rules of `autopilot/decisions.py` decide only when several mishaps meet, which independent faults hardly
+ever arrange. So a drill sets such a scene by script, each on a new cluster.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import random
+import shutil
+import tempfile
+import traceback
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.clusters.history import Violation
+from tests.simulator.defects import autopilot, decisions
+from tests.simulator.runs.story import story
+from tests.simulator.runs.with_faults import Report
+from tests.simulator.schedules import (
+    disk_space,
+    healing,
+    healing_decisions,
+    healing_limits,
+    quota,
+    slow_disks,
+)
+from tests.simulator.schedules.stage import Stage
+from tests.simulator.world.client import CallFailed
+
+DRILL_SECONDS = 3.0  # of `--run-seconds`, for each drill. It takes as long as it needs.
+SCHEDULES = {
+    schedule.name: schedule
+    for module in (disk_space, healing, healing_decisions, healing_limits, quota, slow_disks)
+    for schedule in module.SCHEDULES
+}
+NAMES = sorted({defect.schedule for defect in decisions.DEFECTS + autopilot.OF_PROMOTIONS})
+USUAL_SIZE = 3
+
+
+class Drill(NamedTuple):
+    """A named schedule. `seed` decides its world."""
+
+    name: str
+    seed: int
+
+
+def draw(seed: int, seconds: float) -> list[Drill]:
+    choice = random.Random(seed)
+    count = min(max(1, int(seconds / DRILL_SECONDS)), len(NAMES))
+    return [Drill(name, choice.getrandbits(32)) for name in choice.sample(NAMES, count)]
+
+
+def _settings(choice: random.Random) -> dict[str, object]:
+    return {
+        "heartbeat_interval_ms": choice.choice((100, 200)),
+        "snapshot_count": choice.choice((20, 10_000)),
+        "strict_reconfig_check": choice.random() < 0.5,
+    }
+
+
+class DrillRun:
+    """Like `with_faults.Run`. `schedule` replaces the drills that the seed would draw."""
+
+    def __init__(self, seed: int, seconds: float, schedule: Sequence[Drill] | None = None) -> None:
+        self.seed = seed
+        self.schedule = draw(seed, seconds) if schedule is None else list(schedule)
+        self._root = Path(tempfile.mkdtemp(prefix=f"seed-{seed}-"))
+        self._stage: Stage | None = None  # of the latest drill
+
+    def close(self) -> None:
+        if self._stage is not None:
+            for machine in self._stage.cluster.pool:
+                machine.kill()
+            self._stage.around.kill()
+            self._stage = None
+        shutil.rmtree(self._root, ignore_errors=True)
+
+    def go(self) -> Report:
+        """Play the drills. Raises Violation."""
+        seconds, digest = 0.0, hashlib.sha256()
+        for drill in self.schedule:
+            world = self._play(drill).world
+            seconds += world.now
+            digest.update(repr((world.now, world.turns)).encode())
+        return Report(self.seed, USUAL_SIZE, seconds, digest.hexdigest()[:16], Counter(), len(self.schedule))
+
+    def _play(self, drill: Drill) -> Stage:
+        self.close()
+        self._root.mkdir(0o700)
+        schedule = SCHEDULES[drill.name]
+        settings = {**_settings(random.Random(drill.seed)), **schedule.settings}
+        self._stage = stage = Stage(self._root, schedule.size, settings, schedule.quotas, drill.seed)
+        try:
+            schedule.play_on(stage)
+        except (AssertionError, CallFailed, Violation) as error:
+            where = "".join(traceback.format_tb(error.__traceback__))
+            raise Violation(f"{drill.name} fails at {stage.world.now:.3f}: {error!r}\n{where}") from None
+        return stage
+
+    def story(self, violation: str) -> list[str]:
+        """Return the flags and the log lines of the drill that has failed."""
+        assert self._stage is not None, "a drill has failed"
+        cluster = self._stage.cluster
+        return [f"a drill; flags: {cluster.settings}", *story(violation, [], cluster.journal.story())]

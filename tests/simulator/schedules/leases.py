@@ -1,0 +1,117 @@
+"""Schedules of leases and of places in a lock's queue: a key goes when it must, and only then."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
+from pyetcd.proto.rpc_pb2 import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
+    TxnRequest,
+    TxnResponse,
+)
+from pyetcd.raft import Message, MessageType
+from tests.simulator.schedules.guarantees import leased_key
+from tests.simulator.schedules.healing_limits import has_said
+from tests.simulator.schedules.stage import KV, Schedule, Stage
+from tests.simulator.world import limits
+from tests.simulator.world.client import Stream
+from tests.simulator.world.machine import Machine
+
+LOCK = "/v3lockpb.Lock/Lock"
+TTL = 2
+
+
+async def a_put_without_a_lease_frees_its_key(stage: Stage) -> None:
+    machine = await stage.leader()
+    await leased_key(stage, machine, TTL)
+    await stage.put(machine, b"leased")
+    await asyncio.sleep(2 * TTL)
+    assert await stage.get(machine, b"leased"), "the key has ended with its former lease"
+
+
+async def a_lost_revocation_is_repeated_in_an_idle_cluster(stage: Stage) -> None:
+    """It times out when its member leads again. It has filled the revoker's window, which no commit of the
+    database empties any more."""
+    limits.apply(limits.tiny("lease.revoker.COMMIT_WINDOW"))
+    leader = await stage.leader()
+    await leased_key(stage, leader, TTL)
+    await asyncio.sleep(TTL - 0.2)
+    links = stage.cut_off(leader)
+    successor = await stage.leader(*stage.others(leader))
+    stage.heal(leader, links)
+    await asyncio.sleep(0.5)
+    back = MoveLeaderRequest(targetID=leader.member.id)
+    await stage.ask(successor, "/etcdserverpb.Maintenance/MoveLeader", back, MoveLeaderResponse)
+    await stage.put(leader, b"other")  # its commit is the last
+    await asyncio.sleep(3 * leader.member.config.request_timeout_seconds)
+    assert has_said(stage, leader, "failed to revoke lease")
+    assert not await stage.get(leader, b"leased"), "the lease does not end"
+
+
+async def queued(stage: Stage, machine: Machine, lease: int) -> tuple[Stream, bytes]:
+    """Ask for the lock with a new lease of this ID. Return the open call and the key of its place."""
+    grant = LeaseGrantRequest(ID=lease, TTL=600)
+    await stage.ask(machine, "/etcdserverpb.Lease/LeaseGrant", grant, LeaseGrantResponse)
+    call = Stream(stage.around, machine.client_address, LOCK, (), LockRequest(name=b"lock", lease=lease))
+    await asyncio.sleep(0.1)
+    return call, b"lock/%x" % lease
+
+
+async def a_place_that_a_retry_has_won_stays(stage: Stage) -> None:
+    """The member of the first call is cut off until the retry holds the lock."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    _, held = await queued(stage, leader, lease=1)
+    call, place = await queued(stage, follower, lease=2)
+    links = stage.cut_off(follower)
+    call.close()
+    await stage.delete(leader, held)
+    await stage.ask(leader, LOCK, LockRequest(name=b"lock", lease=2), LockResponse)
+    stage.cluster.network.mend(links)
+    await asyncio.sleep(3.0)
+    assert await stage.get(leader, place), "the holder has lost its key"
+
+
+async def a_place_stays_if_a_retry_overtakes_its_release(stage: Stage) -> None:
+    """Two callers leave, and one retries with the recipe of Go's client, which writes nothing."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    await queued(stage, leader, lease=1)
+    call, place = await queued(stage, follower, lease=2)
+    other_call, abandoned = await queued(stage, follower, lease=3)
+
+    def hide_the_retry(message: Message, send: Callable[[], None]) -> None:
+        """Let the follower's last read end after the retry, and keep that entry from it."""
+        if message.type == MessageType.MsgReadIndexResp:
+            leader.around.loop.call_later(0.2, send)
+        elif message.type != MessageType.MsgApp or message.to != follower.member.id:
+            send()
+
+    leader.intercept(hide_the_retry)
+    call.close()
+    other_call.close()
+    await asyncio.sleep(0.1)
+    retry = TxnRequest(
+        compare=[{"key": place, "target": "CREATE", "create_revision": 0}],
+        success=[{"request_put": {"key": place, "lease": 2}}],
+        failure=[{"request_range": {"key": place}}],
+    )
+    assert not (await stage.ask(leader, KV + "Txn", retry, TxnResponse)).succeeded
+    await asyncio.sleep(0.5)
+    leader.intercept(None)
+    await asyncio.sleep(3.0)
+    assert await stage.get(leader, place), "the retry waits at a key that is gone"
+    assert not await stage.get(leader, abandoned)
+
+
+SCHEDULES = (
+    Schedule(a_put_without_a_lease_frees_its_key, size=1),
+    Schedule(a_lost_revocation_is_repeated_in_an_idle_cluster),
+    Schedule(a_place_that_a_retry_has_won_stays),
+    Schedule(a_place_stays_if_a_retry_overtakes_its_release),
+)

@@ -1,0 +1,183 @@
+"""Schedules in which a stranded member moves its streams and connections to the others."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyetcd.proto import errors
+from pyetcd.proto.retries import TURNED_AWAY
+from pyetcd.proto.rpc_pb2 import (
+    LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse,
+    PutRequest,
+    PutResponse,
+    WatchCreateRequest,
+    WatchRequest,
+    WatchResponse,
+)
+from tests.simulator.loads.moved_watches import WATCH, GoWatch
+from tests.simulator.schedules.stage import Schedule, Stage, failure_of
+from tests.simulator.schedules.stranded_members import (
+    KEY,
+    KV,
+    LEASE,
+    STRANDED_SECONDS,
+    WAITS_FOR_ITS_DISK,
+    follower_of_go_clients,
+)
+from tests.simulator.world.client import GO_CLIENT, OWN_TIMEOUT, REQUIRE_LEADER, Stream
+from tests.simulator.world.machine import Machine
+from tests.simulator.world.wire import Headers
+
+
+async def _created(
+    stage: Stage, machine: Machine, metadata: Headers = (), key: bytes = b"quiet", **options: bool
+) -> Stream:
+    stream = Stream(stage.around, machine.client_address, WATCH, metadata)
+    stream.send(WatchRequest(create_request=WatchCreateRequest(key=key, **options)))
+    assert not WatchResponse.FromString(await stream.receive(0.1)).canceled
+    return stream
+
+
+async def _end_of(stream: Stream, seconds: float = 0.1) -> str:
+    """Return the error of a stream, after its messages."""
+    while not (failure := await failure_of(stream.receive(seconds))):
+        pass
+    return failure
+
+
+async def _hang_disk(stage: Stage, follower: Machine) -> None:
+    follower.disk.hangs = True
+    await stage.put(await stage.leader(), KEY)
+    await asyncio.sleep(STRANDED_SECONDS)
+
+
+def _goodbyes(machine: Machine) -> int:
+    return sum(server.goodbyes for server in machine.around.servers)
+
+
+async def a_moved_watch_misses_and_repeats_no_event(stage: Stage) -> None:
+    follower, leader = await follower_of_go_clients(stage), await stage.leader()
+    for metadata in ((), REQUIRE_LEADER):
+        await stage.put(follower, KEY)
+        watch = GoWatch(stage.around, [follower, follower, leader], metadata)
+        await asyncio.sleep(0.1)
+        links = stage.cut_off(follower)
+        revision = await stage.put(leader, KEY)
+        assert await watch.next_events(STRANDED_SECONDS)
+        assert (watch.reached, watch.member) == (revision, leader)
+        stage.heal(follower, links)
+        await asyncio.sleep(1.0)
+
+
+async def without_a_quorum_only_watches_that_require_a_leader_end(stage: Stage) -> None:
+    await follower_of_go_clients(stage)
+    plain, demanding = (GoWatch(stage.around, stage.machines, each) for each in ((), REQUIRE_LEADER))
+    await asyncio.sleep(0.1)
+    for machine in stage.machines:
+        stage.cut_off(machine)
+    waiting = asyncio.create_task(plain.next_events(100.0))
+    assert await failure_of(demanding.next_events(5.0)) == errors.NO_LEADER.message
+    await asyncio.sleep(55.0)
+    assert plain.attempts < 400, "reopening must not become a storm"
+    stage.cluster.network.heal()
+    await stage.put(await stage.leader(), KEY)
+    assert await waiting
+
+
+async def new_watches_do_not_look_like_one_that_returns(stage: Stage) -> None:
+    """Go's mutex opens a stream for each wait."""
+    follower = await follower_of_go_clients(stage)
+    await _hang_disk(stage, follower)
+    for revision in range(1, 40):
+        stream = Stream(stage.around, follower.client_address, WATCH)
+        stream.send(WatchRequest(create_request=WatchCreateRequest(key=KEY, start_revision=revision)))
+        assert await failure_of(stream.receive(0.1)) == TURNED_AWAY
+
+
+async def a_watch_with_a_token_moves_only_if_a_quorum_lives(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    await stage.enable_users(KEY)
+    await stage.put(follower, KEY)
+    plain = await _created(stage, follower)
+    demanding = await _created(stage, follower, [*stage.around.metadata, *REQUIRE_LEADER])
+    links = stage.cut_off(follower)
+    assert await _end_of(demanding, STRANDED_SECONDS) == TURNED_AWAY
+    assert await _end_of(plain, 30.0) == OWN_TIMEOUT
+    stage.heal(follower, links)
+    await stage.put(follower, KEY)
+    await _hang_disk(stage, follower)
+    assert await _end_of(plain) == TURNED_AWAY
+
+
+async def a_wait_for_a_lock_moves_despite_its_token(stage: Stage) -> None:
+    follower, place = await follower_of_go_clients(stage), b"lock/7"
+    await stage.enable_users(KEY)
+    await stage.ask(follower, KV + "Put", PutRequest(key=place, lease=7), PutResponse)
+    waiting = await _created(stage, follower, key=place)
+    stage.cut_off(follower)
+    assert await _end_of(waiting, STRANDED_SECONDS) == TURNED_AWAY
+
+
+async def a_watch_with_the_latest_event_is_moved_without_a_notice(stage: Stage) -> None:
+    """Go's client of 3.5.0 would get that event again."""
+    follower = await follower_of_go_clients(stage)
+    stream = await _created(stage, follower, key=KEY)
+    await stage.put(follower, KEY)
+    assert WatchResponse.FromString(await stream.receive(0.1)).events
+    stage.cut_off(follower)
+    assert await failure_of(stream.receive(STRANDED_SECONDS)) == TURNED_AWAY
+
+
+async def only_watches_that_would_be_resumed_are_moved(stage: Stage) -> None:
+    """Those of etcd's gRPC proxy are. A bare stub has the same headers."""
+    follower = await follower_of_go_clients(stage)
+    stage.around.agent = GO_CLIENT[:1]
+    of_the_proxy = await _created(stage, follower, prev_kv=True, progress_notify=True)
+    staying = [await _created(stage, follower, REQUIRE_LEADER)]
+    for agent in ("grpc-java-netty/1.76.0", "grpc-pyetcd/0.3.0"):
+        stage.around.agent = [("user-agent", agent), GO_CLIENT[1]]
+        staying.append(await _created(stage, follower, REQUIRE_LEADER))
+    await _hang_disk(stage, follower)
+    assert await _end_of(of_the_proxy) == TURNED_AWAY
+    assert [await _end_of(stream) for stream in staying] == [OWN_TIMEOUT] * 3
+
+
+async def a_renewal_that_waits_is_moved(stage: Stage) -> None:
+    follower, leader = await follower_of_go_clients(stage), await stage.leader()
+    renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive", REQUIRE_LEADER)
+    follower.intercept(lambda message, send: None)
+    await asyncio.sleep(STRANDED_SECONDS)
+    renewal.send(LeaseKeepAliveRequest(ID=7))
+    assert LeaseKeepAliveResponse.FromString(await renewal.receive(0.1)).TTL == 60, "forwarding still works"
+    stage.cluster.network.cut([(follower.name, leader.name)])
+    renewal.send(LeaseKeepAliveRequest(ID=7))
+    assert await failure_of(renewal.receive(2.0)) == TURNED_AWAY
+
+
+async def connections_stay_if_the_other_members_are_gone(stage: Stage) -> None:
+    """A balancer has no member left that it could choose."""
+    follower = await follower_of_go_clients(stage)
+    watch = GoWatch(stage.around, [follower])
+    for machine in stage.others(follower):
+        machine.kill()
+    assert await failure_of(watch.next_events(30.0)) == OWN_TIMEOUT
+    assert await failure_of(stage.put(follower, KEY)) == TURNED_AWAY
+    assert _goodbyes(follower) == 0
+    assert watch.attempts < 20
+    stage.cut_off(follower)
+    await asyncio.sleep(10.0)
+    assert _goodbyes(follower) > 0, "silent peers may be serving"
+
+
+SCHEDULES = (
+    Schedule(a_moved_watch_misses_and_repeats_no_event),
+    Schedule(without_a_quorum_only_watches_that_require_a_leader_end),
+    Schedule(new_watches_do_not_look_like_one_that_returns, settings=WAITS_FOR_ITS_DISK),
+    Schedule(a_watch_with_a_token_moves_only_if_a_quorum_lives, settings=WAITS_FOR_ITS_DISK),
+    Schedule(a_wait_for_a_lock_moves_despite_its_token),
+    Schedule(a_watch_with_the_latest_event_is_moved_without_a_notice),
+    Schedule(only_watches_that_would_be_resumed_are_moved, settings=WAITS_FOR_ITS_DISK),
+    Schedule(a_renewal_that_waits_is_moved),
+    Schedule(connections_stay_if_the_other_members_are_gone),
+)

@@ -1,0 +1,121 @@
+"""Schedules that reproduce pyetcd's past bugs in changes of the membership."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyetcd.proto.rpc_pb2 import (
+    MemberAddRequest,
+    MemberAddResponse,
+    MemberPromoteRequest,
+    MemberPromoteResponse,
+    MemberRemoveRequest,
+    MemberRemoveResponse,
+)
+from tests.simulator.schedules.stage import MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.world.client import CallFailed
+from tests.simulator.world.machine import Machine
+
+UNCHECKED = {"strict_reconfig_check": False, "max_learners": 2}
+
+
+async def added(stage: Stage, by: Machine, machine: Machine, *, is_learner: bool) -> int:
+    """Add a member for a spare machine, and return its ID."""
+    request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=is_learner)
+    id = (await stage.ask(by, MEMBERS + "Add", request, MemberAddResponse)).member.ID
+    stage.cluster.look()
+    return id
+
+
+async def joined(stage: Stage, by: Machine, machine: Machine) -> int:
+    """Add and start a learner, and return its ID."""
+    id = await added(stage, by, machine, is_learner=True)
+    stage.cluster.join(machine, id)
+    await stage.serves(machine)
+    return id
+
+
+async def snapshot_over_waiting_changes(stage: Stage) -> None:
+    """A member that gets a snapshot does not apply the older changes that it still holds."""
+    leader = await stage.leader()
+    slow = stage.others(leader)[0]
+    assert slow.member is not None
+    consensus = slow.member.consensus
+    slow.stall_applying()
+    await stage.put(leader, b"key")
+    learner = await joined(stage, leader, stage.cluster.pool[3])
+    links = stage.cut_off(slow)
+    await stage.ask(leader, MEMBERS + "Promote", MemberPromoteRequest(ID=learner), MemberPromoteResponse)
+    await asyncio.sleep(31.0)  # the log is kept for a while after a snapshot was sent
+    for _ in range(30):
+        await stage.put(leader, b"key")
+    stage.heal(slow, links)
+    await stage.until(lambda: bool(consensus.node.restoring_index), "no snapshot comes")
+    slow.apply_again()
+    await stage.all_alike()
+    assert slow.member.consensus is consensus
+    assert len(consensus.node.config.conf_state().voters) == 4
+
+
+async def reads_beside_a_learner(stage: Stage) -> None:
+    """A sole voter's read waits for what its learner may have applied already."""
+    [voter] = stage.machines
+    await joined(stage, voter, stage.cluster.pool[1])
+    learner = stage.machines[1].member
+    assert voter.member is not None
+    assert learner is not None
+    voter.stall_applying()
+    await stage.put(voter, b"last")
+    await failure_of(stage.put(voter, b"key", seconds=0.5))
+    assert learner.store.revision > voter.member.store.revision
+    assert await failure_of(stage.get(voter, b"key")), "it has answered without the key"
+
+
+async def read_at_a_removed_leader(stage: Stage) -> None:
+    """A leader that has removed itself from a pair answers no reads for the member that goes on alone."""
+    leader = await stage.leader()
+    [other] = stage.others(leader)
+    request = MemberRemoveRequest(ID=leader.member.id if leader.member else 0)
+    await stage.ask(other, MEMBERS + "Remove", request, MemberRemoveResponse)
+    stage.cut_off(leader)
+    assert leader.around is not None
+    leader.around.suspend()
+    await asyncio.sleep(0.6)
+    await stage.put(other, b"key")
+    leader.around.resume()
+    assert leader.is_ready, "it has a second before it exits"
+    try:
+        assert await stage.get(leader, b"key") is not None
+    except CallFailed:
+        pass
+
+
+async def join_past_a_peer_that_lags(stage: Stage) -> None:
+    """A new voter joins though the first peer that it asks has not heard of it, and cannot without it."""
+    first = stage.machines[0]
+    leader = stage.cluster.pool[1]
+    id = await joined(stage, first, leader)
+    await stage.ask(first, MEMBERS + "Promote", MemberPromoteRequest(ID=id), MemberPromoteResponse)
+    request = MemberRemoveRequest(ID=first.member.id if first.member else 0)
+    await stage.ask(leader, MEMBERS + "Remove", request, MemberRemoveResponse)
+    await asyncio.sleep(4.0)
+    await joined(stage, leader, first)
+    stage.cut_off(first)
+    new = stage.cluster.pool[2]
+    stage.cluster.join(new, await added(stage, leader, new, is_learner=False))
+    await stage.serves(new)
+
+
+SCHEDULES = (
+    Schedule(
+        snapshot_over_waiting_changes,
+        settings={**UNCHECKED, "snapshot_count": 10, "snapshot_catchup_entries": 5},
+    ),
+    Schedule(reads_beside_a_learner, size=1),
+    Schedule(
+        read_at_a_removed_leader,
+        size=2,
+        settings={**UNCHECKED, "heartbeat_interval_ms": 20, "election_timeout_ms": 200},
+    ),
+    Schedule(join_past_a_peer_that_lags, size=1, settings=UNCHECKED),
+)

@@ -1,0 +1,150 @@
+"""Schedules in which a leader answers late, and must hand over only if that helps."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from itertools import permutations
+
+from pyetcd.member.replication._succession import PROBATION_SECONDS
+from tests.simulator.checks.journal import SICK
+from tests.simulator.schedules.failover import AS_ETCD
+from tests.simulator.schedules.leader_priority import (
+    HANDOVER_SECONDS,
+    cut_between,
+    leaders_during,
+    with_priorities,
+)
+from tests.simulator.schedules.stage import Schedule, Stage
+from tests.simulator.world.machine import Machine
+from tests.simulator.world.network import Link
+
+SETTLE_SECONDS = 15.0
+SLOW_SECONDS = 0.25
+
+
+def stutter(stage: Stage, victim: Callable[[], Machine | None], pause: float = 0.45) -> None:
+    """Let the machine that `victim` names run for only 50 ms after each pause."""
+    machine = victim()
+    if machine is not None and machine.around is not None:
+        machine.around.suspend()
+        stage.world.after(pause, machine.around.resume)
+    stage.world.after(pause + 0.05, stutter, stage, victim, pause)
+
+
+def links_of(stage: Stage, machine: Machine) -> list[Link]:
+    ends = permutations([each.name for each in stage.machines], 2)
+    return [stage.cluster.network.link(*pair) for pair in ends if machine.name in pair]
+
+
+def handovers(stage: Stage) -> int:
+    """Count the times that a leader has found itself sick."""
+    return sum(SICK in line for *_, line in stage.cluster.journal.lines)
+
+
+async def serve_quickly(stage: Stage, machines: Sequence[Machine]) -> None:
+    for machine in 20 * list(machines):
+        await stage.put(machine, b"key", seconds=SLOW_SECONDS)
+        await asyncio.sleep(0.1)
+
+
+async def a_starved_leader_hands_over(stage: Stage) -> None:
+    sick = await stage.leader()
+    stutter(stage, lambda: sick)
+    assert len(await leaders_during(stage, SETTLE_SECONDS)) == 2
+    await serve_quickly(stage, stage.others(sick))
+
+
+async def a_leader_that_loses_packets_hands_over(stage: Stage) -> None:
+    sick = await stage.leader()
+    for link in links_of(stage, sick):
+        link.loss = 0.2
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert handovers(stage) == 1, "an election came first"
+    await serve_quickly(stage, stage.others(sick))
+
+
+async def a_sick_leader_chooses_by_priority_among_those_that_reach_all(stage: Stage) -> None:
+    sick, voter, high, middle, _ = await with_priorities(stage, 3, 0, 2, 1, 0)
+    cut_between(stage, voter, high)
+    stutter(stage, lambda: sick, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [sick, middle]
+
+
+async def a_sick_leader_passes_over_a_member_that_applies_nothing(stage: Stage) -> None:
+    sick, middle, high = await with_priorities(stage, 3, 1, 2)
+    high.stall_applying()
+    for _ in range(2):  # the second waits for the first
+        await stage.put(sick, b"key")
+    stutter(stage, lambda: sick, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [sick, middle]
+
+
+async def a_preferred_leader_that_was_starved_returns_only_when_it_is_well(stage: Stage) -> None:
+    high, middle, _ = await with_priorities(stage, 2, 1, 0)
+    starved: Machine | None = high
+    stutter(stage, lambda: starved, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS + 2 * PROBATION_SECONDS) == [high, middle]
+    starved = None
+    assert await leaders_during(stage, HANDOVER_SECONDS) == [middle, high]
+
+
+async def a_load_that_stalls_each_leader_moves_the_leadership_once(stage: Stage) -> None:
+    """So it is if all members have a CPU quota that suffices only for a follower."""
+    stutter(stage, stage.cluster.leader)
+    await leaders_during(stage, 2 * SETTLE_SECONDS)
+    assert handovers(stage) == 1
+
+
+async def a_busy_leader_stays(stage: Stage) -> None:
+    """It answers as late as a starved one, but has worked in the meantime."""
+    leader = await stage.leader()
+    assert leader.around is not None
+    loop = leader.around.loop
+
+    def work() -> None:
+        loop.worked_seconds += 0.45
+        stage.world.after(0.5, work)
+
+    work()
+    stutter(stage, lambda: leader)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [leader]
+
+
+async def a_leader_stays_if_all_members_are_starved(stage: Stage) -> None:
+    leader = await stage.leader()
+    for machine, pause in zip([leader, *stage.others(leader)], (0.45, 0.23, 0.31), strict=True):
+        stutter(stage, lambda machine=machine: machine, pause)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [leader]
+
+
+async def a_distant_leader_stays(stage: Stage) -> None:
+    """It is preferred, and pauses just often enough to be surveyed."""
+    leader, _, _ = await with_priorities(stage, 1, 0, 0)
+    assert leader.around is not None
+    for link in links_of(stage, leader):
+        link.seconds = 0.1
+    for _ in range(15):
+        leader.around.suspend()
+        stage.world.after(0.25, leader.around.resume)
+        assert await leaders_during(stage, 1.5) == [leader]
+
+
+async def a_sick_leader_stays_without_the_gate(stage: Stage) -> None:
+    sick = await stage.leader()
+    stutter(stage, lambda: sick)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+
+
+SCHEDULES = (
+    Schedule(a_starved_leader_hands_over),
+    Schedule(a_leader_that_loses_packets_hands_over),
+    Schedule(a_sick_leader_chooses_by_priority_among_those_that_reach_all, size=5),
+    Schedule(a_sick_leader_passes_over_a_member_that_applies_nothing),
+    Schedule(a_preferred_leader_that_was_starved_returns_only_when_it_is_well),
+    Schedule(a_load_that_stalls_each_leader_moves_the_leadership_once),
+    Schedule(a_busy_leader_stays),
+    Schedule(a_leader_stays_if_all_members_are_starved),
+    Schedule(a_distant_leader_stays),
+    Schedule(a_sick_leader_stays_without_the_gate, settings=AS_ETCD),
+)

@@ -1,0 +1,111 @@
+"""A simulated store for the archive, and checks of what can be restored from it.
+
+Calls to the store suffer the faults of the calling machine's disk, and those that a schedule sets here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+from pyetcd.archive import bases, calls, layout, objects
+from pyetcd.archive.catalog import Catalog, Window, read_catalogs
+from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.archive.replay import ArchiveReplay, Wish, kind_of, rebuild, scratch_database
+from pyetcd.mvcc.answer import finish
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from tests.simulator.world.disk import PowerCut
+from tests.simulator.world.machine import Machine
+from tests.simulator.world.surroundings import current
+
+PART_BYTES = 16 << 10  # so that every base has several parts
+
+
+class SimulatedStore:
+    """Becomes the store of all members that start after it is created."""
+
+    def __init__(self) -> None:
+        self.objects: dict[str, bytes] = {}
+        self.conflicts = 0
+        self.reads = 0
+        self.is_full = False
+        self.is_missing = False
+        self.latency: Callable[[Machine], float] = lambda machine: 0.002  # until a call takes effect
+        self.kills: Callable[[str], bool] = lambda name: False  # the writer dies halfway through this object
+        objects.open_store = lambda place, may_create: self
+        calls.start_thread = self._start
+        bases.PART_BYTES = layout.PART_BYTES = PART_BYTES
+
+    def _start(self, work: Callable[[], Any]) -> Future[Any]:
+        around = current()
+        future: Future[Any] = Future()
+        future.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                if self.is_missing or around.machine.disk.is_broken:
+                    raise ArchiveError("Input/output error")
+                future.set_result(work())
+            except PowerCut:
+                around.world.after(0.0, around.machine.kill)
+            except Exception as error:
+                future.set_exception(error)
+
+        around.once_synced(self.latency(around.machine) + around.machine.disk.sync_seconds(), run)
+        return future
+
+    def create(self, name: str, parts: Sequence[bytes]) -> None:
+        if name in self.objects:
+            self.conflicts += 1
+            raise Taken(name)
+        if self.is_full or current().machine.disk.is_full:
+            raise ArchiveError("No space left on device")
+        data = self.objects[name] = b"".join(parts)
+        if self.kills(name):
+            self.objects[name], self.kills = data[: len(data) // 2], lambda name: False
+            raise PowerCut
+
+    def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        self.reads += 1
+        if name not in self.objects:
+            raise Missing(f"{name} is missing")
+        return self.objects[name][:limit], len(self.objects[name])
+
+    def folders(self) -> list[str]:
+        return sorted({name.partition("/")[0] for name in self.objects})
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        return {name: len(data) for name, data in self.objects.items() if name.startswith(folder + "/")}
+
+    def delete(self, name: str) -> None:
+        self.objects.pop(name, None)
+
+    def spoil(self, name: str) -> None:
+        data = self.objects[name]
+        self.objects[name] = data[:-1] + bytes([data[-1] ^ 1])
+
+    def has_logins(self) -> bool:
+        entries = (
+            entry
+            for catalog in self.catalogs()
+            for number in catalog.numbers
+            for batch in catalog.timeline.segment(number)[1]
+            for entry in batch.entries_after(0)
+        )
+        return any(kind_of(entry) == InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER for entry in entries)
+
+    def catalogs(self) -> list[Catalog]:
+        return read_catalogs(objects.Objects(self)) if self.objects else []
+
+    def windows(self) -> list[Window]:
+        return [window for catalog in self.catalogs() for window in catalog.windows()]
+
+    def restore(self, wish: Wish, catalogs: Sequence[Catalog] = ()) -> tuple[int, int]:
+        """Return the restored revision and its HashKV. A real thread keeps this out of the simulated loop."""
+
+        def look(replay: ArchiveReplay) -> tuple[int, int]:
+            return replay.reached.revision, finish(replay.store.hash_kv(replay.reached.revision)).hash
+
+        with scratch_database() as path, ThreadPoolExecutor(1) as thread:
+            return thread.submit(rebuild, catalogs or self.catalogs(), wish, path, look).result()

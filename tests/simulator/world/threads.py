@@ -1,0 +1,164 @@
+"""Simulates a process's worker threads and its log thread.
+
+Work runs instantly when it is due, and its result is delivered after the disk time that it used. A dead
+process's work is dropped. A suspended process's work waits until it resumes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from tests.simulator.world.disk import PowerCut
+from tests.simulator.world.loop import DirectExecutor
+from tests.simulator.world.thread_future import Submitted
+
+if TYPE_CHECKING:
+    from tests.simulator.world.surroundings import Surroundings
+    from tests.simulator.world.wire import Wake
+
+START_SECONDS: Final = 50e-6
+
+AnyFuture: TypeAlias = "Future[Any] | asyncio.Future[Any]"
+
+
+class Threads(DirectExecutor):
+    """An executor of one process."""
+
+    def __init__(self, around: Surroundings) -> None:
+        self._around = around
+
+    def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
+        future = Submitted(partial(work, *args))
+        self._around.later(START_SECONDS, self._work, future, future.perform, ())
+        return future
+
+    def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        self._around.later(START_SECONDS, self._work, future, work, args)
+
+    def _work(self, future: AnyFuture, work: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        if future.cancelled() or (isinstance(future, Future) and not future.set_running_or_notify_cancel()):
+            return
+        around = self._around
+        around.world.set_running_loop(None)
+        paid = around.files.spent
+        around.files.spent = 0.0
+        result, failure = None, None
+        try:
+            result = work(*args)
+        except PowerCut:
+            return
+        except BaseException as error:
+            failure = error
+        took, around.files.spent = around.files.spent, paid
+        if around.machine.disk.is_slow:
+            around.slow_syncs_end = max(around.slow_syncs_end, around.world.now + took)
+        around.once_synced(took, self._worked, future, result, failure)
+
+    def _worked(self, future: AnyFuture, result: object, failure: BaseException | None) -> None:
+        if isinstance(future, Future):
+            _complete(future, result, failure)
+        else:
+            self._around.loop.call_soon(_complete, future, result, failure)
+
+    def __enter__(self) -> Threads:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Do nothing: there are no real threads to join."""
+
+
+def _complete(future: AnyFuture, result: object, failure: BaseException | None) -> None:
+    if future.cancelled():
+        return
+    if failure is None:
+        future.set_result(result)
+    else:
+        future.set_exception(failure)
+
+
+class Appender:
+    """Replaces `_native.Appender`. Appends queued during one sync share the next."""
+
+    def __init__(self, around: Surroundings, wake: Wake) -> None:
+        self._around = around
+        self._wake = wake
+        self._queue: list[tuple[int, int, bytes, bool]] = []
+        self._appended = 0
+        self._completed = 0
+        self._failure: OSError | None = None
+        self._is_busy = False
+        self._syncing: list[int] = []
+
+    def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
+        self._queue.append((fd, offset, data if isinstance(data, bytes) else b"".join(data), sync))
+        self._appended += 1
+        if not self._is_busy:
+            self._is_busy = True
+            self._around.later(START_SECONDS, self._write)
+        return self._appended
+
+    def _write(self) -> None:
+        queue, self._queue = self._queue, []
+        files = self._around.files
+        try:
+            for fd, offset, data, _ in queue:
+                files.pwrite(fd, data, offset)
+        except PowerCut:
+            return
+        except OSError as error:
+            self._fail(error)
+            return
+        synced = {fd: None for fd, _, _, sync in queue if sync}
+        seconds = self._around.machine.disk.sync_seconds() if synced else 0.0
+        self._syncing = list(synced)
+        self._around.once_synced(seconds, self._sync, len(queue))
+
+    def _sync(self, count: int) -> None:
+        synced, self._syncing = self._syncing, []
+        files = self._around.files
+        paid = files.spent
+        try:
+            for fd in synced:
+                files.fdatasync(fd)
+        except PowerCut:
+            return
+        except OSError as error:
+            self._fail(error)
+            return
+        finally:
+            files.spent = paid
+        self._completed += count
+        self._is_busy = bool(self._queue)
+        if self._queue:
+            self._around.later(0.0, self._write)
+        self._wake.ring()
+
+    def _fail(self, error: OSError) -> None:
+        self._failure = error
+        self._wake.ring()
+
+    def completed(self) -> int:
+        if self._failure is not None:
+            raise self._failure
+        return self._completed
+
+    def sync_seconds(self) -> list[float]:
+        return []
+
+    def write_seconds(self) -> list[float]:
+        return []
+
+    def close(self) -> None:
+        """Finish what is queued or being synced, because the files are closed next."""
+        synced, self._syncing = self._syncing, []
+        files = self._around.files
+        if self._failure is None and not files.dead:
+            queue, self._queue = self._queue, []
+            for fd, offset, data, _ in queue:
+                files.pwrite(fd, data, offset)
+            for fd in dict.fromkeys([*synced, *[fd for fd, _, _, sync in queue if sync]]):
+                files.fdatasync(fd)
