@@ -39,6 +39,7 @@ HOT = (
     "storage/{backend,checksums,overlay,schema,write_buffer}.py",
     "storage/wal/{frames,log,scan}.py",
     "peer/{context,counters,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
+    "member/_assembly/{building,reacting}.py",
     "member/applying/{alarms,apply,position,state}.py",
     "member/replication/{_ahead,_contact,amnesia,consensus,fair_queue,pacing,pause_guard,peers,proposals}.py",
     "member/replication/{retention,slow_disks,thinning,ticker,window}.py",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
-BUILDERS = {"member/member.py", "server/run.py"}
+BUILDERS = {"member/_assembly/building.py", "member/member.py", "server/run.py"}
 OF_METRICS = {"read", "rows"}  # set by the code that registers the metric
 EXCEPTIONS = {
     "storage/defrag.py": {"on_committed"},  # subscribes only during a defragmentation

@@ -24,7 +24,7 @@ from google.protobuf.message import Message as Request
 from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import member as member_module
+from pyetcd.member._assembly import building
 from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer, finish
@@ -119,7 +119,7 @@ async def running(
     on_failure = (unexpected if failures is None else failures).append
     data = opened(config, files, appender=appender, **parts)
     loop, wire = asyncio.get_running_loop(), silent_wire()
-    with mock.patch.object(member_module, "Transport", lambda **arguments: Line(network, **arguments)):
+    with mock.patch.object(building, "Transport", lambda **arguments: Line(network, **arguments)):
         member = Member(config, data, loop, 1_700_000_000_000, wire, on_failure, lambda: None)
     if isinstance(appender, LaterAppender):
         appender.on_done = member.turn.run

@@ -196,6 +196,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Writer": "DescriptorSink",
         "WriterLoop": "pyetcd.former_names.retired.logs:WriterLoop",
     },
+    "pyetcd.member._assembly.building": {"Parts.current": "read_barrier"},
     "pyetcd.member.admin.compactor": {"Revision": "ByRevision"},
     "pyetcd.member.admin.corruption": {
         "Corruption.check_late": "pyetcd.former_names.retired._chores:check_late",
@@ -260,7 +261,6 @@ NAMES: dict[str, dict[str, str]] = {
         "Member.begin_turn": "transport.begin_turn",
         "Member.cease": "stop_serving",
         "Member.compare_at_first": "check_initial_corruption",
-        "Member.current": "read_barrier",
         "Member.defragment": "upkeep.defragment",
         "Member.defragmentation": "upkeep.defragmentation",
         "Member.elsewhere": "leader_leases",

@@ -15,7 +15,11 @@ DEFECTS = (
     ),
     defect(
         "failover: writes are repeated before an entry of the new term is applied",
-        ("member/member.py", "take(self.consensus.applied_term)", "take(self.consensus.node.term)"),
+        (
+            "member/_assembly/reacting.py",
+            "take(self.consensus.applied_term)",
+            "take(self.consensus.node.term)",
+        ),
         schedule="a_follower_that_lags_repeats_no_committed_write",
     ),
     defect(
@@ -31,7 +35,7 @@ DEFECTS = (
     ),
     defect(
         "failover: a member that was cut off repeats a write",
-        ("member/member.py", "self.lost_writes.stop_repeating()", "pass"),
+        ("member/_assembly/reacting.py", "self.lost_writes.stop_repeating()", "pass"),
         schedule="a_cancellation_that_is_cut_off_too_overwrites_nothing",
     ),
     defect(
@@ -51,7 +55,7 @@ DEFECTS = (
     ),
     defect(
         "failover: a member that was cut off proposes the writes that it has held",
-        ("member/member.py", "self.writes.note_cut_off()", "pass"),
+        ("member/_assembly/reacting.py", "self.writes.note_cut_off()", "pass"),
         schedule="a_held_write_whose_cancellation_is_cut_off_overwrites_nothing",
     ),
     defect(

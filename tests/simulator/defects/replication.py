@@ -44,7 +44,7 @@ ONCE_THERE = (
     ),
     defect(
         "news of a leader overtakes a cancellation that has arrived",
-        ("member/member.py", "self.pause_guard.leader_found()", "pass"),
+        ("member/_assembly/reacting.py", "self.pause_guard.leader_found()", "pass"),
         schedule="given_up_as_the_leader_returns",
     ),
     defect(
@@ -96,7 +96,11 @@ IMAGINED = (
     ),
     defect(
         "writes are forwarded to a removed leader",
-        ("member/member.py", "return leader != self.id and leader in self.cluster.removed", "return False"),
+        (
+            "member/client_requests/writes.py",
+            "leader != self._id and leader in self._cluster.removed",
+            "False",
+        ),
         schedule="nothing_is_forwarded_to_a_removed_leader",
     ),
     defect(

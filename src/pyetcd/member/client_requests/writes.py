@@ -266,6 +266,19 @@ class Writes:
     def waits_for_backend(self) -> bool:
         return self._backend.full and self._waits_for_backend
 
+    def must_wait(self) -> bool:
+        """Return whether the queued proposals must wait for the database, or for another leader.
+
+        Behind a hung log, a full database holds nothing back: the proposal must strand this member.
+        """
+        stall_ms = self._consensus.writing_ticks * self._config.heartbeat_interval_ms
+        return (self.waits_for_backend and stall_ms < 1000) or self._follows_removed_leader()
+
+    def _follows_removed_leader(self) -> bool:
+        """Return whether raft still follows a removed member, so that a proposal would reach nobody."""
+        leader = self._node.lead
+        return leader != self._id and leader in self._cluster.removed
+
     async def _resume_when_drained(self) -> None:
         await self._backend.drained()
         self._waits_for_backend = False
@@ -281,6 +294,8 @@ class Writes:
         self._consensus.propose_as_leader(term, data)
 
     def propose_change(self, change: AnyConfChange) -> None:
+        if self._follows_removed_leader():
+            raise ProposalDropped
         self._consensus.propose_change(change)
         self._turn.run()
 

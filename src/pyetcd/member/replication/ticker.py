@@ -56,6 +56,7 @@ class Ticker:
         # The term, the number and the time of each recent round of heartbeats.
         self._rounds: deque[tuple[int, int, float]] = deque(maxlen=config.election_ticks)
         self._certain_until = -math.inf
+        self._elected_at = -math.inf
 
     def tick(self) -> None:
         """Tick now, and schedule the next tick."""
@@ -75,6 +76,7 @@ class Ticker:
 
     def elected(self) -> None:
         """Note that a quorum has just voted for this member."""
+        self._elected_at = self._loop.time()
         self._begin_round()
 
     def _begin_round(self) -> None:
@@ -89,6 +91,11 @@ class Ticker:
         if now >= self._certain_until:
             self._certain_until = self._last_confirmed_at() + self._config.effective_election_timeout_seconds
         return now < self._certain_until
+
+    def is_cut_off(self, now: float) -> bool:
+        """Return whether this leader has lacked a quorum for an election timeout."""
+        is_new = now - self._elected_at < self._config.effective_election_timeout_seconds
+        return not is_new and not self.is_certain
 
     def _last_confirmed_at(self) -> float:
         """Return when the last round began that a quorum has answered."""
