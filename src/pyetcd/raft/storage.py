@@ -50,7 +50,15 @@ class Storage(Protocol):
 class MemoryStorage:
     """A log in memory. `_entries[i]` has index `_offset + 1 + i`; `_offset_term` is the term at `_offset`."""
 
-    __slots__ = ("_entries", "_hard_state", "_offset", "_offset_term", "_snapshot", "size_bytes")
+    __slots__ = (
+        "_entries",
+        "_hard_state",
+        "_offset",
+        "_offset_term",
+        "_snapshot",
+        "dropped_bytes",
+        "size_bytes",
+    )
 
     def __init__(self) -> None:
         self._hard_state = HardState()
@@ -59,6 +67,7 @@ class MemoryStorage:
         self._offset = 0
         self._offset_term = 0
         self.size_bytes = 0
+        self.dropped_bytes = 0  # by `compact`, since the owner last reset it
 
     # Reads by raft
 
@@ -152,7 +161,9 @@ class MemoryStorage:
         gone = self._entries[:count]
         self._offset_term = gone[-1].term
         self._offset = index
-        self.size_bytes -= encoded_size(gone)
+        size = encoded_size(gone)
+        self.size_bytes -= size
+        self.dropped_bytes += size
         del self._entries[:count]
 
     def first_index_within(self, max_bytes: int) -> int:

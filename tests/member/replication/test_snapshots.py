@@ -13,7 +13,8 @@ import pytest
 
 from pyetcd.cluster.bootstrap import set_version
 from pyetcd.cluster.versions import Version
-from pyetcd.config.server_config import ServerConfig
+from pyetcd.config.server_config import ArchiveConfig, ServerConfig
+from pyetcd.member.bootstrap._recent_entries import RecentEntries
 from pyetcd.member.member import Member
 from pyetcd.member.replication import retention
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -122,6 +123,40 @@ def test_a_start_reads_a_bounded_log_however_large_the_entries_are(
     asyncio.run(work())
     assert sum(entry.size for entry in log_of(tmp_path).entries) < 300_000
     assert len(files_of(tmp_path)) <= 5
+
+
+@pytest.mark.parametrize(("archive", "kept"), [("", 4), ("somewhere", 12)])
+def test_a_start_keeps_only_the_applied_entries_that_followers_and_the_archive_may_need(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, archive: str, kept: int
+) -> None:
+    monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 50_000)
+    settings = config(
+        tmp_path, snapshot_count=1000, archive=ArchiveConfig(archive, max_pending_bytes=130_000)
+    )
+
+    async def work() -> None:
+        async with serving(settings, UnsyncedFiles()) as member:
+            await until(lambda: schema.storage_version(member.backend) == (3, 7))
+            await fill(member, 30, 10_000)
+        monkeypatch.setattr(retention.Retention, "after_apply", lambda self: None)
+        async with serving(settings, UnsyncedFiles()) as member:
+            cache = member.log_cache
+            cached = cache.entries(cache.first_index(), cache.last_index() + 1)
+            assert cached == log_of(tmp_path).entries[cache.first_index() - 1 :]
+            assert sum(entry.size > 10_000 for entry in cached) == kept
+            assert cache.snapshot().index >= cache.first_index() - 1, "a snapshot stands for the rest"
+            assert member.retention.snapshot_index == 0
+            assert cache.dropped_bytes > (30 - kept) * 10_000, "they count towards the next snapshot"
+            assert len(content(member)) == 30
+
+    asyncio.run(work())
+
+
+def test_applied_entries_give_up_their_data_while_newer_segments_are_read_first() -> None:
+    recent = RecentEntries(applied=8, bytes_max=300)
+    made = [recent.make(1, index, int(index == 2), b"data", 100) for index in (7, 8, 9, 4, 5, 6, 1, 2, 3)]
+    assert sorted(entry.index for entry in made if entry.data) == [2, 6, 7, 8, 9]
+    assert recent.emptied_index == 5
 
 
 def test_the_entries_after_a_snapshot_are_returned_once_it_is_on_disk(tmp_path: Path) -> None:

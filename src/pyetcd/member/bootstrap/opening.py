@@ -52,10 +52,12 @@ from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap import _checks
 from pyetcd.member.bootstrap._checks import CannotOpen as CannotOpen
 from pyetcd.member.bootstrap._database import DatabaseOpener
+from pyetcd.member.bootstrap._recent_entries import RecentEntries
 from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.member.replication import retention
 from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
@@ -231,6 +233,7 @@ class _Opening:
         is_forced = self.config.force_new_cluster
         beginning: Beginning | None = None  # set if the first start was interrupted
         is_alone = len(backend.scan(MEMBERS, b"", limit=2)) < 2
+        recent = self._recent_entries(backend, position.index)
 
         def accept(replay: Replay[Entry]) -> None:
             nonlocal beginning
@@ -248,7 +251,7 @@ class _Opening:
             self.files,
             self.place.wal,
             self.appender,
-            entry=Entry,
+            entry=recent.make,
             durable=must_reach(backend, position.index, is_alone=is_alone, is_forced=is_forced),
             accept=accept,
             executor=self.executor,
@@ -259,7 +262,18 @@ class _Opening:
         side_files.clear_outdated(self.files, self.place, wal, is_forced=is_forced)
         if beginning is not None:
             return self._begin(beginning, wal, backend)
-        return self._restart(wal, replay, backend, cluster, position)
+        opened = self._restart(wal, replay, backend, cluster, position)
+        if recent.emptied_index >= self.storage.first_index():
+            self.storage.compact(recent.emptied_index)
+        return opened
+
+    def _recent_entries(self, backend: Backend, applied: int) -> RecentEntries:
+        """Keep as many applied entries as a serving member would, for its followers and its archive."""
+        if _has_v2_store(backend):
+            return RecentEntries(0, 0)  # any entry may belong to it
+        archive = self.config.archive
+        archive_bytes = archive.max_pending_bytes if archive.place else 0
+        return RecentEntries(applied, max(retention.CACHE_BYTES_MAX, archive_bytes))
 
     def _load_membership(
         self, found: Found, backend: Backend, cluster: Membership, replay: Replay[Entry], applied: int
@@ -290,7 +304,7 @@ class _Opening:
         self, wal: Wal, replay: Replay[Entry], backend: Backend, cluster: Membership, position: Position
     ) -> Opened:
         """Build a member from a log that has a hard state, and has passed all checks."""
-        if (storage_version(backend) or (0, 0)) < (3, 6):
+        if _has_v2_store(backend):
             snapshot = Snapshots(self.files, self.place.snap).load()
             warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
         if position.index > replay.last_index:
@@ -457,6 +471,10 @@ class _Opening:
     def _has_only_begun(self) -> bool:
         """Whether the log has nothing yet from any leader."""
         return self.storage.term(self.storage.last_index()) <= BOOTSTRAP_TERM
+
+
+def _has_v2_store(backend: Backend) -> bool:
+    return (storage_version(backend) or (0, 0)) < (3, 6)
 
 
 def _id_fields(cluster: Membership) -> dict[str, object]:

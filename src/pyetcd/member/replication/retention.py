@@ -7,7 +7,7 @@ which another snapshot is cheaper, and by twice the memory budget at most.
 
 On disk, a snapshot is taken after every `--snapshot-count` applied entries, or once `LOG_BYTES_MAX` of them
 have left the cache. It records that the database has everything up to some index, so a start reads only the
-log after it into memory, and older segments may be removed.
+log after it, and older segments may be removed.
 
 Safety depends on the order below: each step is durable before the next begins. `index` is an applied index,
 and the membership, configuration and term are captured at that index.
@@ -127,7 +127,8 @@ class Retention:
         self._snapshot_count = config.effective_snapshot_count
         self._catchup_entries = config.effective_snapshot_catchup_entries
         self.snapshot_index = storage.snapshot().index
-        self._dropped_bytes = 0  # from the cache, since the last snapshot began
+        if storage.dropped_bytes:  # by the start, so the marker's snapshot no longer reaches the cache
+            self._offer_snapshot(consensus.applied_index)
         self._forced = False
         self._saving = False
         self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
@@ -145,7 +146,7 @@ class Retention:
     def installed(self, index: int) -> None:
         """Record that a leader's snapshot at `index` is installed and marked in the log."""
         self.snapshot_index = index
-        self._dropped_bytes = 0
+        self._storage.dropped_bytes = 0
         self._forced = False
         self._update_idle()
         self._wal.release(index)
@@ -164,7 +165,7 @@ class Retention:
             self._compact(index)
 
     def _is_snapshot_due(self, index: int) -> bool:
-        if self._forced or self._dropped_bytes > LOG_BYTES_MAX:
+        if self._forced or self._storage.dropped_bytes > LOG_BYTES_MAX:
             return index != self.snapshot_index
         return index - self.snapshot_index > self._snapshot_count
 
@@ -235,9 +236,7 @@ class Retention:
         if self._in_flight_bytes() and not self._is_overfull():
             _log.info("skip compaction since there is an inflight snapshot")
             return
-        size_before = storage.size_bytes
         storage.compact(keep_from - 1)
-        self._dropped_bytes += size_before - storage.size_bytes
         _log.debug("compacted Raft logs", {"compact-index": keep_from - 1})
 
     # On disk
@@ -257,7 +256,7 @@ class Retention:
         self._is_urgent = self._forced
         self._forced = False
         self._saving = True
-        self._dropped_bytes = 0
+        self._storage.dropped_bytes = 0
         self._update_idle()
         cluster = self._cluster
         offered = self._offer_snapshot(index)
