@@ -9,18 +9,19 @@ election timeouts, and either has no leader or sees that the others go on. A rea
    itself shows that the others have committed more.
 
 So slowness alone strands nobody, or all members of an overloaded cluster would refuse together. Time is
-counted in ticks, so a pause of the process does not count. `api/interceptors/_turning_away.py` acts on the
-result.
+counted in ticks, so a pause of the process does not count.
+
+A stranded member sends its clients on (`api/interceptors/_turning_away.py`), unless it knows that no other
+member can serve. A call or a watch could then land on a silent member, and fare worse than here.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Final
+from typing import Final, Protocol
 
 from pyetcd import logs
-from pyetcd.member.admin.reconfigure import PeerActivity
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.raft import NONE, ReadState
@@ -29,6 +30,13 @@ STALLED_TIMEOUTS: Final = 3  # election timeouts; giving a leader up takes one o
 PROBE: Final = b"probe"  # begins the context of our own requests for a read index
 
 _log = logs.get("member")
+
+
+class Links(Protocol):
+    """The part of the peer transport that is used here."""
+
+    def active_since(self, id: int) -> float | None: ...
+    def is_gone(self, id: int) -> bool: ...
 
 
 class Cause(Enum):
@@ -49,12 +57,13 @@ class Stranding:
     def __init__(
         self,
         consensus: Consensus,
-        peers: PeerActivity,
+        peers: Links,
         incoming: Incoming,
         next_id: Callable[[], int],
         is_enabled: bool,
     ) -> None:
         self.cause: Cause | None = None
+        self.sends_clients_on = False
         self._consensus = consensus
         self._node = consensus.node
         self._contact = consensus.contact
@@ -69,7 +78,8 @@ class Stranding:
         self._unapplied_ticks = 0  # in step 2
         self._read_index = 0  # the latest
         self._progress = (0, 0, 0)  # in step 2, as of the last tick
-        self._unreachable: list[str] = []  # as last logged
+        self._unreachable: list[int] = []  # as last logged
+        self._absent_ticks: dict[int, int] = {}  # for which a voter was unreachable while a leader was heard
 
     @property
     def sees_others_go_on(self) -> bool:
@@ -84,11 +94,12 @@ class Stranding:
     def expects_leader(self) -> bool:
         """Whether the leader was lost a moment ago, and enough voters are connected to elect the next."""
         node = self._node
-        if node.lead != NONE or self._leaderless_ticks > node.election_ticks:
-            return False
-        voters = node.config.voters.ids()
-        connected = [id for id in voters if id == node.id or self._peers.active_since(id) is not None]
-        return 2 * len(connected) > len(voters)
+        return node.lead == NONE and self._leaderless_ticks <= node.election_ticks and self._reaches_quorum()
+
+    @property
+    def is_refused_by_all(self) -> bool:
+        """Whether the other voters' processes have all ended, or a firewall rejects this member."""
+        return all(self._peers.is_gone(id) for id in self._other_voters())
 
     @property
     def is_cut_off(self) -> bool:
@@ -114,6 +125,7 @@ class Stranding:
         if self._is_enabled:
             self._follow_read_index()
             self._follow_applying()
+            self._follow_absences()
             self._decide()
 
     def _follow_read_index(self) -> None:
@@ -148,19 +160,27 @@ class Stranding:
         self._unapplied_ticks = self._unapplied_ticks + 1 if is_behind and not is_working else 0
         self._progress = progress
 
+    def _follow_absences(self) -> None:
+        if not self._contact.is_lost:
+            self._absent_ticks = {id: self._absent_ticks.get(id, 0) + 1 for id in self._unreachable_voters()}
+
     def _decide(self) -> None:
-        """Update `cause`, and log a change of it or of the links that are down."""
+        """Update `cause` and `sends_clients_on`, and log a change of them or of the links that are down."""
         cause = self._find_cause()
-        unreachable = [] if cause is None else self._unreachable_peers()
-        if cause is self.cause and unreachable == self._unreachable:
+        unreachable = [] if cause is None else self._unreachable_voters()
+        sends_on = cause is not None and not (cause is Cause.NO_LEADER and self._knows_quorum_is_lost())
+        if (cause, unreachable, sends_on) == (self.cause, self._unreachable, self.sends_clients_on):
             return
-        self.cause, self._unreachable = cause, unreachable
+        self.cause, self._unreachable, self.sends_clients_on = cause, unreachable, sends_on
         fields = {"local-member-id": f"{self._node.id:x}"}
         if cause is None:
             _log.info("this member is no longer stranded", fields)
-        else:
-            about = {**fields, "cause": cause.value, "unreachable-peer-ids": unreachable}
+            return
+        about = {**fields, "cause": cause.value, "unreachable-peer-ids": [f"{id:x}" for id in unreachable]}
+        if sends_on:
             _log.warn("this member is stranded; sending clients to other members", about)
+        else:
+            _log.warn("this member is stranded; too few other members are left to serve its clients", about)
 
     def _find_cause(self) -> Cause | None:
         node = self._node
@@ -173,7 +193,25 @@ class Stranding:
             return Cause.UNANSWERED
         return Cause.HUNG_LOG if self._consensus.oldest_write else Cause.NO_ENTRIES
 
-    def _unreachable_peers(self) -> list[str]:
-        node = self._node
-        others = [id for id in sorted(node.config.voters.ids()) if id != node.id]
-        return [f"{id:x}" for id in others if self._peers.active_since(id) is None]
+    def _knows_quorum_is_lost(self) -> bool:
+        """Return whether so many voters are down that the rest cannot serve without this member. A voter
+        that fell silent together with the leader does not count as down, because a cut looks the same."""
+        if self.is_refused_by_all:
+            return False  # their clients are refused too, and come back, unless a firewall is the cause
+        if self._leaderless_ticks >= 2 * self._stalled_ticks and self._reaches_quorum():
+            return False  # silent links have timed out by now, so these voters follow a leader
+        left = [id for id in self._other_voters() if not self._is_down(id)]
+        return 2 * len(left) <= len(self._node.config.voters.ids())
+
+    def _is_down(self, id: int) -> bool:
+        was_absent = self._absent_ticks.get(id, 0) >= self._node.election_ticks
+        return self._peers.is_gone(id) or (was_absent and self._peers.active_since(id) is None)
+
+    def _reaches_quorum(self) -> bool:
+        return 2 * len(self._unreachable_voters()) < len(self._node.config.voters.ids())
+
+    def _unreachable_voters(self) -> list[int]:
+        return [id for id in self._other_voters() if self._peers.active_since(id) is None]
+
+    def _other_voters(self) -> list[int]:
+        return [id for id in sorted(self._node.config.voters.ids()) if id != self._node.id]

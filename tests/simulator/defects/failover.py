@@ -65,8 +65,13 @@ DEFECTS = (
     ),
     defect(
         "failover: a watch with a token is moved although the quorum may be lost",
-        ("api/interceptors/_moving.py", "self._member.stranding.sees_others_go_on and ", ""),
+        ("api/interceptors/_moving.py", "self._stranding.sees_others_go_on and ", ""),
         schedule="a_watch_with_a_token_moves_only_if_a_quorum_lives",
+    ),
+    defect(
+        "failover: clients are sent on although the quorum is known to be lost",
+        ("member/_stranding.py", "cause is Cause.NO_LEADER and self._knows_quorum_is_lost()", "False"),
+        schedule="nothing_moves_if_a_second_member_falls_silent",
     ),
     defect(
         "disks: the database does not wait for the log",

@@ -11,6 +11,8 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
@@ -170,6 +172,44 @@ async def connections_stay_if_the_other_members_are_gone(stage: Stage) -> None:
     assert _goodbyes(follower) > 0, "silent peers may be serving"
 
 
+async def nothing_moves_if_a_second_member_falls_silent(stage: Stage) -> None:
+    """The first has frozen or ended earlier, so no member can serve. A moved watch would stay silent."""
+    follower, leader = await follower_of_go_clients(stage), await stage.leader()
+    (first,) = (machine for machine in stage.others(leader) if machine is not follower)
+    for fail, seconds in ((first.around.suspend, 8.0), (first.kill, 2.0)):
+        fail()
+        await asyncio.sleep(seconds)
+        plain, demanding = [await _created(stage, follower, each) for each in ((), REQUIRE_LEADER)]
+        leader.around.suspend()
+        assert await _end_of(demanding, 6.0) == errors.NO_LEADER.message
+        assert await _end_of(plain, 20.0) == OWN_TIMEOUT
+        assert await failure_of(stage.put(follower, KEY, seconds=0.5)) == OWN_TIMEOUT
+        assert _goodbyes(follower) == 0
+        leader.around.resume()
+        await stage.put(follower, KEY)
+
+
+async def clients_move_if_the_leader_is_a_member_that_was_out_of_reach(stage: Stage) -> None:
+    follower, leader = await follower_of_go_clients(stage), await stage.leader()
+    (hidden,) = (machine for machine in stage.others(leader) if machine is not follower)
+    stage.cluster.network.cut([(follower.name, hidden.name), (hidden.name, follower.name)])
+    await asyncio.sleep(8.0)
+    watch = await _created(stage, follower)
+    leader.member.consensus.node.transfer_leader(hidden.member.id)
+    assert await _end_of(watch, 7.0) == TURNED_AWAY
+
+
+async def a_client_that_is_served_keeps_its_connection(stage: Stage) -> None:
+    """If the quorum is lost, its balancer has no member left that it could choose."""
+    follower = await follower_of_go_clients(stage)
+    stage.cut_off(follower)
+    await asyncio.sleep(STRANDED_SECONDS)
+    await stage.ask(follower, KV + "Range", RangeRequest(key=KEY, serializable=True), RangeResponse)
+    assert _goodbyes(follower) == 0
+    assert await failure_of(stage.put(follower, KEY)) == TURNED_AWAY
+    assert _goodbyes(follower) == 1
+
+
 SCHEDULES = (
     Schedule(a_moved_watch_misses_and_repeats_no_event),
     Schedule(without_a_quorum_only_watches_that_require_a_leader_end),
@@ -180,4 +220,7 @@ SCHEDULES = (
     Schedule(only_watches_that_would_be_resumed_are_moved, settings=WAITS_FOR_ITS_DISK),
     Schedule(a_renewal_that_waits_is_moved),
     Schedule(connections_stay_if_the_other_members_are_gone),
+    Schedule(nothing_moves_if_a_second_member_falls_silent),
+    Schedule(clients_move_if_the_leader_is_a_member_that_was_out_of_reach),
+    Schedule(a_client_that_is_served_keeps_its_connection),
 )

@@ -8,8 +8,9 @@ fault, so the member repeats all this at growing intervals. Rules that hold here
 * Go's client logs in for each new stream, and gives a watch up if that fails. So a watch with a token stays
   unless a quorum is known to live, or the watch requires a leader, and would end anyway.
 * A wait for a lock always moves. The waiter's renewals do, so its place would block all later waiters.
-* If the peers' processes are gone, no member can serve, and a balancer may take no new connection at all. The
-  connections then stay, and streams are ended only once.
+* Without a quorum, a balancer may take no new connection at all. So unless a quorum is known to live, only a
+  client that this member cannot serve is asked to reconnect. If the peers' processes are gone, all
+  connections stay, and streams are ended only once.
 """
 
 from __future__ import annotations
@@ -68,47 +69,52 @@ class Moving:
         self._watches = watches
         self._renewals = renewals
         self._loop = loop
-        self._cause: Cause | None = None  # the last one that was acted on
+        self._stranding = member.stranding
+        self._cause: Cause | None = None  # the last one that was reported
+        self._is_moving = False
         self._stranded_at = 0.0
         self._moved_at = 0.0
-        self._is_quorum_gone = False
 
     def tick(self) -> None:
-        cause, former = self._member.stranding.cause, self._cause
-        if cause is not former:
+        cause = self._stranding.cause
+        if cause is not self._cause:
             self._cause = cause
             self._health.set_stranded("" if cause is None else f"this member is stranded: {cause.value}")
-        if cause is None:
+        was_moving, self._is_moving = self._is_moving, self._stranding.sends_clients_on
+        if not self._is_moving:
             return
-        self._is_quorum_gone = self._has_lost_too_many_peers()
-        if former is None:
+        if not was_moving:
             self._begin()
-        elif not self._is_quorum_gone and self._loop.time() >= self._moved_at + self._interval_seconds():
+        elif self._loop.time() >= self._moved_at + self._interval_seconds() and self._others_may_live():
             self._move_streams()
 
     def ask_to_reconnect(self, call: int, meta: Meta) -> None:
         """Ask the client of a call that this member cannot serve for a new connection, but not too often."""
-        if call < 0 or self._is_quorum_gone:
+        if call < 0 or not self._others_may_live():
             return
         is_hurried = self._loop.time() < self._stranded_at + HURRY_SECONDS and requires_leader(meta)
         self._wire.ask_to_reconnect(
             call, HURRIED_INTERVAL_SECONDS if is_hurried else self._interval_seconds()
         )
 
-    def _has_lost_too_many_peers(self) -> bool:
-        voters = self._member.consensus.node.config.voters.ids()
-        return 2 * sum(self._member.transport.is_gone(id) for id in voters) >= len(voters)
+    def _others_may_live(self) -> bool:
+        return not self._stranding.is_refused_by_all
 
     def _interval_seconds(self) -> float:
         return max(INTERVAL_SECONDS_MIN, INTERVAL_SHARE * (self._moved_at - self._stranded_at))
 
     def _begin(self) -> None:
         self._stranded_at = self._loop.time()
-        if not self._is_quorum_gone:
+        if self._stranding.sees_others_go_on:
             self._wire.ask_all_to_reconnect()
-        self._member.refuse_waiting(clients.moves_on, clients.turned_away())
+        self._member.refuse_waiting(self._send_on, clients.turned_away())
         self._member.token_waits.refuse(clients.knows_turned_away, clients.turned_away())
         self._move_streams()
+
+    def _send_on(self, call: int, meta: Meta) -> bool:
+        """Ask the client of a waiting call to reconnect. Return whether it repeats a call that is refused."""
+        self.ask_to_reconnect(call, meta)
+        return clients.moves_on(call, meta)
 
     def _move_streams(self) -> None:
         """End the watch streams, and the keep-alive streams whose renewal waits."""
@@ -134,9 +140,9 @@ class Moving:
         if not meta.token or (requires_leader(meta) and not self._member.leader):
             return True
         logs_in = moves_on and clients.is_written_in_go(meta)
-        if logs_in and not self._is_quorum_gone and self._waits_for_a_lock(stream):
+        if logs_in and self._others_may_live() and self._waits_for_a_lock(stream):
             return True
-        return self._member.stranding.sees_others_go_on and (logs_in or self._has_valid_token(meta))
+        return self._stranding.sees_others_go_on and (logs_in or self._has_valid_token(meta))
 
     def _waits_for_a_lock(self, stream: WatchStream) -> bool:
         """Return whether a watcher watches one place in a queue, which is a key named after its lease."""

@@ -76,7 +76,7 @@ def _is_repeated(call: int, method: str, meta: Meta) -> bool:
 
 
 class TurningAway:
-    """Checks new calls while `member.stranding` has a cause. `ask_to_reconnect` is `Moving`'s."""
+    """Checks new calls while `member.stranding` sends clients on. `ask_to_reconnect` is `Moving`'s."""
 
     def __init__(
         self,
@@ -97,13 +97,13 @@ class TurningAway:
 
     def diverting(self) -> Divert | None:
         """Return the check that new calls must pass now. It is nearly always None."""
-        return None if self._stranding.cause is None else self._divert
+        return self._divert if self._stranding.sends_clients_on else None
 
     def streams(self, openers: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         """Check a watch stream at its first request, which tells a returning stream from a new one."""
 
         def open_watch(call: int, meta: Meta) -> Stream:
-            if self._stranding.cause is None or not moves_on(call, meta):
+            if not self._stranding.sends_clients_on or not moves_on(call, meta):
                 return openers[WATCH](call, meta)
             turns_away = partial(self._turn_away, call, WATCH, meta)
             return _UncheckedStream(partial(openers[WATCH], call, meta), turns_away)
@@ -111,7 +111,7 @@ class TurningAway:
         return {**openers, WATCH: open_watch}
 
     def tick(self) -> None:
-        if self._stranding.cause is None:
+        if not self._stranding.sends_clients_on:
             self._returning.clear()
 
     def close(self) -> None:
