@@ -15,6 +15,7 @@ from pyetcd.raft import (
     HardState,
     InvariantBroken,
     MemoryStorage,
+    Message,
     MessageType,
     Node,
     ProposalDropped,
@@ -24,6 +25,7 @@ from pyetcd.raft import (
     SnapshotMetadata,
 )
 from pyetcd.raft.codec import conf_change_of
+from pyetcd.raft.node import UNSTABLE_READYS_MAX
 from tests.support.raft_server import VOTERS, Server
 
 
@@ -107,6 +109,34 @@ def test_a_batch_whose_indexes_grow_by_a_digit_has_right_sizes() -> None:
     server.settle()
     for entry in server.applied:
         assert entry.size == Entry(entry.term, entry.index, entry.type, entry.data).size
+
+
+def test_responses_to_empty_appends_do_not_pile_up_behind_a_hung_disk() -> None:
+    node = Node(
+        Config(
+            id=2,
+            election_ticks=10,
+            heartbeat_ticks=1,
+            storage=MemoryStorage(),
+            random=Random(1),
+            async_storage=True,
+        )
+    )
+
+    def is_answered() -> bool:
+        node.step(Message(MessageType.MsgApp, to=2, from_=1, term=1))
+        ready = node.ready()
+        if ready is not None:
+            unstable.append(ready)
+        return ready is not None
+
+    unstable = []
+    assert all(is_answered() for _ in range(UNSTABLE_READYS_MAX))
+    assert not is_answered()
+    node.stable(unstable[0])
+    assert is_answered()
+    node.run_ahead(True, 0)
+    assert is_answered(), "it needs their commit index"
 
 
 def test_a_new_cluster_starts_with_its_members_in_the_log() -> None:

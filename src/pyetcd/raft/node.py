@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pyetcd.raft import codec, leader, membership, start, validate
 from pyetcd.raft.changes import AnyConfChange
@@ -30,6 +30,8 @@ from pyetcd.raft.types import (
     encoded_size,
     payload_size,
 )
+
+UNSTABLE_READYS_MAX: Final = 1024  # twice the appends that a leader sends without an acknowledgement
 
 
 class Status(NamedTuple):
@@ -74,7 +76,14 @@ class Node:
     def step(self, message: Message) -> None:
         """Handle a peer's message. Raises ProposalDropped, or InvalidMessage before any state changes."""
         validate.check(self._raft, message)
-        step(self._raft, message)
+        if not self._piles_up(message):
+            step(self._raft, message)
+
+    def _piles_up(self, message: Message) -> bool:
+        """Return whether this is an empty append, whose response would wait behind a disk that hangs. The
+        leader sends one after each heartbeat."""
+        is_hung = len(self._appending) >= UNSTABLE_READYS_MAX and not self._applies_unstable
+        return is_hung and message.type is MessageType.MsgApp and not message.entries
 
     def propose(self, payloads: list[bytes]) -> None:
         """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.
