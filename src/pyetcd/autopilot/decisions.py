@@ -2,23 +2,23 @@
 
 A cluster is never worse off with the autopilot. In doubt it does what etcd does, or waits and says why.
 
-1. The same cluster, proved (`own_lists`, `stranger`). A member with data, even damaged, rejoins only the
-   cluster whose ID is in that data. One without data needs peers that name one cluster, and the leader's
-   token. With another token and the state `new`, it founds a cluster as etcd does.
-2. A person's decisions stand (`unwanted`, `conflict`). A member that an operator has removed stays out while
-   it has its old directory. A restored or forced directory is never given up for the cluster that it left.
+1. A member with data, even damaged, rejoins only the cluster whose ID is in that data. One without data needs
+   peers that name one cluster, and the leader's token (`own_lists`, `stranger`). With another token and the
+   state `new`, it founds a cluster as etcd does.
+2. A member that an operator has removed stays out while it has its old directory (`unwanted`). A restored or
+   forced directory is never given up for the cluster that it left (`conflict`).
 3. Nobody founds beside a cluster that serves (`empty_start`, and `joining` without the flag). Members that
    began empty never displace a sound copy with history that they lack (`conflict`, `cluster.incarnation`).
-4. Check before you cut. A member pleads only if a new copy fits on its disk, and confirms its plea only after
-   it has written and synced there (`rejoining`). The healthy voters without it must be a quorum with equal
-   hashes (`objection`). It moves its data aside only once they list a successor (`successor`), and never runs
-   under an ID that has served.
-5. What it begins, it finishes or takes back. A successor's ID says whether it is meant to vote, so the
-   learner can promote itself (`cluster.heirs`). One that never starts is removed (`is_abandoned`).
-6. Waiting is not being stuck. A waiting member looks at its directory again, and tells the others that it is
-   empty, or its hash. A sound majority always starts.
+4. A member pleads only if a new copy fits on its disk, and confirms its plea only after it has written and
+   synced there (`rejoining`). The healthy voters without it must be a quorum with equal hashes (`objection`).
+   It moves its data aside only once they list a successor (`successor`), and never runs under an ID that has
+   served.
+5. A successor's ID says whether it is meant to vote, so the learner can promote itself (`cluster.heirs`). One
+   that never starts is removed (`is_abandoned`).
+6. A waiting member looks at its directory again, and tells the others that it is empty, or its hash. A sound
+   majority always starts.
 7. A member that has lost its files stops acknowledging, with or without the flag.
-8. Refuse writes last: first compact and defragment. Blame only a prefix with a large share of the file.
+8. Writes are refused only after compacting and defragmenting. Only a prefix with a large share is blamed.
 """
 
 from __future__ import annotations
