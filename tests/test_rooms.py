@@ -9,7 +9,7 @@ import pytest
 
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
-LEAVES = {"logs", "runtime", "former_names"}  # known to everyone but to each other
+LEAVES = {"logs", "runtime", "_quorum", "former_names"}  # known to everyone but to each other
 RETIRED = "pyetcd.former_names.retired"  # may know every room, because none imports it
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
 MEMBER = {*STATE, "config", "net", "metrics", "_native"}

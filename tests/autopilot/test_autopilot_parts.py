@@ -28,7 +28,6 @@ from pyetcd.cluster.heirs import heir_of
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.corruption import differs_alone
 from pyetcd.peer.calls import ClusterInfo
 from pyetcd.storage.files import OsFiles
 
@@ -93,13 +92,6 @@ def test_a_malformed_replacement_request_is_not_decoded(change: dict[str, object
 def test_a_shadow_refuses_the_autopilot() -> None:
     with pytest.raises(ConfigError, match=r"--shadow .* cannot be used with --autopilot"):
         validate(ServerConfig(shadow=True, autopilot=True))
-
-
-def test_only_a_quorum_with_one_hash_proves_a_member_wrong() -> None:
-    assert differs_alone(3, {1: 7, 2: 7, 3: 8}, THREE)
-    assert not differs_alone(1, {1: 7, 2: 7, 3: 8}, THREE)
-    assert not differs_alone(3, {1: 6, 2: 7, 3: 8}, THREE)
-    assert not differs_alone(3, {1: 7, 3: 8}, THREE)
 
 
 def test_the_leadership_stays_when_all_disks_are_slow() -> None:

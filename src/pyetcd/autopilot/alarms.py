@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
+from pyetcd._quorum.verdict import agreeing_with, differ
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.member.admin.auto_disarm import ROOM_SHARE
 from pyetcd.member.admin.corruption import UNREADABLE
@@ -72,11 +73,10 @@ async def _disagreement(member: Member) -> str:
     away = [id for id in sorted(ids) if not _is_connected(member, id)]
     if away:
         return f"member {away[0]:x} is away; start it, or remove it"
-    holdings = await member.corruption.holdings_of(ids)
-    others = [id for id in sorted(ids) if holdings.get(id) != holdings[member.id]]
+    others = ids - agreeing_with(member.id, await member.corruption.holdings_of(ids))
     if others:
-        return f"member {others[0]:x} does not report the leader's data"
-    if len(set((await member.corruption.compaction_hashes()).values())) > 1:
+        return f"member {min(others):x} does not report the leader's data"
+    if differ(await member.corruption.compaction_hashes()):
         return "the members' compacted histories differed"
     return ""
 

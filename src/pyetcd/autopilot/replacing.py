@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Iterator, Set
 from contextlib import suppress
 
+from pyetcd._quorum.verdict import agreeing_with
 from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
@@ -156,19 +157,14 @@ class Replacing:
         """Return the voters that are connected and up to date, and have this member's hash."""
         await self._member.read_barrier()
         index = self._member.applied_index
-        voters = {member.id for member in self._cluster.voters()} - {without}
+        own, survey = self._node.id, self._member.corruption
+        voters = survey.voters - {without}
         from_go = FromGo.COMPUTED if self._member.alarms.corrupt else FromGo.NOTHING
-        hashes = await self._member.corruption.hashes_of(voters & self._connected(), from_go)
-        agreeing = {id for id in voters if hashes.get(id) == hashes[self._node.id]}
-        if from_go is FromGo.NOTHING:
-            agreeing |= voters & await self._unsuspected_go_voters()
-        return agreeing & self._members_with_entry(index)
-
-    async def _unsuspected_go_voters(self) -> set[int]:
-        """Return the Go voters, except those with a cached hash that differs from this member's."""
-        comparisons = self._member.corruption
-        cached = await comparisons.previous_compaction_hashes() if comparisons.go_voters else {}
-        return comparisons.go_voters - {id for id, hash in cached.items() if hash != cached[self._node.id]}
+        agreeing = agreeing_with(own, await survey.hashes_of(voters & self._connected(), from_go))
+        if from_go is FromGo.NOTHING and survey.go_voters:  # they count unless a cached hash differs
+            cached = await survey.previous_compaction_hashes()
+            agreeing |= survey.go_voters - (cached.keys() - agreeing_with(own, cached))
+        return voters & agreeing & self._members_with_entry(index)
 
     def _objection(self, claimant: Claimant, healthy: Set[int]) -> str:
         """Return why the claimant may not be replaced now, or an empty string."""

@@ -50,7 +50,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.autopilot.alarms": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.autopilot.decisions": {
-        "differs_alone": "pyetcd.member.admin.corruption:differs_alone",
+        "differs_alone": "pyetcd.former_names.retired._chores:differs_alone",
         "heir": "choose_transferee",
         "is_replaced": "pyetcd.former_names.retired.autopilot:is_replaced",
         "serving": "pyetcd.former_names.retired.autopilot:serving",
@@ -200,7 +200,13 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.admin.compactor": {"Revision": "ByRevision"},
     "pyetcd.member.admin.corruption": {
         "Corruption.check_late": "pyetcd.former_names.retired._chores:check_late",
-        "Answer": "PeerAnswer",
+        "APPLYING_SECONDS": "pyetcd.member.admin._peer_hashes:APPLYING_SECONDS",
+        "Answer": "pyetcd.member.admin._peer_hashes:PeerAnswer",
+        "HASHING_SECONDS": "pyetcd.member.admin._peer_hashes:HASHING_SECONDS",
+        "PeerAnswer": "pyetcd.member.admin._peer_hashes:PeerAnswer",
+        "REFUSAL_SECONDS": "pyetcd.member.admin._peer_hashes:REFUSAL_SECONDS",
+        "differs_alone": "pyetcd.former_names.retired._chores:differs_alone",
+        "minority": "pyetcd.former_names.retired._chores:minority",
     },
     "pyetcd.member.admin.reconfigure": {"Connections": "PeerActivity"},
     "pyetcd.member.admin.transfer": {"Transfer.look": "wake"},

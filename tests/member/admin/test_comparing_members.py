@@ -61,7 +61,7 @@ class Calls:
 
 def corruption_of(member: Member, network: Network) -> Corruption:
     """It asks the others from hand to hand."""
-    member.corruption._peers._calls = Calls(lambda: network.members)
+    member.corruption._calls = Calls(lambda: network.members)
     return member.corruption
 
 

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd.cluster.members import Member
+from pyetcd.member.admin import corruption
 from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.mvcc.hash import KeyValueHash
@@ -182,6 +183,16 @@ def test_the_retired_late_check_raises_the_alarm_for_as_long_as_members_differ()
     with pytest.warns(DeprecationWarning, match="check_late"):
         run(compared.corruption.check_late())
     assert compared.alarms == [0, 0]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize(
+    ("hashes", "ids"), [({1: 7, 2: 7, 3: 8}, [3]), ({1: 7, 2: 7, 3: 7}, []), ({1: 7, 3: 8, 4: 7}, [0])]
+)
+def test_the_retired_minority_names_the_id_0_for_a_split(hashes: dict[int, int], ids: list[int]) -> None:
+    members = [member(1), member(2), member(3), Member(4, (), is_learner=True)]
+    assert corruption.minority(hashes, members) == ids
+    assert corruption.differs_alone(3, hashes, members) == (ids == [3])
 
 
 @pytest.mark.parametrize(

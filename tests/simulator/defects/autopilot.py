@@ -52,7 +52,7 @@ IMAGINED = (
     ),
     defect(
         "the autopilot heals beside a voter that differs",
-        ("autopilot/replacing.py", "if hashes.get(id) == hashes[self._node.id]}", "if id in hashes}"),
+        ("autopilot/replacing.py", "agreeing = agreeing_with(own, await", "agreeing = set(await"),
         schedule="half_of_the_voters_heal_nobody",
     ),
     defect(

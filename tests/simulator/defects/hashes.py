@@ -5,7 +5,7 @@ from tests.simulator.defects.defect import defect
 ONCE_THERE = (
     defect(
         "hashes of two revisions count as a split",
-        ("member/admin/self_check.py", "return alike | earlier", "return hashes | earlier"),
+        ("member/admin/_peer_hashes.py", "return {**alike, **earlier,", "return {**hashes, **earlier,"),
         schedule="one_of_four_that_is_ahead_leaves_alone_beside_writes",
     ),
 )
@@ -18,7 +18,7 @@ IMAGINED = (
     ),
     defect(
         "the leader compares its hashes with a shadow's",
-        ("member/admin/corruption.py", "in others if not member.is_shadow]", "in others]"),
+        ("member/admin/_peer_hashes.py", "in others if not member.is_shadow]", "in others]"),
         ("member/peer_service.py", "if member.config.shadow:", "if member.config.shadow is None:"),
         schedule="a_shadow_that_differs_says_so_without_an_alarm",
     ),

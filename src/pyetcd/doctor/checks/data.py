@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 
+from pyetcd._quorum import quorum_of
+from pyetcd._quorum.verdict import Outcome, Verdict, differ, judge
 from pyetcd.client.admin_results import Status
-from pyetcd.doctor.checks.wording import DAY, counted, names, period, repeatable, replacement, replacing
+from pyetcd.doctor.checks.wording import DAY, counted, names, period, repeatable, replacing
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.explore import key_text
 from pyetcd.explore.facts import CROWDED_SHARE, Observed, Seen
@@ -65,12 +67,8 @@ def _corrupt_members(observed: Observed) -> list[Seen]:
 
     A leader that differs blames a sound follower, so the hashes take precedence over the alarm.
     """
-    cures = {line for finding in hashes(observed) for line in finding.cure}
-    differing = [seen for seen in observed.members if replacement(seen) in cures]
-    if differing:
-        return differing
-    active = _active_alarms(observed)
-    return [seen for seen in observed.members if (seen.member.id, "CORRUPT") in active]
+    ids = _verdict(observed).minority or [id for id, kind in _active_alarms(observed) if kind == "CORRUPT"]
+    return [seen for seen in observed.members if seen.member.id in ids]
 
 
 def damage(observed: Observed) -> Iterator[Finding]:
@@ -80,10 +78,10 @@ def damage(observed: Observed) -> Iterator[Finding]:
         for seen, status in observed.responding
         if DAMAGED in status.errors or seen.member.id in observed.unreadable
     ]
-    has_sound_quorum = len(observed.voters) - _votes(damaged) > len(observed.voters) // 2
+    sound = [seen for seen in observed.voters if seen not in damaged]
     for seen in damaged:
         cure = [f"# Once the other members work, stop {seen.name}. Then:", *replacing(observed, [seen])]
-        if not has_sound_quorum:
+        if len(sound) < quorum_of(len(observed.voters)):
             cure = ["# Too few sound voters remain to replace it. Restore the cluster from a snapshot."]
         elif _has_autopilot(seen):
             cure = ["# Its autopilot replaces it. If that takes long, its log says what it waits for."]
@@ -99,57 +97,16 @@ def damage(observed: Observed) -> Iterator[Finding]:
 
 def hashes(observed: Observed) -> Iterator[Finding]:
     """Report members whose data differs, by their hashes or else by their revisions."""
-    distinct_hashes = set()
-    states = []
-    for seen in observed.voters:
-        result = observed.hashes.get(seen.member.id)
-        if result:
-            distinct_hashes.add(result)
-            states.append((seen, f"hash {result.hash} at revision {result.revision}"))
-    yield from _differences(observed, states)
-    if len(distinct_hashes) < 2:
-        # A member that has lost the last write has the same hash as the others, up to its own revision.
-        yield from _differences(observed, _revisions_at_newest_index(observed))
-
-
-def _revisions_at_newest_index(observed: Observed) -> list[tuple[Seen, str]]:
-    """Describe the revision of each idle member that has applied the most entries."""
-    idle = at_rest(seen for seen, _ in observed.responding)
-    newest = max((status.raft_applied_index for _, status in idle), default=0)
-    return [
-        (seen, f"revision {status.revision} at index {newest}")
-        for seen, status in idle
-        if status.raft_applied_index == newest
-    ]
-
-
-def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
-    """Return the members that applied nothing between the samples.
-
-    Only their revision and index belong together, because Go etcd reads the two one after the other.
-    """
-    idle = []
-    for seen in members:
-        first = seen.first.status
-        last = seen.status
-        if seen.first is seen.last or first is None or last is None:
-            continue
-        if first.revision == last.revision and first.raft_applied_index == last.raft_applied_index:
-            idle.append((seen, last))
-    return idle
-
-
-def _differences(observed: Observed, states: list[tuple[Seen, str]]) -> Iterator[Finding]:
-    """Yield a finding unless the members' states all have the same description."""
-    groups: dict[str, list[Seen]] = defaultdict(list)
-    for seen, text in states:
-        groups[text].append(seen)
-    if len(groups) < 2:
+    verdict = _verdict(observed)
+    if verdict.outcome in (Outcome.AGREE, Outcome.UNKNOWN):
         return
+    groups: dict[Hashable, list[Seen]] = defaultdict(list)
+    for seen in observed.members:
+        if seen.member.id in verdict.hashes:
+            groups[verdict.hashes[seen.member.id]].append(seen)
     evidence = tuple(f"{names(group)}: {text}" for text, group in groups.items())
-    largest = max(groups.values(), key=_votes)
-    if _votes(largest) > len(observed.voters) // 2:
-        minority = [seen for seen, _ in states if seen not in largest]
+    if verdict.outcome is Outcome.MINORITY:
+        minority = [seen for seen in observed.members if seen.member.id in verdict.minority]
         summary = f"The data of {names(minority)} differs from the majority's."
         cure = (
             f"# Once the other members work, stop {names(minority)}. Then:",
@@ -166,8 +123,42 @@ def _differences(observed: Observed, states: list[tuple[Seen, str]]) -> Iterator
     yield Finding("hashes", "critical", summary, evidence, cure)
 
 
-def _votes(members: Iterable[Seen]) -> int:
-    return sum(not seen.member.is_learner for seen in members)
+def _verdict(observed: Observed) -> Verdict:
+    """Judge the members by descriptions of their hashes, or of their revisions if the hashes are equal."""
+    voters = {seen.member.id for seen in observed.voters}
+    found = {id: each for id, each in observed.hashes.items() if id in voters}
+    if differ(found):
+        texts = {id: f"hash {each.hash} at revision {each.revision}" for id, each in found.items()}
+        return judge(texts, voters)
+    # A member that has lost the last write has the same hash as the others, up to its own revision.
+    return judge(_revisions_at_newest_index(observed), voters)
+
+
+def _revisions_at_newest_index(observed: Observed) -> dict[int, str]:
+    """Describe the revision of each idle member that has applied the most entries."""
+    idle = at_rest(seen for seen, _ in observed.responding)
+    newest = max((status.raft_applied_index for _, status in idle), default=0)
+    return {
+        seen.member.id: f"revision {status.revision} at index {newest}"
+        for seen, status in idle
+        if status.raft_applied_index == newest
+    }
+
+
+def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
+    """Return the members that applied nothing between the samples.
+
+    Only their revision and index belong together, because Go etcd reads the two one after the other.
+    """
+    idle = []
+    for seen in members:
+        first = seen.first.status
+        last = seen.status
+        if seen.first is seen.last or first is None or last is None:
+            continue
+        if first.revision == last.revision and first.raft_applied_index == last.raft_applied_index:
+            idle.append((seen, last))
+    return idle
 
 
 def size(observed: Observed) -> Iterator[Finding]:

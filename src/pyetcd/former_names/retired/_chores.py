@@ -1,12 +1,14 @@
-"""The former list of a member's loops, and the late hash check that `SelfCheck` has replaced."""
+"""The former list of a member's loops, and the hash checks that `SelfCheck` and `judge` have replaced."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Hashable, Iterator, Mapping, Sequence
 from typing import cast
 
 from pyetcd import logs
+from pyetcd._quorum.verdict import Outcome, judge
+from pyetcd.cluster.members import Member
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin.corruption import LATE_SECONDS, UNREADABLE, Corruption
@@ -52,13 +54,23 @@ def chores(
 
 async def check_late(corruption: Corruption) -> None:
     """Retry an initial check that did not pass. Each mismatch raises the alarm, which may get lost."""
-    while corruption._is_late:
+    while corruption.is_late:
         await asyncio.sleep(LATE_SECONDS)
         try:
-            suspects = await corruption._suspects(corruption._timeout_seconds, FromGo.NOTHING)
+            verdict = await corruption._initial_verdict(corruption._timeout_seconds, FromGo.NOTHING)
         except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
             _log.warn("failed to check hash KV", {"error": str(error)})
             continue
-        corruption._is_late = suspects != []
-        for id in suspects or ():
+        corruption.is_late = verdict.outcome is not Outcome.AGREE
+        for id in minority(verdict.hashes, corruption._cluster.list()):
             corruption._raise_alarm(id)
+
+
+def minority(hashes: Mapping[int, Hashable], members: Sequence[Member]) -> list[int]:
+    """Return the members that differ from a quorum of the voters, or the ID 0 if no quorum agrees."""
+    verdict = judge(hashes, {member.id for member in members if not member.is_learner})
+    return [0] if verdict.outcome is Outcome.SPLIT else verdict.minority
+
+
+def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
+    return own_id in minority(hashes, members)

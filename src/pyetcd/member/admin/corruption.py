@@ -23,36 +23,29 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
+from pyetcd._quorum.verdict import Outcome, Verdict, judge
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import duration
-from pyetcd.member.admin._peer_hashes import FromGo, PeerHashes, previous_compaction
+from pyetcd.member.admin._peer_hashes import AGAIN_SECONDS, Fields, FromGo, Holding, Survey, text_of
 from pyetcd.mvcc.hash import KeyValueHash
-from pyetcd.net.urls import UrlError, parse_url
-from pyetcd.peer.calls import CallFailed, Calls, NotPyetcd, OtherCluster, PeerHash
+from pyetcd.peer.calls import Calls, PeerHash
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
 
 UNREADABLE = (DatabaseError, BackendFailed, OSError)  # errors from reading this member's own data
-AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
-REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a starting member does too
-APPLYING_SECONDS = 0.2  # for the others to reach a revision of this member
-HASHING_SECONDS = 60.0  # for a large database
 ALARM_SECONDS = 0.5  # between two looks for the alarm
 ALARMED_SECONDS = 10.0  # between two comparisons during the alarm
 LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to compare with
 
 _log = logs.get("member")
-
-Fields = dict[str, object]
 
 
 class Inconsistent(Exception):
@@ -72,30 +65,13 @@ class Undecided(Inconsistent):
 
     lacks_voters = False  # some could not be compared, and may yet decide
 
-
-class PeerAnswer(NamedTuple):
-    """A peer's hash, or the error that the request for it ended in."""
-
-    member: Member
-    hash: PeerHash | None
-    error: Exception | None = None
+    def __init__(self, *args: object, lacks_voters: bool = False) -> None:
+        super().__init__(*args)
+        self.lacks_voters = lacks_voters
 
 
-class Holding(NamedTuple):
-    """All that a member has. Members that have applied the same entries hold the same."""
-
-    revision: int
-    compact_revision: int
-    hash: int
-
-    @property
-    def position(self) -> tuple[int, int]:
-        """Hashes are comparable only at the same one."""
-        return self.revision, self.compact_revision
-
-
-class Corruption:
-    """One member's corruption checks. Use it only on the loop."""
+class Corruption(Survey):
+    """One member's survey, with etcd's three checks on top of it."""
 
     def __init__(
         self,
@@ -109,35 +85,13 @@ class Corruption:
         raise_alarm: Callable[[int], None],
         timeout_seconds: float,
     ) -> None:
-        """`hash_kv` hashes this member's store at a revision (0 for the latest). `hashes` returns the cached
-        hashes of compactions. `current` waits until this member has applied all that the cluster had
-        committed. `raise_alarm` takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies
-        to each request to a peer."""
-        self._cluster = cluster
-        self._peers = PeerHashes(cluster, calls)
-        self._hash_kv = hash_kv
-        self._revision = revision
-        self._hashes = hashes
+        """`current` waits until this member has applied all that the cluster had committed. `raise_alarm`
+        takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies to each request."""
+        super().__init__(cluster, calls, hash_kv, revision, hashes, timeout_seconds)
         self._read_barrier = current
         self._is_leader = is_leader
         self._raise_alarm = raise_alarm
-        self._timeout_seconds = timeout_seconds
         self._checked = 0  # the latest compaction that all members agree on
-        self._is_late = False  # this member has started without having passed the initial check
-        self._compared: Collection[int] = ()  # the members in the latest attempt at that check
-
-    @property
-    def is_late(self) -> bool:
-        return self._is_late
-
-    @property
-    def go_voters(self) -> set[int]:
-        """The voters that have answered the latest request for a hash as Go etcd does."""
-        return self._peers.go_ids & {voter.id for voter in self._cluster.voters()}
-
-    @property
-    def _id(self) -> str:
-        return f"{self._cluster.local_id:x}"
 
     # Before the start
 
@@ -156,116 +110,34 @@ class Corruption:
             {"local-member-id": self._id, "timeout": duration(timeout_seconds)},
         )
         try:
-            suspects = await self._suspects(timeout_seconds, from_go)
+            verdict = await self._initial_verdict(timeout_seconds, from_go)
         except UNREADABLE as error:
-            raise self._refusal(f"failed to fetch hash ({error})") from error
+            raise _logged(Inconsistent(f"{self._id} failed to fetch hash ({error})")) from error
         spared = self.go_voters if from_go is FromGo.NOTHING else set()
         if spared:
             ids = [f"{id:x}" for id in sorted(spared)]
             _log.info("not compared with Go members, which would stall meanwhile", {"remote-peer-ids": ids})
-        if spared and suspects in (None, [0]):
-            self._is_late = True
-        elif suspects:
-            if not peers_heal or suspects == [0] or self._cluster.local_id in suspects:
-                raise self._refusal("found data inconsistency with peers", suspects)
-            self._is_late = True
-        elif suspects is not None:
+        if verdict.outcome is Outcome.AGREE:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
-        else:
-            self._is_late = True
+            return
+        text = f"{self._id} found data inconsistency with peers"
+        if self._cluster.local_id in verdict.minority:
+            raise _logged(Inconsistent(text))
+        if verdict.outcome is Outcome.MINORITY and not peers_heal:
+            raise _logged(PeersInconsistent(text, verdict.minority))
+        if verdict.outcome is Outcome.SPLIT and not spared:
+            raise _logged(Undecided(text, lacks_voters=bool(verdict.missing)))
+        if verdict.outcome is Outcome.UNKNOWN and not spared:
             reason = "initial corruption checking found no peer to compare with; will try again later"
             _log.warn(reason, {"local-member-id": self._id})
+        self.is_late = True
 
-    async def _suspects(self, timeout_seconds: float, from_go: FromGo) -> list[int] | None:
-        """Return the members that differ from the majority, or the ID 0 if some differ and there is no
-        majority. None means that no peer can be compared now."""
-        suspects = await self._suspects_now(timeout_seconds, from_go)
-        if suspects:
-            await asyncio.sleep(AGAIN_SECONDS)
-            suspects = await self._suspects_now(timeout_seconds, from_go)
-        return suspects
+    async def _initial_verdict(self, timeout_seconds: float, from_go: FromGo) -> Verdict:
+        async def collect() -> dict[int, int]:
+            hashes, _ = await self.hashes_at(self._revision(), timeout_seconds, from_go)
+            return hashes
 
-    async def _suspects_now(self, timeout_seconds: float, from_go: FromGo) -> list[int] | None:
-        hashes, _ = await self.hashes_at(self._revision(), timeout_seconds, from_go)
-        self._compared = hashes.keys()
-        return minority(hashes, self._cluster.list()) if hashes else None
-
-    async def hashes_at(
-        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
-    ) -> tuple[dict[int, int], Sequence[PeerAnswer]]:
-        """Return the comparable hashes by member ID, or none if no peer has one, and the peers' answers."""
-        asking = asyncio.create_task(self.ask_all(revision, timeout_seconds, from_go))
-        own = None
-        try:
-            await asyncio.wait([asking], timeout=None if self._is_late else REFUSAL_SECONDS)
-            if not asking.done() or any(answer.hash is not None for answer in asking.result()):
-                with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
-                    own = await self._hash_kv(revision)
-            answers = await asking
-        finally:
-            asking.cancel()
-        hashes = {
-            answer.member.id: answer.hash.hash
-            for answer in answers
-            if self._agrees_with(own, answer) is not None and answer.hash is not None
-        }
-        if own is None or not hashes:
-            return {}, answers
-        # A hash that was kept from a compaction covers more history, so it confirms a peer's equal hash.
-        for answer in answers:
-            kept = answer.hash
-            if kept and kept.compact_revision < own.compact_revision and kept.hash in hashes.values():
-                hashes[answer.member.id] = kept.hash
-        return {self._cluster.local_id: own.hash, **hashes}, answers
-
-    def _refusal(self, reason: str, suspects: Sequence[int] = ()) -> Inconsistent:
-        text = f"{self._id} {reason}"
-        if 0 in suspects:
-            undecided = Undecided(text)
-            undecided.lacks_voters = any(voter.id not in self._compared for voter in self._cluster.voters())
-            failure: Inconsistent = undecided
-        elif suspects and self._cluster.local_id not in suspects:
-            failure = PeersInconsistent(text, suspects)
-        else:
-            failure = Inconsistent(text)
-        _log.error("checkInitialHashKV failed", {"error": failure})
-        return failure
-
-    def _agrees_with(self, own: KeyValueHash | None, answer: PeerAnswer) -> bool | None:
-        """Return whether a peer's hash matches, or None if it is not comparable. Log any difference."""
-        theirs = answer.hash
-        if theirs is None:
-            self._tell_why_not(answer)
-        if theirs is None or own is None:
-            return None
-        if own.hash == theirs.hash:
-            return True
-        fields: Fields = {
-            **self._own_log_fields(own),
-            **_peer_log_fields(answer.member),
-            "remote-peer-revision": theirs.revision,
-            "remote-peer-compact-revision": theirs.compact_revision,
-            "remote-peer-hash": theirs.hash,
-        }
-        if own.compact_revision != theirs.compact_revision:
-            _log.warn("found different compact revision values from remote peer", fields)
-            return None
-        if not own.certain:
-            _log.info("found different hash values, but no key exists; not counted as corruption", fields)
-            return None
-        _log.warn("found different hash values from remote peer", fields)
-        return False
-
-    def _tell_why_not(self, answer: PeerAnswer) -> None:
-        reasons = {
-            errors.FUTURE_REVISION: "cannot fetch hash from slow remote peer",
-            errors.COMPACTED: "cannot fetch hash from remote peer; local member is behind",
-            OtherCluster: "cluster ID mismatch",
-        }
-        for kind, reason in reasons.items():
-            if isinstance(answer.error, kind):
-                fields: Fields = {"local-member-id": self._id, **_peer_log_fields(answer.member)}
-                _log.warn(reason, {**fields, "local-member-revision": self._revision()})
+        return await self.verdict(collect)
 
     # Periodic checks by the leader
 
@@ -279,7 +151,7 @@ class Corruption:
             try:
                 await self.check(every_seconds)
             except (EtcdError, *UNREADABLE) as error:  # tried again
-                _log.warn("failed to check hash KV", {"error": _text_of(error)})
+                _log.warn("failed to check hash KV", {"error": text_of(error)})
 
     async def check(self, every_seconds: float = math.inf) -> None:
         """Compare all members with this one, the leader. At most one alarm is raised."""
@@ -372,18 +244,6 @@ class Corruption:
                 break
         _log.info("finished compaction hash check", {"number-of-hashes-checked": count})
 
-    async def _holders(self, own: KeyValueHash, from_go: FromGo) -> dict[int, list[int]]:
-        """Group the members that respond by their hash for one compaction."""
-        holders: dict[int, list[int]] = {own.hash: [self._cluster.local_id]}
-        answers = await self.ask_all(own.revision, self._timeout_seconds, from_go)
-        for answer in answers:
-            theirs = answer.hash
-            if theirs is not None and theirs.compact_revision == own.compact_revision:
-                holders.setdefault(theirs.hash, []).append(answer.member.id)
-            elif not isinstance(answer.error, NotPyetcd):
-                self._tell_skipped(answer, own, len(answers))
-        return holders
-
     def _is_settled(self, own: KeyValueHash, holders: dict[int, list[int]]) -> bool:
         """Return whether older compactions can be skipped: all members agree, or an alarm was raised."""
         peers = len(self._others())
@@ -404,21 +264,6 @@ class Corruption:
         _log.warn(reason, {**fields, "number-of-peers": peers})
         return False
 
-    def _tell_skipped(self, answer: PeerAnswer, own: KeyValueHash, peers: int) -> None:
-        reason = "no response"
-        if answer.hash is not None:
-            reason = (
-                f"the peer's CompactRevision {answer.hash.compact_revision} doesn't match leader's "
-                f"CompactRevision {own.compact_revision}"
-            )
-        fields = {
-            "number-of-peers": peers,
-            "leader-id": self._id,
-            "peer-id": answer.member.hex_id,
-            "reason": reason,
-        }
-        _log.warn("Skipped peer's hash", fields)
-
     def _blame(self, own: KeyValueHash, holders: dict[int, list[int]], members: int) -> None:
         """Raise an alarm for each member outside the majority, or for ID 0 if there is no majority."""
         leader: Fields = {
@@ -427,7 +272,7 @@ class Corruption:
             "leader-compact-revision": own.compact_revision,
             "leader-hash": own.hash,
         }
-        majority = next((hash for hash, ids in holders.items() if len(ids) > members // 2), None)
+        majority = next((hash for hash, ids in holders.items() if len(ids) >= quorum_of(members)), None)
         if majority is None:
             reason = "Detected compaction hash mismatch but cannot identify the corrupted members"
             _log.error(f"{reason}, so intentionally set the memberID as 0", leader)
@@ -459,132 +304,24 @@ class Corruption:
                 earlier = {}
                 continue
             with suppress(EtcdError, *UNREADABLE):  # tried again
-                members, now = self._cluster.list(), await self.holdings_of(self._cluster.members)
+                voters, now = self.voters, await self.holdings_of(self._cluster.members)
                 is_level = len({each.position for each in now.values()}) == 1
                 is_settled, earlier = is_level or now == earlier, now
-                if is_settled and differs_alone(id, now, members):
+                if is_settled and id in judge(now, voters).minority:
                     return report(Inconsistent("its data differs from that of the majority"))
-                if differs_alone(id, await self.compaction_hashes(), members):
+                if id in judge(await self.compaction_hashes(), voters).minority:
                     return report(Inconsistent("its compacted history differed from that of the majority"))
             await asyncio.sleep(ALARMED_SECONDS)
 
-    # Each of these results has this member's value too. They raise EtcdError, or one of UNREADABLE.
 
-    async def hashes_of(self, ids: Collection[int], from_go: FromGo = FromGo.COMPUTED) -> dict[int, int]:
-        """Return the comparable hashes of these members at this one's present revision."""
-        local, revision = self._cluster.local_id, self._revision()
-        found = await self._hash_together(ids, revision, from_go)
-        # For the revision of a compaction, some members remember an older hash. The latest is always fresh.
-        if found[local].compact_revision == revision or any(h.revision == revision for h in self._hashes()):
-            found = await self._hash_together(ids, 0, from_go)
-        return {id: each.hash for id, each in found.items() if each.position == found[local].position}
-
-    async def holdings_of(self, ids: Collection[int]) -> dict[int, Holding]:
-        """Return what these members have now. That is comparable only while an alarm stops all writes."""
-        return await self._hash_together(ids, 0, FromGo.COMPUTED)
-
-    async def compaction_hashes(self, from_go: FromGo = FromGo.COMPUTED) -> dict[int, int]:
-        """Return the hashes of this member's latest compaction, from the members that remember it."""
-        own = max(self._hashes(), key=lambda kept: kept.revision, default=None)
-        return await self._hashes_like(own, from_go)
-
-    async def previous_compaction_hashes(self) -> dict[int, int]:
-        """Return the hashes of the compaction before that, which cost a Go member nothing."""
-        return await self._hashes_like(previous_compaction(self._hashes()), FromGo.CACHED)
-
-    async def _hashes_like(self, own: KeyValueHash | None, from_go: FromGo) -> dict[int, int]:
-        if own is None or not own.certain:
-            return {}
-        return {id: hash for hash, ids in (await self._holders(own, from_go)).items() for id in ids}
-
-    async def _hash_together(
-        self, ids: Collection[int], revision: int, from_go: FromGo
-    ) -> dict[int, Holding]:
-        others = [member for member in self._others() if member.id in ids]
-        await asyncio.sleep(APPLYING_SECONDS)
-        asks = [
-            asyncio.create_task(self._ask(member, revision, HASHING_SECONDS, from_go)) for member in others
-        ]
-        try:
-            own = await self._hash_kv(revision)
-            answers = [await ask for ask in asks]
-        finally:
-            for ask in asks:
-                ask.cancel()
-        found = {self._cluster.local_id: Holding(own.revision, own.compact_revision, own.hash)}
-        for member, theirs, _ in answers:
-            if theirs is not None:
-                hash = theirs.hash if own.certain else own.hash
-                found[member.id] = Holding(revision or theirs.revision, theirs.compact_revision, hash)
-        return found
-
-    # Requests to peers
-
-    def _others(self) -> list[Member]:
-        cluster = self._cluster
-        others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
-        return [member for member in others if not member.is_shadow]  # it withholds its hashes
-
-    async def ask_all(
-        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
-    ) -> Sequence[PeerAnswer]:
-        asks = (self._ask(member, revision, timeout_seconds, from_go) for member in self._others())
-        return await asyncio.gather(*asks)
-
-    async def _ask(
-        self, member: Member, revision: int, timeout_seconds: float, from_go: FromGo
-    ) -> PeerAnswer:
-        """Request a peer's hash, trying each of its URLs."""
-        failure: Exception = CallFailed("no peer URLs")
-        for text in self._peers.urls_of(member):
-            try:
-                found = await self._peers.fetch(
-                    member.id, parse_url(text), revision, timeout_seconds, from_go
-                )
-                return PeerAnswer(member, found)
-            except NotPyetcd as error:
-                return PeerAnswer(member, None, error)
-            except (UrlError, CallFailed, EtcdError) as error:
-                failure = error
-            fields: Fields = {
-                "local-member-id": self._id,
-                "requested-revision": revision,
-                "remote-peer-endpoint": text,
-                "error": _text_of(failure),
-            }
-            _log.warn("failed hash kv request", fields)
-        return PeerAnswer(member, None, failure)
-
-    def _own_log_fields(self, own: KeyValueHash) -> Fields:
-        return {
-            "local-member-id": self._id,
-            "local-member-revision": own.revision,
-            "local-member-compact-revision": own.compact_revision,
-            "local-member-hash": own.hash,
-        }
+def _logged(failure: Inconsistent) -> Inconsistent:
+    _log.error("checkInitialHashKV failed", {"error": failure})
+    return failure
 
 
 def _pause_within(every_seconds: float) -> float:
     """Return the delay before a repeated check confirms a mismatch. etcd alarms within one interval."""
     return min(AGAIN_SECONDS, every_seconds / 60)
-
-
-def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
-    """Whether a quorum of the other voters has one hash, and this member has another."""
-    return own_id in minority(hashes, members)
-
-
-def minority(hashes: Mapping[int, Hashable], members: Sequence[Member]) -> list[int]:
-    """Return the members that differ from a quorum of the voters, or the ID 0 if no quorum agrees."""
-    voters = [member.id for member in members if not member.is_learner]
-    for commonest, count in Counter(hashes[id] for id in voters if id in hashes).items():
-        if count > len(voters) // 2:
-            return [id for id, hash in hashes.items() if hash != commonest]
-    return [0] if len(set(hashes.values())) > 1 else []
-
-
-def _text_of(error: Exception) -> str:
-    return error.message if isinstance(error, EtcdError) else str(error)
 
 
 def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
@@ -599,7 +336,3 @@ def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
         fields[f"hash-{number}"] = each.hash
     _log.warn("found hash mismatch", fields)
     return True
-
-
-def _peer_log_fields(member: Member) -> Fields:
-    return {"remote-peer-id": member.hex_id, "remote-peer-endpoints": list(member.peer_urls or ())}

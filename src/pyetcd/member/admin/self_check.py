@@ -19,29 +19,23 @@ decide, a difference is only logged until then.
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
-from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection
 from functools import partial
 
 from pyetcd import logs
-from pyetcd.cluster.members import Member
+from pyetcd._quorum import quorum_of
+from pyetcd._quorum.verdict import Outcome, Verdict, differ, judge
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin import corruption
-from pyetcd.member.admin._peer_hashes import FromGo
-from pyetcd.member.admin.corruption import UNREADABLE, Corruption, Inconsistent, minority
+from pyetcd.member.admin._peer_hashes import ANSWER_SECONDS, Collect, FromGo
+from pyetcd.member.admin.corruption import UNREADABLE, Corruption, Inconsistent
 from pyetcd.mvcc.store import Store
-from pyetcd.peer.calls import CallFailed, Calls
-from pyetcd.proto import errors
+from pyetcd.peer.calls import Calls
 from pyetcd.proto.errors import EtcdError
 
 _UNDECIDED_ROUNDS_MAX = 10  # they are `corruption.LATE_SECONDS` apart
-_ANSWER_SECONDS = 2.0
-_AHEAD = -1  # stands for the hash of a revision that the cluster has never reached
 
 _log = logs.get("member")
-
-_Hashes = dict[int, int]  # by member ID
 
 
 class SelfCheck:
@@ -60,7 +54,7 @@ class SelfCheck:
         self._cluster = cluster
         self._store = store
         self._calls = calls
-        self._comparisons = comparisons
+        self._survey = comparisons
         self._leave = leave
         self._raise_alarm = raise_alarm
         self._is_due = asyncio.Event()
@@ -78,69 +72,73 @@ class SelfCheck:
 
     async def check_late(self) -> None:
         """Make up for an initial check that did not pass, and follow up the hints of peers."""
-        if self._comparisons.is_late:
+        if self._survey.is_late:
             await asyncio.sleep(corruption.LATE_SECONDS)
             self._is_due.set()
         while True:
             await self._is_due.wait()
-            if len(await self._check(self._present_hashes)) > 1:
+            verdict = await self._check(self._survey.present_hashes)
+            if len(verdict.hashes) > 1:
                 self._is_due.clear()
             await asyncio.sleep(corruption.LATE_SECONDS)
 
     async def check_for_ever(self, every_seconds: float) -> None:
         while True:
             await asyncio.sleep(every_seconds)
-            await self._check(self._present_hashes)
+            await self._check(self._survey.present_hashes)
 
     async def check_compactions_for_ever(self, every_seconds: float) -> None:
-        comparisons = self._comparisons
-        latest_hashes = partial(comparisons.compaction_hashes, FromGo.NOTHING)
+        survey = self._survey
         checked = checked_with_go = 0
         while True:
             await asyncio.sleep(every_seconds)
             latest = max((kept.revision for kept in self._store.hashes), default=0)
             if latest > checked:
-                hashes = await self._check(latest_hashes)
-                if self._is_quorum(hashes.keys() | comparisons.go_voters):
+                verdict = await self._check(partial(survey.compaction_hashes, FromGo.NOTHING))
+                reached = survey.voters & (verdict.hashes.keys() | survey.go_voters)
+                if len(reached) >= quorum_of(len(survey.voters)):
                     checked = latest
-            if latest > checked_with_go and comparisons.go_voters:
-                await self._check(comparisons.previous_compaction_hashes)
+            if latest > checked_with_go and survey.go_voters:
+                await self._check(survey.previous_compaction_hashes)
                 checked_with_go = latest
 
-    async def _check(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
-        """Compare the members, act on a difference, and return the last hashes."""
+    async def _check(self, collect: Collect) -> Verdict:
+        """Compare the members, act on a difference, and return the last verdict."""
         own = {self._cluster.local_id}
         for _ in range(_UNDECIDED_ROUNDS_MAX):
-            hashes = await self._confirmed(fetch)
-            suspects = self._suspects(hashes)
-            if suspects != [0]:
-                await self._blame(suspects)
-                return hashes
-            shown = {f"{id:x}": hash for id, hash in hashes.items()}
+            verdict = await self._verdict(collect)
+            if verdict.outcome is not Outcome.SPLIT:
+                await self._blame(verdict.minority)
+                return verdict
+            shown = {f"{id:x}": hash for id, hash in verdict.hashes.items()}
             _log.error("members hold different data, and no quorum has agreed", {"hashes": shown})
-            if self._voters() <= hashes.keys():
+            if not verdict.missing:
                 self._raise_alarm(0)
-                return hashes
-            if self._comparisons.go_voters - hashes.keys():
+                return verdict
+            if verdict.missing & self._survey.go_voters:
                 _log.warn("Go members were not compared; run etcdctl doctor --full to see who differs")
-                return hashes
-            undecided = await self._ask_to_compare(hashes.keys() - own, is_outvoted=False)
+                return verdict
+            undecided = await self._ask_to_compare(verdict.hashes.keys() - own, is_outvoted=False)
             await asyncio.sleep(corruption.LATE_SECONDS)
-            fetch = self._present_hashes  # a voter that has restarted remembers no compaction
-        compared = self._voters() & hashes.keys()
-        if compared - own <= undecided and len({hashes[id] for id in compared}) > 1:
+            collect = self._survey.present_hashes  # a voter that has restarted remembers no compaction
+        compared = self._survey.voters & verdict.hashes.keys()
+        if compared - own <= undecided and differ({id: verdict.hashes[id] for id in compared}):
             self._raise_alarm(0)
-        return hashes
+        return verdict
 
-    def _suspects(self, hashes: _Hashes) -> list[int]:
-        """Return the members that differ from a quorum, or the ID 0 if no quorum is known to agree."""
-        suspects = minority(hashes, self._cluster.list())
-        if suspects == [0] and self._is_outvoted:
-            return [self._cluster.local_id]
-        if hashes:
+    async def _verdict(self, collect: Collect) -> Verdict:
+        """Return the survey's verdict. A peer's word that this member is outvoted decides a split."""
+        try:
+            verdict = await self._survey.verdict(collect)
+        except (EtcdError, *UNREADABLE) as error:  # a snapshot aborts a running hash
+            _log.warn("failed to check hash KV", {"error": str(error)})
+            verdict = judge({}, self._survey.voters)
+        if verdict.outcome is Outcome.SPLIT and self._is_outvoted:
+            return verdict._replace(outcome=Outcome.MINORITY, minority=[self._cluster.local_id])
+        if verdict.outcome is not Outcome.UNKNOWN:
             self._is_outvoted = False
-            self._is_undecided = suspects == [0]
-        return suspects
+            self._is_undecided = verdict.outcome is Outcome.SPLIT
+        return verdict
 
     async def _blame(self, suspects: list[int]) -> None:
         own = self._cluster.local_id
@@ -161,65 +159,6 @@ class SelfCheck:
         for member in self._cluster.list():
             if member.id not in ids:
                 continue
-            if await self._calls.ask_to_compare(member, _ANSWER_SECONDS, is_outvoted=is_outvoted):
+            if await self._calls.ask_to_compare(member, ANSWER_SECONDS, is_outvoted=is_outvoted):
                 undecided.add(member.id)
         return undecided
-
-    async def _confirmed(self, fetch: Callable[[], Awaitable[_Hashes]]) -> _Hashes:
-        """Fetch the hashes, and once more if they differ. Return none if this member cannot hash now."""
-        try:
-            hashes = await fetch()
-            if len(set(hashes.values())) > 1:
-                await asyncio.sleep(corruption.AGAIN_SECONDS)
-                hashes = await fetch()
-        except (EtcdError, *UNREADABLE) as error:  # a snapshot aborts a running hash
-            _log.warn("failed to check hash KV", {"error": str(error)})
-            return {}
-        return hashes
-
-    async def _present_hashes(self) -> _Hashes:
-        """Return the comparable hashes at this member's revision, which a current peer must have too."""
-        revision = self._store.revision
-        current = await self._current_voters()
-        hashes, answers = await self._comparisons.hashes_at(
-            revision, corruption.HASHING_SECONDS, FromGo.NOTHING
-        )
-        behind = {each.member.id for each in answers if isinstance(each.error, errors.FUTURE_REVISION)}
-        if 2 * len(behind & current) >= len(self._voters()):  # so no quorum has this revision
-            earlier = await self._hashes_behind(behind & current)
-            # Any other voter may have reached this revision by a later write, and agree with those behind.
-            alike = {id: hash for id, hash in hashes.items() if hash == hashes[self._cluster.local_id]}
-            return alike | earlier if earlier else {}
-        return hashes
-
-    async def _current_voters(self) -> set[int]:
-        """Return the other voters that have applied everything that was committed before this call."""
-        current: set[int] = set()
-
-        async def ask(voter: Member) -> None:
-            with suppress(CallFailed):
-                await self._calls.downgrade_enabled_of(voter, _ANSWER_SECONDS)  # a linearizable read
-                current.add(voter.id)
-
-        others = [voter for voter in self._cluster.voters() if voter.id != self._cluster.local_id]
-        await asyncio.gather(*map(ask, others))
-        return current
-
-    async def _hashes_behind(self, ids: Collection[int]) -> _Hashes:
-        """Compare voters that lack this member's revision. Return no hashes unless half of all agree."""
-        latest = await self._comparisons.ask_all(0, corruption.HASHING_SECONDS, FromGo.NOTHING)
-        revisions = [each.hash.revision for each in latest if each.hash and each.member.id in ids]
-        revision = min(revisions, default=0)
-        if revision <= 1:  # empty members outvote nobody
-            return {}
-        answers = await self._comparisons.ask_all(revision, corruption.HASHING_SECONDS, FromGo.NOTHING)
-        hashes = {each.member.id: each.hash.hash for each in answers if each.hash and each.member.id in ids}
-        agreeing = max(Counter(hashes.values()).values(), default=0)
-        return {**hashes, self._cluster.local_id: _AHEAD} if 2 * agreeing >= len(self._voters()) else {}
-
-    def _voters(self) -> set[int]:
-        return {voter.id for voter in self._cluster.voters()}
-
-    def _is_quorum(self, ids: Collection[int]) -> bool:
-        voters = self._voters()
-        return 2 * len(voters.intersection(ids)) > len(voters)

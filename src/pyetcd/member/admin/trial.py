@@ -23,7 +23,7 @@ from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._key_pages import ANSWER_SECONDS, FIRST_KEY, NO_END, KeyPages, Page
-from pyetcd.member.admin._peer_hashes import FromGo, PeerHashes, previous_compaction
+from pyetcd.member.admin._peer_hashes import FromGo, Survey
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
@@ -61,12 +61,11 @@ class Trial:
         self.lag_revisions_max = 0
         self._cluster = cluster
         self._calls = calls
-        self._peers = PeerHashes(cluster, calls)
+        self._survey = Survey(cluster, calls, hash_kv, revision, hashes, HASH_SECONDS)
         self._hash_kv = hash_kv
         self._revision = revision
         self._clock = clock
         self._compared = 0  # the revision of the latest comparison
-        self._hashes = hashes
         self._pages = pages
         self._go_hash_seconds = go_hash_seconds
         self._go_hashed_at = clock()
@@ -102,7 +101,7 @@ class Trial:
         if not lists:
             return
         # This only saves the shadow a useless hash of its own. The request is harmless in any case.
-        if any(info.token_hash for info in lists) and voter.id not in self._peers.go_ids:
+        if any(info.token_hash for info in lists) and voter.id not in self._survey.go_ids:
             await self._compare_hash(voter, voters, await self._hash_kv(0), FromGo.NOTHING)
         else:
             await self._compare_compaction(voter, voters)
@@ -120,7 +119,7 @@ class Trial:
         return True
 
     async def _compare_compaction(self, voter: Member, voters: list[Member]) -> None:
-        own = previous_compaction(self._hashes())
+        own = self._survey.previous_compaction()
         if own is None or own.revision == self._compared_compaction:
             return
         if await self._compare_hash(voter, voters, own, FromGo.CACHED):
@@ -179,11 +178,11 @@ class Trial:
         """Return a voter's hash of the same history, or None if it has none now."""
         for url in self._calls.urls_of(voter):
             with suppress(UrlError, CallFailed, EtcdError):
-                theirs = await self._peers.fetch(
+                theirs = await self._survey.fetch(
                     voter.id, parse_url(url), own.revision, HASH_SECONDS, from_go
                 )
                 return theirs if theirs.compact_revision == own.compact_revision else None
-            if voter.id in self._peers.go_ids:  # it was reached
+            if voter.id in self._survey.go_ids:  # it was reached
                 break
         return None
 
