@@ -2,8 +2,8 @@
 
     python -m tests.interface.records VERSION [CHECKOUT]
 
-records a release. The checkout, by default this one, needs its crate. A record is never edited. It has only
-the facts that the records written before it lack: that of e14409d came first, and is complete.
+records a release. The checkout, by default this one, needs its crate. A record never loses a fact. It has
+only the facts that the records written before it lack: that of e14409d came first, and is complete.
 
 A fact is a scope with one item. A line has a scope, ` | ` and its items; an indented line has more of them.
 
@@ -22,7 +22,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from pyetcd.api.routes import PATHS, TABLE, Port
-from tests.interface.sources import offered_names
+from tests.interface.offers import offered_names
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -13,32 +13,27 @@ from pathlib import Path
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 Scopes = dict[str, dict[str, str]]  # for each `module` and `module:Class`, the description of each name
-NOT_OFFERED = {"__all__", "__slots__", "__getattr__", "__post_init__", "__del__", "__repr__", "TYPE_CHECKING"}
+
+
+@cache
+def trees_in(source: Path) -> dict[str, ast.Module]:
+    """Return the syntax tree of each module."""
+    trees = {}
+    for path in [*source.rglob("*.py"), source / "pyetcd/_native.pyi"]:
+        if not path.stem.endswith(("_pb2", "__main__")):
+            module = ".".join(path.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
+            tree = trees[module] = ast.parse(path.read_bytes())
+            if path.suffix == ".pyi":  # the aliases in a stub exist only for type checkers
+                tree.body = [node for node in tree.body if not isinstance(node, ast.Assign)]
+    return trees
 
 
 @cache
 def scopes_in(source: Path) -> Scopes:
     scopes: Scopes = {}
-    for path in [*source.rglob("*.py"), source / "pyetcd/_native.pyi"]:
-        if not path.stem.endswith(("_pb2", "__main__")):
-            module = ".".join(path.relative_to(source).with_suffix("").parts).removesuffix(".__init__")
-            tree = ast.parse(path.read_bytes())
-            if path.suffix == ".pyi":  # the aliases in a stub exist only for type checkers
-                tree.body = [node for node in tree.body if not isinstance(node, ast.Assign)]
-            _read_module(module, tree, scopes)
+    for module, tree in trees_in(source).items():
+        _read_module(module, tree, scopes)
     return scopes
-
-
-def offered_names(source: Path) -> Iterator[tuple[str, str]]:
-    """Yield the scope and the description of each name without an underscore, and of special methods."""
-    for scope, names in scopes_in(source).items():
-        if ":_" in scope or "._" in scope.replace("._native", ""):
-            continue
-        if ":" not in scope:
-            yield scope, "__name__"  # the module itself
-        for name, description in names.items():
-            if name not in NOT_OFFERED and (name.endswith("__") or not name.startswith("_")):
-                yield scope, description
 
 
 def _read_module(module: str, tree: ast.Module, scopes: Scopes) -> None:
@@ -47,7 +42,7 @@ def _read_module(module: str, tree: ast.Module, scopes: Scopes) -> None:
         names.update(_defined(node, is_member=False))
         if isinstance(node, ast.ClassDef):
             inherited: dict[str, str] = {}
-            for base in reversed(_bases(node)):
+            for base in reversed(bases(node)):
                 inherited |= scopes.get(f"{module}:{base}", {})
             scopes[f"{module}:{node.name}"] = inherited | _members(node)
 
@@ -92,13 +87,13 @@ def _defined(node: ast.stmt, *, is_member: bool) -> dict[str, str]:
 
 
 def _members(node: ast.ClassDef) -> dict[str, str]:
-    if "Protocol" in _bases(node):
+    if "Protocol" in bases(node):
         return {}  # its implementations are compared
     members = {name: name for name in _assigned_to_self(node)}
-    if "NamedTuple" in _bases(node) or _has_decorator(node, "dataclass"):
+    if "NamedTuple" in bases(node) or _has_decorator(node, "dataclass"):
         fields = list(_fields(node))
         members["__init__"] = f"__init__({','.join(fields)})"
-        if "NamedTuple" in _bases(node):
+        if "NamedTuple" in bases(node):
             members["unpacks"] = f"unpacks:{len(fields)}"
     for each in _statements(node.body):
         members.update(_defined(each, is_member=True))
@@ -159,7 +154,7 @@ def _is_awaited(node: Function) -> bool:
     return not any(isinstance(each, ast.Yield) for each in ast.walk(node))
 
 
-def _bases(node: ast.ClassDef) -> list[str]:
+def bases(node: ast.ClassDef) -> list[str]:
     return [ast.unparse(base).partition("[")[0] for base in node.bases]
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.interface.comparing import changes, losses
+from tests.interface.offers import offered_names
 from tests.interface.records import HERE, RELEASES, ROOT, read, surfaces_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
@@ -74,7 +75,42 @@ def test_a_signature_may_only_take_more_calls(released: str, present: str, found
         ("pyetcd.lease.lessor:Lessor", "nothing", "pyetcd.lease.lessor:Lessor.nothing"),
         ("pyetcd.lease.lessor:Lessor", "attach_all()", "pyetcd.lease.lessor:Lessor.attach_all(+leases)"),
         ("pyetcd.lease.lessor:Held", "unpacks:9", "pyetcd.lease.lessor:Held(unpacking)"),
+        ("pyetcd:Mirror", "wait_revision()", "pyetcd:Mirror.wait_revision(+revision)"),
     ],
 )
 def test_a_loss_is_noticed_in_compiled_and_former_names(scope: str, item: str, lost: str) -> None:
     assert losses(scope, item) == [lost]
+
+
+def test_a_class_is_offered_with_its_methods_wherever_they_are_defined(tmp_path: Path) -> None:
+    sources = {
+        "_native.pyi": "",
+        "__init__.py": "from pyetcd._inner import Exported as Exported",
+        "public.py": "from pyetcd._inner import Taken, Unseen\ndef take(taken: Taken | None): Unseen()",
+        "_base.py": "class Base:\n    def inherited(self): ...\n    def _private(self): ...",
+        "_inner.py": """
+from pyetcd._base import Base
+class Exported(Base):
+    def own(self, a): ...
+class Taken:
+    def give(self) -> list[Given]: ...
+    def _keep(self) -> Unseen: ...
+class Given:
+    field: int
+class Unseen:
+    def method(self): ...
+""",
+    }
+    (tmp_path / "pyetcd").mkdir()
+    for name, text in sources.items():
+        (tmp_path / "pyetcd" / name).write_text(text)
+    assert {fact for fact in offered_names(tmp_path) if fact[1] != "__name__"} == {
+        ("pyetcd", "Exported"),
+        ("pyetcd:Exported", "own(a)"),
+        ("pyetcd:Exported", "inherited()"),
+        ("pyetcd.public", "take(taken)"),
+        ("pyetcd._inner", "Taken"),
+        ("pyetcd._inner:Taken", "give()"),
+        ("pyetcd._inner", "Given"),
+        ("pyetcd._inner:Given", "field"),
+    }
