@@ -7,7 +7,7 @@ It begins at the first endpoint instead of a random one, and soon leaves that on
 import sys
 
 from pyetcd.cli import executables
-from pyetcd.cli.etcdctl.connection import keeper
+from pyetcd.cli.etcdctl.commands import keeper
 
 HASTE = 1000
 PATIENCE_SECONDS = 1.0

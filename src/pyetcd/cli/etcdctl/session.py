@@ -48,6 +48,39 @@ class Session:
             raise Exit(code, failure.format(error)) from None
 
 
+def settings_of(call: Invocation) -> Settings:
+    """Read the settings. With `--cluster`, a TLS error has a different exit code, as in etcdctl."""
+    return Settings(call, bad_tls=ERROR if call.on("cluster") else BAD_ARGS)
+
+
+def asked_endpoints(call: Invocation, settings: Settings) -> list[str]:
+    """Return the configured endpoints or, with `--cluster`, the client URLs of all members.
+
+    Go's etcdctl neither strips spaces from endpoints nor honours `--discovery-srv` here, so it reaches no
+    member. We do both.
+    """
+    if not call.on("cluster"):
+        return settings.endpoints
+    try:
+        client = Client(settings)
+    except Exit as unusable:
+        raise Exit(ERROR, unusable.message) from None
+    try:
+        answer = client.call(
+            "/etcdserverpb.Cluster/MemberList",
+            Message("etcdserverpb.MemberListRequest", linearizable=True),
+            "etcdserverpb.MemberListResponse",
+            Deadline(settings.command_timeout),
+            reads=True,
+        )
+    except CallError as error:
+        message = f"failed to fetch endpoints from etcd cluster member list: {error}"
+        raise Exit(ERROR, message) from None
+    finally:
+        client.close()
+    return [url for member in answer.children("members") for url in member.texts("clientURLs")]
+
+
 def client_options(settings: Settings) -> Options:
     """Translate the global flags into options for `pyetcd.connect`."""
     options: Options = {

@@ -105,7 +105,7 @@ def endpoints_of(call: Invocation) -> list[str]:
     found: list[str] = []
     domain = call.text("discovery-srv")
     if domain:
-        from pyetcd.cli.etcdctl.connection import srv
+        from pyetcd.cli.etcdctl import srv
 
         for endpoint in srv.endpoints(domain, call.text("discovery-srv-name")):
             if endpoint.startswith("http://") and not call.on("insecure-discovery"):

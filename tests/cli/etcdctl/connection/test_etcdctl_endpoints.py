@@ -9,7 +9,7 @@ from threading import Thread
 
 import pytest
 
-from pyetcd.cli.etcdctl.connection import srv
+from pyetcd.cli.etcdctl import srv
 from pyetcd.cli.exits import Exit
 from pyetcd.net.endpoints import TLS_ALWAYS, TLS_AS_CONFIGURED, TLS_NEVER, Target
 from tests.cli.etcdctl.ctl_runner import Etcdctl

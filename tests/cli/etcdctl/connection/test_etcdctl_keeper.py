@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pyetcd.cli.etcdctl.connection.keeper import HeldLease, Keeper
+from pyetcd.cli.etcdctl.commands.keeper import HeldLease, Keeper
 from pyetcd.cli.etcdctl.interrupts import Canceled
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveResponse
 
@@ -75,7 +75,7 @@ def test_renewals_come_every_third_of_the_ttl_and_a_silent_member_costs_one(monk
 
 def test_the_lease_can_be_released_after_a_signal_at_any_point_of_the_wait(monkeypatch):
     """Python may run a signal handler when a function begins, and after one has returned."""
-    monkeypatch.setattr("pyetcd.cli.etcdctl.connection.keeper.SLICE_SECONDS", 1e-6)
+    monkeypatch.setattr("pyetcd.cli.etcdctl.commands.keeper.SLICE_SECONDS", 1e-6)
     monkeypatch.setattr(Keeper, "run", lambda keeper: keeper._stopped.wait())
     for signalled in range(60):
         lease, places = HeldLease(Mock(settings=Mock(dial_timeout=2.0)), TTL), count()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.commands.keeper import HeldLease
 from pyetcd.cli.etcdctl.connection import line
 from pyetcd.cli.etcdctl.connection.client import CallError, Client
-from pyetcd.cli.etcdctl.connection.keeper import HeldLease
 from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import flush
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts

@@ -127,7 +127,7 @@ def get(call: Invocation) -> None:
 
 
 def _get_stream(session: Session, request: Message) -> Message:
-    from pyetcd.cli.etcdctl.connection.streams import receive_all
+    from pyetcd.cli.etcdctl.commands.streams import receive_all
 
     answer = Message("etcdserverpb.RangeResponse")
     for piece in receive_all(

@@ -86,7 +86,7 @@ def leases(call: Invocation) -> None:
 
 
 def keep_alive(call: Invocation) -> None:
-    from pyetcd.cli.etcdctl.connection.keeper import Keeper
+    from pyetcd.cli.etcdctl.commands.keeper import Keeper
 
     lease = _lease_of(call, "lease keep-alive command needs lease ID as argument")
     session = Session(call)
@@ -104,7 +104,7 @@ def keep_alive(call: Invocation) -> None:
 
 
 def _keep_alive_once(session: Session, lease: int) -> Message:
-    from pyetcd.cli.etcdctl.connection.keeper import KEEP_ALIVE, RETRY_SECONDS, renewal
+    from pyetcd.cli.etcdctl.commands.keeper import KEEP_ALIVE, RETRY_SECONDS, renewal
 
     while True:
         try:

@@ -10,9 +10,9 @@ import os
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes, programs
+from pyetcd.cli.etcdctl.commands.keeper import HeldLease
 from pyetcd.cli.etcdctl.connection import line
 from pyetcd.cli.etcdctl.connection.client import CallError, Client
-from pyetcd.cli.etcdctl.connection.keeper import HeldLease
 from pyetcd.cli.etcdctl.formats.output import flush
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.session import Session, raw

@@ -13,7 +13,7 @@ from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, emit, flush
-from pyetcd.cli.etcdctl.session import Session, printer_for
+from pyetcd.cli.etcdctl.session import Session, asked_endpoints, printer_for, settings_of
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto import lite
@@ -24,39 +24,6 @@ GET, DEACTIVATE = 0, 2
 DOWNGRADE = "/etcdserverpb.Maintenance/Downgrade"
 DOWNGRADE_ACTIONS = {"validate": 0, "enable": 1, "cancel": 2}
 PERMISSION_DENIED = "etcdserver: permission denied"
-
-
-def settings_of(call: Invocation) -> Settings:
-    """Read the settings. With `--cluster`, a TLS error has a different exit code, as in etcdctl."""
-    return Settings(call, bad_tls=ERROR if call.on("cluster") else BAD_ARGS)
-
-
-def asked_endpoints(call: Invocation, settings: Settings) -> list[str]:
-    """Return the configured endpoints or, with `--cluster`, the client URLs of all members.
-
-    Go's etcdctl neither strips spaces from endpoints nor honours `--discovery-srv` here, so it reaches no
-    member. We do both.
-    """
-    if not call.on("cluster"):
-        return settings.endpoints
-    try:
-        client = Client(settings)
-    except Exit as unusable:
-        raise Exit(ERROR, unusable.message) from None
-    try:
-        answer = client.call(
-            "/etcdserverpb.Cluster/MemberList",
-            Message("etcdserverpb.MemberListRequest", linearizable=True),
-            "etcdserverpb.MemberListResponse",
-            Deadline(settings.command_timeout),
-            reads=True,
-        )
-    except CallError as error:
-        message = f"failed to fetch endpoints from etcd cluster member list: {error}"
-        raise Exit(ERROR, message) from None
-    finally:
-        client.close()
-    return [url for member in answer.children("members") for url in member.texts("clientURLs")]
 
 
 def _ask(settings: Settings, endpoint: str, method: str, request: Message) -> Message:

@@ -16,8 +16,8 @@ from contextlib import closing, redirect_stdout
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
+from pyetcd.cli.etcdctl.commands.streams import messages
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
-from pyetcd.cli.etcdctl.connection.streams import messages
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit

@@ -7,9 +7,9 @@ import sys
 import time
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.commands.maintenance import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
+from pyetcd.cli.etcdctl.session import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table

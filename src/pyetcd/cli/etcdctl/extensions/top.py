@@ -9,12 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.commands.maintenance import settings_of
 from pyetcd.cli.etcdctl.extensions.top_samples import ChangeWatch, Polling
 from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
-from pyetcd.cli.etcdctl.session import typed_client
+from pyetcd.cli.etcdctl.session import settings_of, typed_client
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.screen import NoScreen, Screen
 from pyetcd.explore.facts import Observed
