@@ -44,7 +44,7 @@ from pyetcd._native import (
     Server,
 )
 from pyetcd.api.failures import Failures
-from pyetcd.api.interceptors.held_stream import HeldStream
+from pyetcd.api.held_stream import HeldStream
 from pyetcd.api.local.calls import CallRouter, LocalCalls, ignore_slow
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto import errors

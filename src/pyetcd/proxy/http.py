@@ -17,9 +17,9 @@ from urllib.parse import unquote
 from pyetcd import logs
 from pyetcd._native import FAILURES, ClientTls, HttpRequest, HttpResponse, Meta, Server
 from pyetcd.api.failures import Failures
+from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, Reply
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.pprof import PREFIX, Profiles
-from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, Reply
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.errors import PERMISSION_DENIED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse

@@ -11,7 +11,7 @@ from pyetcd.api.gateway.paths import rpcs
 from pyetcd.api.gateway.status import NO_SUCH_METHOD, NO_SUCH_PATH
 from pyetcd.api.gateway.streams import StreamOfMany, StreamOfOne
 from pyetcd.api.gateway.unary import Unary
-from pyetcd.api.plain_http.reply import Headers
+from pyetcd.api.http_reply import Headers
 from pyetcd.proto.errors import EtcdError
 
 _FORM = "application/x-www-form-urlencoded"

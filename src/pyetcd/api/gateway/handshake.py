@@ -13,7 +13,7 @@ import hashlib
 from typing import Final
 
 from pyetcd._native import HttpRequest
-from pyetcd.api.plain_http.reply import TEXT, Headers, Reply
+from pyetcd.api.http_reply import TEXT, Headers, Reply
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # RFC 6455, 1.3
 _KEY_BYTES: Final = 16

@@ -32,8 +32,8 @@ from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
+from pyetcd.api.http_reply import Headers
 from pyetcd.api.local.calls import Body
-from pyetcd.api.plain_http.reply import Headers
 from pyetcd.proto.errors import OK, EtcdError
 
 MESSAGES_PER_SLICE: Final = 16

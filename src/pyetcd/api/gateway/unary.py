@@ -9,8 +9,8 @@ from pyetcd._native import UNARY, WRITABLE, Meta
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message, joined
 from pyetcd.api.gateway.paths import GatewayMethod
+from pyetcd.api.http_reply import Headers
 from pyetcd.api.local.calls import Body
-from pyetcd.api.plain_http.reply import Headers
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.errors import OK, EtcdError
 

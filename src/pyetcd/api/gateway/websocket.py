@@ -31,8 +31,8 @@ from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import status_json
 from pyetcd.api.gateway.streams import ResponseHalf
+from pyetcd.api.http_reply import Headers
 from pyetcd.api.local.calls import Body
-from pyetcd.api.plain_http.reply import Headers
 from pyetcd.proto.errors import INVALID_ARGUMENT, OK, EtcdError
 
 PARTS_MAX: Final = 64

@@ -9,7 +9,7 @@ from pyetcd import logs
 from pyetcd._native import HttpRequest, Meta
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Stream, Unary
 from pyetcd.api.gateway.handshake import header
-from pyetcd.api.plain_http.reply import NOT_FOUND, Reply
+from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
 from pyetcd.member.client_requests.identity import Identity

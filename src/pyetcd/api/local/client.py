@@ -11,8 +11,7 @@ from collections import deque
 from collections.abc import Callable
 
 from pyetcd._native import FAILURES, Meta
-from pyetcd.api.dispatch import Body
-from pyetcd.api.local.calls import LocalCalls
+from pyetcd.api.local.calls import Body, LocalCalls
 from pyetcd.auth.caller import NOBODY
 from pyetcd.member.client_requests import abandoned_places
 from pyetcd.member.client_requests.quota import txn_cost

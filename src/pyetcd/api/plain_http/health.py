@@ -14,7 +14,7 @@ from typing import Final, Protocol
 from urllib.parse import parse_qsl
 
 from pyetcd import logs
-from pyetcd.api.plain_http.reply import TEXT, Reply
+from pyetcd.api.http_reply import TEXT, Reply
 from pyetcd.logs import quote
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.metrics import Counter, Registry

@@ -10,7 +10,7 @@ import json
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.api.plain_http.reply import TEXT, Reply
+from pyetcd.api.http_reply import TEXT, Reply
 
 PATH: Final = "/config/local/log"
 NOT_ALLOWED: Final = Reply(405, (("Allow", "PUT"), *TEXT), b"Method Not Allowed\n")

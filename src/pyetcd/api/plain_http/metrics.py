@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from pyetcd._native import FAILURES
-from pyetcd.api.plain_http.reply import Reply
+from pyetcd.api.http_reply import Reply
 from pyetcd.metrics import CONTENT_TYPE, Registry, Row
 
 _FAST: Final = 1

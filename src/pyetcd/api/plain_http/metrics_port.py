@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from pyetcd import logs
 from pyetcd._native import FAILURES, HTTP, PANICKED, REJECTED, HttpRequest, Limits, Meta, Server, Wake
 from pyetcd.api.failures import Failures
+from pyetcd.api.http_reply import Reply
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.paths import HttpRoutes
-from pyetcd.api.plain_http.reply import Reply
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.net.listen import Entrance
 

@@ -23,11 +23,11 @@ from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.api.failures import Failures
 from pyetcd.api.gateway.handshake import header
+from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
 from pyetcd.api.interceptors.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, require
 from pyetcd.api.plain_http import log_level as http_log_level
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
 from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS
 from pyetcd.logs import quote
 from pyetcd.proto.errors import EtcdError

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 from urllib.parse import parse_qs
 
-from pyetcd.api.plain_http.reply import NOT_FOUND, TEXT, Reply
+from pyetcd.api.http_reply import NOT_FOUND, TEXT, Reply
 from pyetcd.api.telemetry import profiles
 
 PREFIX: Final = "/debug/pprof/"

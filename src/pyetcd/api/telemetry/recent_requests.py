@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd import logs
 from pyetcd.api.dispatch import Body, Event
-from pyetcd.api.plain_http.reply import Reply, escaped
+from pyetcd.api.http_reply import Reply, escaped
 from pyetcd.logs import duration
 from pyetcd.member.telemetry.request_text import request_text
 from pyetcd.proto.errors import CODE_NAMES, OK

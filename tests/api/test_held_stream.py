@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyetcd.api.interceptors.held_stream import TOO_MANY, HeldStream
+from pyetcd.api.held_stream import TOO_MANY, HeldStream
 from pyetcd.proto.errors import EtcdError
 
 
