@@ -36,7 +36,7 @@ HOT = (
     "lease/*.py",
     "auth/{access,caller,entries,intervals,requests,simple_tokens,store}.py",
     "storage/bolt/*.py",
-    "storage/{backend,checksums,overlay,schema,write_buffer}.py",
+    "storage/{backend,overlay,schema,write_buffer}.py",
     "storage/wal/{frames,log,scan}.py",
     "peer/{context,counters,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
     "member/_assembly/{building,reacting}.py",

@@ -251,6 +251,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
         {"read_entry": "pyetcd.raft.codec:read_entry"},
     ),
     "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
+    "pyetcd.storage.checksums": ("pyetcd.storage.bolt.checksums", {}),
     "pyetcd.ui.connections": ("pyetcd.explore.connections", {}),
     "pyetcd.version": ("pyetcd.runtime.version", {}),
 }

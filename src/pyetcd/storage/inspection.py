@@ -18,9 +18,9 @@ from typing import Final
 from pyetcd._native import crc32c
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
+from pyetcd.storage.bolt.checksums import SumFile
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseLocked, NotADatabase
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
-from pyetcd.storage.checksums import SumFile
 from pyetcd.storage.files import Files
 
 KINDS: Final = {page.BRANCH: "branch", page.LEAF: "leaf", page.META: "meta", page.FREELIST: "freelist"}

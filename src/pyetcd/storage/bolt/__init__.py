@@ -11,7 +11,8 @@ commit.
 
 * `page` and `meta` encode and decode pages. `free_pages` tracks the pages that may be written.
 * `tree` reads, and `rewrite` builds the pages of a changed tree.
-* `walk` verifies every page at opening. `absence` finds the pages that are not in memory.
+* `walk` verifies every page at opening, and `checksums` keeps a sum of each. `absence` finds the pages that
+  are not in memory.
 * `database` opens, pins and commits. `pyetcd.storage.backend` adds a write buffer and a commit timer.
 
 All changes happen on one thread. Other threads may only write and sync finished pages.

@@ -24,6 +24,7 @@ from typing import NamedTuple
 from pyetcd._native import sums_of
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
+from pyetcd.storage.bolt.checksums import SumFile, SumWrites
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.storage.bolt.free_pages import FreePages
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
@@ -39,7 +40,6 @@ from pyetcd.storage.bolt.rewrite import (
 )
 from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
 from pyetcd.storage.bolt.walk import Advance, Walk
-from pyetcd.storage.checksums import SumFile, SumWrites
 from pyetcd.storage.files import Files, named
 
 PAGE_SIZE = 4096

@@ -26,14 +26,12 @@ import struct
 import sys
 from array import array
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyetcd import logs
 from pyetcd._native import crc32c
+from pyetcd.storage.bolt.meta import Meta
 from pyetcd.storage.files import Files, named
-
-if TYPE_CHECKING:
-    from pyetcd.storage.bolt.meta import Meta
 
 _MAGIC: Final = b"pyetcdC2"
 _slot: Final = struct.Struct("<8sIIQQQ")
