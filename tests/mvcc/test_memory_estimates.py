@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pyetcd.member.telemetry.memory import index_bytes, log_bytes
+from pyetcd.member.memory import index_bytes, log_bytes
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.record_cache import RecordCache

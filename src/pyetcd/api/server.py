@@ -55,9 +55,9 @@ from pyetcd.auth.passwords import Passwords
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.member.memory import MemoryParts
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.response_budget import STALLED_SECONDS
-from pyetcd.member.telemetry.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch.hub import WatchHub

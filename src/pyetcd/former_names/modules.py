@@ -228,6 +228,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.snapshot_out": ("pyetcd.member.replication.snapshot_out", {}),
     "pyetcd.member.snapshots": ("pyetcd.member.replication.retention", {}),
     "pyetcd.member.state": ("pyetcd.member.applying.state", {}),
+    "pyetcd.member.telemetry.memory": ("pyetcd.member.memory", {}),
     "pyetcd.member.thinning": ("pyetcd.member.replication.thinning", {}),
     "pyetcd.member.ticker": ("pyetcd.member.replication.ticker", {}),
     "pyetcd.member.tls_choice": ("pyetcd.config.tls_choice", {}),
