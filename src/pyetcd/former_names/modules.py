@@ -178,6 +178,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
             "PROMOTE_CHECK_SECONDS": "pyetcd.member.admin.auto_promote:PROMOTE_CHECK_SECONDS",
         },
     ),
+    "pyetcd.member.client_requests.abandoned_places": ("pyetcd.member.abandoned_places", {}),
     "pyetcd.member.compactor": ("pyetcd.member.admin.compactor", {}),
     "pyetcd.member.config": ("pyetcd.config.server_config", {}),
     "pyetcd.member.config_check": ("pyetcd.config.checks", {}),

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
+from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
-from pyetcd.member.client_requests.abandoned_places import release_here
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import DATABASE_BYTES, TOKEN_HASH, PeerHash, Survey, Versions, token_hash
 from pyetcd.peer.defrag import DefragState

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.locks.lock_queue import created_at, only_if
-from pyetcd.member.client_requests.abandoned_places import release_here
+from pyetcd.member.abandoned_places import release_here
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.place_release import Release, decode_release, encode_release
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse

@@ -15,12 +15,12 @@ ONCE_THERE = (
     defect(
         "a member releases a place that a retry has won",
         (
-            "member/client_requests/abandoned_places.py",
+            "member/abandoned_places.py",
             "failure=[delete])",
             "success=[delete], failure=[delete])",
         ),
         (
-            "member/client_requests/abandoned_places.py",
+            "member/abandoned_places.py",
             "if _may_mention(node, place.key, place.seen):",
             "if False:",
         ),
@@ -30,7 +30,7 @@ ONCE_THERE = (
     defect(
         "a place is released where a retry may be about to find it",
         (
-            "member/client_requests/abandoned_places.py",
+            "member/abandoned_places.py",
             "if _may_mention(node, place.key, place.seen):",
             "if False:",
         ),
