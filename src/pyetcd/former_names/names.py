@@ -234,6 +234,7 @@ NAMES: dict[str, dict[str, str]] = {
         "TOO_LATE": "pyetcd.proto.retries:TOO_LATE",
     },
     "pyetcd.member.chores": {"chores": "pyetcd.former_names.retired._chores:chores"},
+    "pyetcd.member.client_requests._lost_writes": {"LostWrites.doubt_callers": "stop_repeating"},
     "pyetcd.member.client_requests.quota": {"limit_bytes": "pyetcd.former_names.retired.member:limit_bytes"},
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
     "pyetcd.member.client_requests.requests": {
