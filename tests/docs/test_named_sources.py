@@ -59,7 +59,10 @@ def test_a_wrong_path_is_found_in_every_form() -> None:
 def test_log_messages_of_the_troubleshooting_page_are_in_the_code() -> None:
     page = (ROOT / "docs" / "troubleshooting.md").read_text()
     tables = "".join(re.findall(r"^\| log message .*\n(?:\|.*\n)+", page, re.MULTILINE))
-    messages = re.findall(r"^\| `([^`]+)`", tables, re.MULTILINE)
+    first_cells = re.findall(r"^\| (`.*?) \|", tables, re.MULTILINE)
+    in_sentences = re.findall(r"log lines? ((?:`[^`]+`(?:, | and )?)+)", " ".join(page.split()))
+    messages = re.findall(r"`([^`]+)`", " ".join(first_cells + in_sentences))
     code = "".join(path.read_text() for path in PACKAGE.rglob("*.py"))
-    assert messages
+    assert first_cells
+    assert in_sentences
     assert [message for message in messages if message not in code] == []
