@@ -17,7 +17,8 @@ from pyetcd.api.services.watch import MALFORMED
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
-from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases, min_ttl_seconds
+from pyetcd.member.applying.state import min_ttl_seconds
+from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors

@@ -13,6 +13,7 @@ Two lease settings are exceptions, as in etcd: see docs/limits.md.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
@@ -37,7 +38,6 @@ from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.client_requests.quota import cost_of
 from pyetcd.member.client_requests.requests import LoggedRequest
-from pyetcd.member.leasing.leases import min_ttl_seconds
 from pyetcd.member.replication import configuration
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
@@ -160,6 +160,12 @@ def decode(data: bytes) -> LoggedRequest:
 
 def _unknown(request: Message) -> Outcome:
     raise NoRequest(f"requests of type {request.DESCRIPTOR.name} are not known to this member")
+
+
+def min_ttl_seconds(config: ServerConfig) -> int:
+    """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
+    ticks = 3 * config.election_ticks // 2
+    return math.ceil(ticks * config.heartbeat_interval_ms / 1000)
 
 
 class ReplicatedState:

@@ -264,9 +264,3 @@ class Leases:
 
 def _checkpointed(done: CheckpointDone, answer: Answer | None, error: Exception | None) -> None:
     done(error)
-
-
-def min_ttl_seconds(config: ServerConfig) -> int:
-    """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
-    ticks = 3 * config.election_ticks // 2
-    return math.ceil(ticks * config.heartbeat_interval_ms / 1000)
