@@ -27,7 +27,7 @@ from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.api.interceptors.leadership import Leadership
 from pyetcd.api.interceptors.permissions import PermissionInterceptor
 from pyetcd.api.local.client import LocalClient
-from pyetcd.api.local.counts import LocalCounts
+from pyetcd.api.local.counts import CALLER_HEADER, HANDLING_BOUNDS, LocalCounts
 from pyetcd.api.locks.election import Election
 from pyetcd.api.locks.lock import Lock
 from pyetcd.api.locks.lock_places import Places
@@ -46,7 +46,7 @@ from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.api.services.watch import Watch
 from pyetcd.api.telemetry.call_observers import CallObservers
 from pyetcd.api.telemetry.connection_metrics import ConnectionMetrics
-from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
+from pyetcd.api.telemetry.grpc_metrics import GrpcMetrics
 from pyetcd.api.telemetry.refusals import Refusals
 from pyetcd.api.telemetry.wire_metrics import bind_wire
 from pyetcd.api.tls.certificates import describe

@@ -30,7 +30,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.api.services.reply_in_pieces": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.api.telemetry.audit": {"Lines": "AuditLines"},
-    "pyetcd.api.telemetry.grpc_metrics": {"CODES": "pyetcd.proto.errors:CODE_NAMES"},
+    "pyetcd.api.telemetry.grpc_metrics": {
+        "CALLER_HEADER": "pyetcd.api.local.counts:CALLER_HEADER",
+        "CODES": "pyetcd.proto.errors:CODE_NAMES",
+    },
     "pyetcd.api.tls.expiry": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.api.tls.self_signed": {"CannotSign": "CannotGenerate"},
     "pyetcd.archive.batches": {"Batch": "AppliedEntries"},

@@ -15,9 +15,10 @@ from typing import Final
 from pyetcd import logs
 from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.api.dispatch import Outbox
+from pyetcd.api.local.counts import CALLER_HEADER
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.metrics_port import handle_events, metrics_server
-from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, GrpcMetrics
+from pyetcd.api.telemetry.grpc_metrics import GrpcMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Entrance
 from pyetcd.proto.errors import EtcdError

@@ -1,8 +1,8 @@
 """The wire's gRPC call counts are converted to those that etcd's interceptors would report."""
 
+from pyetcd.api.local.counts import HANDLING_BOUNDS
 from pyetcd.api.telemetry.grpc_metrics import (
     BIDI_STREAM,
-    HANDLING_BOUNDS,
     SERVER_STREAM,
     Counts,
     GrpcMetrics,

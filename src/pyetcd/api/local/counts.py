@@ -9,12 +9,15 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, Counts
 from pyetcd.proto.errors import CODE_NAMES
 
+HANDLING_BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+CALLER_HEADER: Final = "client-api-version"
 UNKNOWN_CALLER: Final = "unknown"
 CALLERS_MAX: Final = 64  # distinct API versions; bounded because clients choose them
 
+Counts = tuple[int, int, int, int, Sequence[int], Sequence[int], float]
+"""One method's row of `Server.call_counts`."""
 Callers = Sequence[tuple[str, int, int]]
 
 

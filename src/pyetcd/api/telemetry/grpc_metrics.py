@@ -16,12 +16,10 @@ from typing import Final
 
 from google.protobuf.descriptor import MethodDescriptor
 
+from pyetcd.api.local.counts import HANDLING_BOUNDS, Counts
 from pyetcd.metrics import Family, HistogramVec, Number, Registry, Table
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.errors import CODE_NAMES
-
-HANDLING_BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-CALLER_HEADER: Final = "client-api-version"
 
 UNARY: Final = "unary"
 SERVER_STREAM: Final = "server_stream"
@@ -31,9 +29,6 @@ _LABELS: Final = ("grpc_method", "grpc_service", "grpc_type")
 _AT_ONCE: Final = ("/etcdserverpb.", "/grpc.health.")
 _INTERNAL: Final = CODE_NAMES.index("Internal")
 _NOTHING: Final = (0, 0, 0, 0, [0] * len(CODE_NAMES), [0] * (len(HANDLING_BOUNDS) + 1), 0.0)
-
-Counts = tuple[int, int, int, int, Sequence[int], Sequence[int], float]
-"""One method's row of `Server.call_counts`."""
 
 
 @cache
