@@ -29,6 +29,7 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, auto
 from typing import NamedTuple
 
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
@@ -279,7 +280,7 @@ def is_abandoned(member: Member, silent_seconds: float) -> bool:
 
 
 def _quorum(members: Sequence[Member]) -> int:
-    return sum(not member.is_learner for member in members) // 2 + 1
+    return quorum_of(sum(not member.is_learner for member in members))
 
 
 # Leadership

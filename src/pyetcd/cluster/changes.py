@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import (
     BadMember,
     Member,
@@ -161,16 +162,16 @@ def can_add_voter(voters: Collection[Member]) -> bool:
     """Whether started voters still form a quorum after adding an unstarted one. A lone member may grow."""
     started = sum(member.is_started for member in voters)
     size = len(voters) + 1
-    return (started == 1 and size == 2) or started >= size // 2 + 1
+    return (started == 1 and size == 2) or started >= quorum_of(size)
 
 
 def can_remove_voter(voters: Collection[Member], id: int) -> bool:
     """Whether the started voters still form a quorum without this one."""
     left = [member for member in voters if member.id != id]
-    return sum(member.is_started for member in left) >= len(left) // 2 + 1
+    return sum(member.is_started for member in left) >= quorum_of(len(left))
 
 
 def can_promote(voters: Collection[Member]) -> bool:
     """Whether the started voters form a quorum once a started learner becomes a voter."""
     started = sum(member.is_started for member in voters) + 1
-    return started >= (len(voters) + 1) // 2 + 1
+    return started >= quorum_of(len(voters) + 1)

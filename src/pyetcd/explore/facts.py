@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from pyetcd._quorum import quorum_of
 from pyetcd.client.admin_results import KvHash, Member, Permission, Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, HAS_ARCHIVE, HEALTH_CHECKS, READS, Scrape
@@ -257,9 +258,8 @@ class Observed:
         if seen.status:
             works = seen.knows_leader if seen.status.is_learner else seen.serves
             # If too many logs hang, the check of the commits reports that instead.
-            is_left_behind = seen.has_hung_log and 2 * sum(each.has_hung_log for each in self.voters) < len(
-                self.voters
-            )
+            writing = sum(not each.has_hung_log for each in self.voters)
+            is_left_behind = seen.has_hung_log and writing >= quorum_of(len(self.voters))
             return works and not seen.abstains and not seen.stranding and not is_left_behind
         witnesses = [each for each in self.members if each.serves and each.metrics.families]
         return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)

@@ -22,6 +22,7 @@ from enum import Enum
 from typing import Final, Protocol
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.raft import NONE, ReadState
@@ -201,14 +202,15 @@ class Stranding:
         if self._leaderless_ticks >= 2 * self._stalled_ticks and self._reaches_quorum():
             return False  # silent links have timed out by now, so these voters follow a leader
         left = [id for id in self._other_voters() if not self._is_down(id)]
-        return 2 * len(left) <= len(self._node.config.voters.ids())
+        return len(left) < quorum_of(len(self._node.config.voters.ids()))
 
     def _is_down(self, id: int) -> bool:
         was_absent = self._absent_ticks.get(id, 0) >= self._node.election_ticks
         return self._peers.is_gone(id) or (was_absent and self._peers.active_since(id) is None)
 
     def _reaches_quorum(self) -> bool:
-        return 2 * len(self._unreachable_voters()) < len(self._node.config.voters.ids())
+        voters = len(self._node.config.voters.ids())
+        return voters - len(self._unreachable_voters()) >= quorum_of(voters)
 
     def _unreachable_voters(self) -> list[int]:
         return [id for id in self._other_voters() if self._peers.active_since(id) is None]

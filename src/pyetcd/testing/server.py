@@ -15,6 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, Unpack, cast
 
+from pyetcd._quorum import quorum_of
 from pyetcd.server.launching import Addressed, Setting, anchored, command_line, free_port
 from pyetcd.testing.channel import READY
 from pyetcd.testing.process import NoAnswer, NotReady, Process
@@ -90,7 +91,7 @@ class Server(Addressed):
     @property
     def _has_quorum(self) -> bool:
         reached = [each for each in self._members if each.running and each.peer_url not in self._cut_off]
-        return self.running and 2 * len(reached) > len(self._members)
+        return self.running and len(reached) >= quorum_of(len(self._members))
 
     # Starting and stopping
 

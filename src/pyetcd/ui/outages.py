@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import explore
+from pyetcd._quorum import quorum_of
 from pyetcd.proto.retries import TURNED_AWAY
 
 # What a client's error may contain, and what that says about the member. The first match counts.
@@ -33,7 +34,7 @@ def trouble_of(overview: explore.Overview) -> dict[str, str] | None:
     up = [member for member in voters if member.role != "unreachable"]
     if any(member.read_seconds is not None for member in up):
         return None  # a quorum has confirmed a read, even if its members are out of reach from here
-    needed = len(voters) // 2 + 1
+    needed = quorum_of(len(voters))
     if len(up) < needed:
         counts = f"{len(up)} of {len(voters)} voting members can be reached, and {needed} must work together"
         advice = "Nothing can be read or written until enough of them are back."

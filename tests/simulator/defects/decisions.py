@@ -141,7 +141,7 @@ DEFECTS = (
         ("replaces a learner that has yet to join", "if old and old.is_learner and", "if False and"),
         (
             "takes half of the voters for a quorum",
-            "sum(not member.is_learner for member in members) // 2 + 1",
+            "quorum_of(sum(not member.is_learner for member in members))",
             "(sum(not member.is_learner for member in members) + 1) // 2",
         ),
     ),

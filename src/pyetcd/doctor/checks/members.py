@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from itertools import combinations
 
+from pyetcd._quorum import quorum_of
 from pyetcd.doctor.checks.wording import (
     absence,
     counted,
@@ -32,7 +33,7 @@ def quorum(observed: Observed) -> Iterator[Finding]:
     voters = observed.voters
     absent = [seen for seen in voters if not observed.takes_part(seen)]
     evidence = tuple(_why_absent(observed, seen) for seen in absent)
-    needed = len(voters) // 2 + 1
+    needed = quorum_of(len(voters))
     margin = len(voters) - len(absent) - needed
     has_unknown = any(observed.presence(seen) == "unknown" for seen in absent)
     # If a majority responds here, then the silence of another member is hardly due to a tunnel.

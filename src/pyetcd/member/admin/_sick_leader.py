@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._round_trips import SURVEY_SECONDS, better_leaders, stalls, time_round_trips
@@ -139,7 +140,7 @@ class SickLeader:
     async def _candidates(self) -> Sequence[int]:
         """Ask the followers for surveys, and return those that would lead much better."""
         voters, transport = self._other_voters(), self._transport
-        quorum = (len(voters) + 1) // 2 + 1
+        quorum = quorum_of(len(voters) + 1)
         connected = [voter for voter in voters if transport.active_since(voter.id) is not None]
         # Go etcd does not announce this, nor does a member without the gate SeamlessFailover.
         asked = [voter for voter in connected if transport.announcement(voter.id).takes_bound_proposals]

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
@@ -208,7 +209,7 @@ class Reconfiguration:
         if not member.is_learner and not self._cluster.can_add_voter():
             why = "rejecting member add request; not enough healthy members"
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
-        if len(voters) > 1 and self._connected(voters) < (len(voters) + 1) // 2 + 1:
+        if len(voters) > 1 and self._connected(voters) < quorum_of(len(voters) + 1):
             why = (
                 "rejecting member add request; local member has not been connected to majority peers, "
                 "reconfigure breaks active quorum"
@@ -229,7 +230,7 @@ class Reconfiguration:
         if id != cluster.local_id and self._connections.active_since(id) is None:
             return  # it is disconnected, so the current quorum does not depend on it
         active = self._connected(voters)
-        if active - 1 < 1 + (len(voters) - 1) // 2:
+        if active - 1 < quorum_of(len(voters) - 1):
             why = (
                 "rejecting member remove request; local member has not been connected to all peers, "
                 "reconfigure breaks active quorum"

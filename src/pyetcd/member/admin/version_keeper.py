@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from google.protobuf.message import Message
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster.bootstrap import set_downgrade, set_version
 from pyetcd.cluster.membership import Buckets, Membership
 from pyetcd.cluster.migration import CannotMigrate, check_log, needed_version, plan, take
@@ -99,7 +100,8 @@ class VersionKeeper:
             servers = await self._servers()
             known = {id: version for id, version in servers.items() if version is not None}
             voters = servers.keys() - {learner.id for learner in self._cluster.learners()}
-            if 2 * len(voters & known.keys()) > len(voters) and not is_too_old(lowest_server_version(known)):
+            has_quorum = len(voters & known.keys()) >= quorum_of(len(voters))
+            if has_quorum and not is_too_old(lowest_server_version(known)):
                 return
             _log.warn(
                 "waiting for the other members to be upgraded: etcd before 3.5 would crash on our entries",

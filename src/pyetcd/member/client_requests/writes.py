@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from pyetcd import logs
 from pyetcd._native import Meta
+from pyetcd._quorum import quorum_of
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
@@ -375,7 +376,7 @@ class Writes:
         leader, members = self._node.lead, self._cluster.list()
         if leader == self._id:
             connected = connected_since(self._transport, since, self._id, members)
-            if connected < len(members) // 2 + 1:
+            if connected < quorum_of(len(members)):
                 return errors.TIMEOUT_CONNECTION_LOST()
         elif leader:
             active = self._transport.active_since(leader)

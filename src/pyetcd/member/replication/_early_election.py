@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import NONE, Message, Node
 
@@ -62,7 +63,7 @@ class EarlyElection:
         if not all(self._takes_part(id) for id in (node.lead, *voters)):
             return
         candidates = [id for id in voters if not self._transport.is_gone(id)]
-        if node.id not in candidates or 2 * len(candidates) <= len(voters):
+        if node.id not in candidates or len(candidates) < quorum_of(len(voters)):
             return
         fields = {"local-member-id": f"{node.id:x}", "leader-member-id": f"{node.lead:x}"}
         if node.lead in voters:

@@ -8,6 +8,7 @@ the next endpoint. If the server rejects a stale token, the client logs in again
 from __future__ import annotations
 
 from pyetcd._native import ClientStream, RpcError
+from pyetcd._quorum import quorum_of
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.connection.balancer import Balancer
 from pyetcd.cli.etcdctl.connection.balancer import CallError as CallError
@@ -126,7 +127,7 @@ class Client:
             if not may_repeat or attempt >= retries.ATTEMPTS_MAX:
                 raise failure
             self._balancer.leave()
-            if attempt % (len(self._balancer.targets) // 2 + 1) == 0:
+            if attempt % quorum_of(len(self._balancer.targets)) == 0:
                 deadline.sleep(retries.RETRY_SECONDS)  # after each round over a quorum of the endpoints
 
     def _may_repeat(self, failure: CallError, reads: bool) -> bool:

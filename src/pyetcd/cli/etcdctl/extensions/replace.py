@@ -19,6 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote
 
+from pyetcd._quorum import quorum_of
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.output import emit, flush
@@ -180,7 +181,7 @@ class _Replacement:
         voters = [seen for seen in others if not seen.member.is_learner]
         absent = [seen for seen in voters if not observed.is_running(seen)]
         needs_all = any(release(status.version) < (3, 7) for _, status in observed.responding)
-        has_margin = len(voters) - len(absent) > (len(voters) + 1) // 2 and not needs_all
+        has_margin = len(voters) - len(absent) >= quorum_of(len(voters) + 1) and not needs_all
         if absent and not has_margin:
             down = [seen for seen in absent if observed.presence(seen) == "down"]
             if down:
