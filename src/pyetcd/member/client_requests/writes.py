@@ -16,7 +16,7 @@ import asyncio
 import math
 from collections.abc import Callable, Collection, Set
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyetcd import logs
 from pyetcd._native import Meta
@@ -38,7 +38,6 @@ from pyetcd.member.replication.proposals import THIS_MEMBER
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
-from pyetcd.member.turn import Turn
 from pyetcd.mvcc.answer import Answer
 from pyetcd.peer.transport import Transport
 from pyetcd.proto import errors, shadows
@@ -58,6 +57,13 @@ QUEUE_POLL_SECONDS: Final = 0.5
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
+
+
+class _Turns(Protocol):
+    """The part of `Turn` that sends proposals which were queued outside a turn."""
+
+    def run(self) -> None: ...
+    def soon(self) -> None: ...
 
 
 def _settle(
@@ -89,7 +95,7 @@ class Writes:
         waiters: Waiters,
         consensus: Consensus,
         transport: Transport,
-        turn: Turn,
+        turn: _Turns,
         times: RequestTimes,
         samples: RequestSamples,
         background: Background,
