@@ -2,14 +2,14 @@
 
 The process may be killed at any step, because each leaves something from which the next start goes on:
 
-1. The member pleads (`pleas`). Its data is untouched, and stays so while the others have no quorum, or
-   while a second copy would not fit beside it.
+1. The member requests a new ID, in a *plea* (`pleas`). Its data is untouched, and stays so while the others
+   have no quorum, or while a second copy would not fit beside it.
 2. Before it confirms the plea, it tries its disk and records its claim (`cluster.claim`). From then on it
    never runs under its old ID, and knows that the removal of that ID is no operator's decision.
 3. Once the others list its successor, it moves the log aside, and last the directory with the marks.
 4. It starts without data, joins under the unused ID, and deletes the claim once it has published itself.
 
-A member that can still serve pleads while it runs, and stops only when it has been removed. So two damaged
+A member that can still serve asks while it runs, and stops only when it has been removed. So two damaged
 members never leave at once. Peers are those of `--initial-cluster`: a member that knows of none is never
 healed. One that has recorded a claim founds no cluster, unless all peers say that they have no data either.
 A process that has had data never founds.
@@ -31,13 +31,14 @@ from pyetcd.autopilot.decisions import Start
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
 from pyetcd.cluster import datadir, side_files
+from pyetcd.cluster._standing.errors import may_be_healed
+from pyetcd.cluster._standing.table import TABLE, Healing
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
 from pyetcd.cluster.claim import Claimant, ClaimFile
-from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, Incomplete
+from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
 from pyetcd.cluster.heirs import is_heir
 from pyetcd.cluster.identity import Identity, has_only_founded, salvage_identity
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial, has_begun, join_listed
 from pyetcd.member.member import Member
@@ -47,10 +48,8 @@ from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import AWAITS_HEALING
 from pyetcd.storage._free_space import measure, more_space
-from pyetcd.storage.bolt import DatabaseCorrupt, NotADatabase
 from pyetcd.storage.files import Files
 from pyetcd.storage.threads import in_thread
-from pyetcd.storage.wal import WalCorrupt
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -60,8 +59,6 @@ LIST_SECONDS = 1.5  # a peer may first have entries to apply
 MOUNT_SECONDS = 10.0  # for missing files to appear
 REFUSED_SECONDS = 10.0  # for an operator who has removed the member to add it again
 KEPT_MAX = 5  # directories that have been moved aside; a disk that spoils more needs a person
-
-_DAMAGE = (WalCorrupt, DatabaseCorrupt, NotADatabase, Incomplete, Forgotten, FalseFounding, Inconsistent)
 
 
 class _Removed(Exception):
@@ -116,8 +113,8 @@ class Rejoining:
 
     def takes(self, error: BaseException) -> bool:
         """Return whether the member has failed from damage that may be healed. If so, arrange a restart."""
-        damage = error if isinstance(error, _DAMAGE) else error.__cause__
-        if not isinstance(damage, _DAMAGE) or not self._knows_peers():
+        damage = error if may_be_healed(error) else error.__cause__
+        if not may_be_healed(damage) or not self._knows_peers():
             return False
         if self._has_run and isinstance(damage, Incomplete):
             self._data_error = None  # its files have vanished, and others may be there by now
@@ -169,16 +166,16 @@ class Rejoining:
         """
         files = self._files
         data_dir = self._data_dir
-        why = side_files.why_barred(files, data_dir)
-        if self._data_error is None and why is not None:
-            self._data_error = Forgotten(why)
+        mark = side_files.bar_mark(files, data_dir)
+        healing = Healing.NEVER if mark is None else TABLE[mark.standing].healing
+        if self._data_error is None and mark is not None and healing is not Healing.NEVER:
+            self._data_error = Forgotten(mark.why)
         if self._data_error is None and datadir.find_files(files, data_dir).has_log:
             return not has_begun(files, self._config)
         datadir.check_reachable(files, data_dir)
-        has_given_way = why is not None and side_files.is_giving_way(why)
-        if has_given_way or (self._data_error is not None and has_only_founded(files, data_dir)):
+        if healing is Healing.AT_ONCE or (self._data_error is not None and has_only_founded(files, data_dir)):
             used_identity = None
-            if isinstance(self._data_error, Forgotten) and not has_given_way:
+            if isinstance(self._data_error, Forgotten) and healing is not Healing.AT_ONCE:
                 # Its ID may have acknowledged entries in the cluster that it is going to join.
                 used_identity = salvage_identity(files, data_dir)
             self._claims.write(self._claims.claimant(used_identity))
@@ -187,7 +184,7 @@ class Rejoining:
         return True
 
     async def _wait_for_healing(self, entrances: Sequence[Entrance], initial: Initial) -> None:
-        """Return if the member can begin at once. Otherwise plead, and raise Interrupted for a restart."""
+        """Return if the member can begin at once. Otherwise ask for a new ID, and raise Interrupted."""
         error = self._data_error
         data = None
         if error is not None:
@@ -199,15 +196,15 @@ class Rejoining:
             return
         port = PeerPort(self._wire, None, {pleas.CONFIRM: self.confirm}, {"/": self._answer_while_waiting})
         port.listen(entrances)
-        await self._plead_until_restart(initial, data, error)
+        await self._request_until_restart(initial, data, error)
         self._data_error = None
         self._should_restart = True
         raise Interrupted
 
-    async def _plead_until_restart(
+    async def _request_until_restart(
         self, initial: Initial, data: Identity | None, error: BaseException | None
     ) -> None:
-        """Plead until another start is worth trying, or the process is asked to end.
+        """Request a new ID until another start is worth trying, or the process is asked to end.
 
         Raises Interrupted if a removal is meant to last, and DataDirError if the healing stays refused.
         """
@@ -239,7 +236,7 @@ class Rejoining:
             is_missing = (error is None or isinstance(error, Incomplete)) and not claimant.given_up
             if is_missing and voters and clock() < began + MOUNT_SECONDS:
                 why = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
-            await self._plead(claimant, voters, refusal or why)
+            await self._request_new_id(claimant, voters, refusal or why)
             await asyncio.sleep(ASK_SECONDS)
             if data is None and self._is_directory_unchanged() and await self._try_to_begin(initial):
                 return
@@ -352,8 +349,8 @@ class Rejoining:
         if path:
             self._logbook.note(Action.MOVE_ASIDE, f"moved the data to {path}, because of this: {why}")
 
-    async def _plead(self, claimant: Claimant, voters: Mapping[str, ClusterInfo], why: str) -> None:
-        """Plead with these voters unless there is a reason `why` not to. Log what the member waits for."""
+    async def _request_new_id(self, claimant: Claimant, voters: Mapping[str, ClusterInfo], why: str) -> None:
+        """Ask these voters for a new ID unless there is a reason `why` not to. Log what it waits for."""
         if not self._may_move_aside():
             why = f"{KEPT_MAX} old directories are in {self._data_dir.path}; check the disk, then delete some"
         topic = ""
@@ -427,9 +424,10 @@ class Rejoining:
     async def _commit(self, claimant: Claimant) -> None:
         """Check that the disk works, and write the claim durably."""
         async with self._claim_lock:
-            await in_thread(
-                self._executor, lambda: self._claims.commit(claimant, str(self._data_error or ""))
-            )
+            await in_thread(self._executor, lambda: self._claims.commit(claimant, self._marker_text()))
+
+    def _marker_text(self) -> str:
+        return "" if self._data_error is None else side_files.text_to_store(self._data_error)
 
     # While the member runs
 
@@ -439,7 +437,7 @@ class Rejoining:
         self._has_had_data = True
         self._overview = None
         if self._knows_peers():
-            yield self._plead_while_running(member)
+            yield self._request_while_running(member)
             yield member.corruption.report_difference(lambda: member.alarms.corrupt, self.damaged)
 
     @property
@@ -449,7 +447,7 @@ class Rejoining:
 
     def damaged(self, error: BaseException | None) -> None:
         """Note damage with which the member can go on."""
-        if self._data_error is None and isinstance(error, _DAMAGE) and self._knows_peers():
+        if self._data_error is None and may_be_healed(error) and self._knows_peers():
             self._data_error = error
 
     def removed(self, member: Member) -> None:
@@ -458,8 +456,8 @@ class Rejoining:
             self._data_error = self._data_error or _Removed(f"the cluster has removed its ID {member.id:x}")
             self._should_restart = True
 
-    async def _plead_while_running(self, member: Member) -> None:
-        """Plead while the running member is damaged. Once a sound one has published itself, end its claim."""
+    async def _request_while_running(self, member: Member) -> None:
+        """Request a new ID while the member is damaged. Once a sound one has served, end its claim."""
         cluster = member.cluster
         has_claim = True
         while not self._should_restart:
@@ -469,8 +467,8 @@ class Rejoining:
                 voters = await self._lists_of_voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
                 claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
                 refusal = self._refusal(data, claimant, list(voters.values()))
-                await self._plead(claimant, voters, refusal)
-            elif has_claim and any(each.id == member.id and each.client_urls for each in cluster.list()):
+                await self._request_new_id(claimant, voters, refusal)
+            elif has_claim and any(each.id == member.id and each.has_served for each in cluster.list()):
                 with suppress(OSError):  # tried again
                     await self._finish_healing(member)
                     has_claim = False

@@ -1,7 +1,7 @@
 """Cluster membership, version agreement, bootstrapping and the layout of the data directory.
 
-Most modules are pure or write only to the backend's buckets, and callers pass in time and randomness. The
-exception is `datadir`, which works on files.
+Most modules are pure or write only to the backend's buckets, and callers pass in time and randomness. Four
+work on files: `datadir`, `side_files`, `identity` and `claim`.
 
-Start at `membership`.
+Start at `membership`. `_standing.table` says whether a member may start, vote and be healed.
 """

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pyetcd.cluster import datadir
+from pyetcd.cluster import datadir, side_files
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.heirs import descends, is_meant_to_vote
 from pyetcd.cluster.identity import Identity
@@ -109,8 +109,8 @@ class ClaimFile:
         """
         files, place = self._files, self._place
         datadir.check_durable(files, place)
-        if why and files.exists(place.member) and not files.exists(place.forgotten):
-            datadir.note(files, place, place.forgotten, why)
+        if why and files.exists(place.member):
+            side_files.bar(files, place, why)
         self.write(claimant)
 
     def delete(self) -> None:

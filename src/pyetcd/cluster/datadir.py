@@ -4,9 +4,7 @@
     <data-dir>/member/snap/*.snap, .snap.db  raft snapshots, databases received with them
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/identity             whose data this is; see `identity`
-    <data-dir>/member/unanswered           exists until a peer confirms that this member is new
-    <data-dir>/member/doubted              if present, a leader's term and its claim that entries are lost
-    <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
+    <data-dir>/member/{unanswered,doubted,forgotten}  markers of its state; see `side_files`
     <data-dir>/member/restored-from        if present, the archive's timeline that the data came from
     <data-dir>/member.aside-<time>/        what `member` held before the autopilot healed this member
     <data-dir>/seen-cluster                the autopilot's notes while this member is being healed
@@ -23,6 +21,8 @@ import re
 from typing import NamedTuple
 
 from pyetcd import logs
+from pyetcd.cluster._standing.errors import Unfit
+from pyetcd.cluster._standing.table import Standing, remedy
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
 from pyetcd.storage._replacing import put_back, remove_replaced, rename_over, way_back
@@ -34,41 +34,41 @@ _log = logs.get("cluster")
 SEEN_CLUSTER = "seen-cluster"
 _PROBE = ".touch.tmp"  # a log is still created beside a leftover with this ending
 _RECEIVED = re.compile(r"([0-9a-f]{16})\.snap\.db")
-_FORMER_ADVICE = ". Remove it from the cluster"  # earlier versions wrote this behind the reason
 
 
-class DataDirError(Exception):
+class DataDirError(Unfit):
     """The directory cannot be used as it is. Nothing was changed."""
 
 
 class Forgotten(DataDirError):
-    """The member has lost entries that it had acknowledged."""
+    """The member must never run under its ID again, as when it has lost entries that it had acknowledged."""
+
+    standing = Standing.BARRED
 
 
 class Incomplete(DataDirError):
     """The log or the database is missing, or they do not fit together."""
 
+    standing = Standing.DAMAGED
+
 
 class FalseFounding(DataDirError):
     """The member has founded a cluster although the others had one. `why` says how that shows."""
 
+    standing = Standing.FALSE_FOUNDER
+
     def __init__(self, why: str, place: DataDir) -> None:
-        super().__init__(
-            f"this member has founded a cluster while no peer answered, but {why}. "
-            f"{place.path} holds no data yet: move it aside, and start the member again"
-        )
+        advice = remedy(self.standing, place.path)
+        super().__init__(f"this member has founded a cluster while no peer answered, but {why}. {advice}")
 
 
 class OtherIncarnation(DataDirError):
     """The other members have another cluster with the same ID. `why` says how that shows."""
 
+    standing = Standing.OTHER_INCARNATION
+
     def __init__(self, why: str, place: DataDir) -> None:
-        super().__init__(
-            f"{why}. Their data must not be mixed. To finish a restore, stop the other members and restore "
-            f"the same snapshot there. To keep the other members' data, move {place.path} aside and add this "
-            "member to their cluster. To keep only this member's data, stop the others and start it once "
-            "with --force-new-cluster"
-        )
+        super().__init__(f"{why}. Their data must not be mixed. {remedy(self.standing, place.path)}")
 
 
 class DataDir(NamedTuple):
@@ -222,29 +222,9 @@ def _log_directory(files: Files, place: DataDir) -> str:
     return place.wal if files.exists(place.wal) else above or "."
 
 
-def why_forgotten(files: Files, place: DataDir) -> str | None:
-    """Return the recorded reason why this member must not rejoin its cluster, or None if it may."""
-    if not files.exists(place.forgotten):
-        return None
-    text = files.read(place.forgotten).decode("utf-8", "replace").strip()
-    return text.partition(_FORMER_ADVICE)[0] or "this member must not rejoin its cluster"
-
-
-def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
-    """Return the term and the claim in `doubted`, if that exists. A torn file has the term 0."""
-    if not files.exists(place.doubted):
-        return None
-    term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
-    return int(term) if term.isdecimal() else 0, why or "a leader has said that entries are missing"
-
-
 def forgotten_remedy(place: DataDir, member: str = "ID") -> str:
     """What to do with a member that must not rejoin. `member` is its hexadecimal ID."""
-    return (
-        f"If the other members have a quorum, remove this one (etcdctl member remove {member}), move "
-        f"{place.path} aside, and add it again (etcdctl member add). If they are lost for good, this may be "
-        "the last copy of the data: copy it, then start once with --force-new-cluster"
-    )
+    return remedy(Standing.BARRED, place.path, member)
 
 
 def restored_from(files: Files, place: DataDir) -> str:
@@ -252,12 +232,6 @@ def restored_from(files: Files, place: DataDir) -> str:
     if not files.exists(place.restored_from):
         return ""
     return files.read(place.restored_from)[:64].decode("ascii", "ignore").strip()
-
-
-def clear_notes(files: Files, place: DataDir) -> None:
-    """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the rest."""
-    for path in (place.unanswered, place.doubted, place.forgotten):
-        clear_note(files, place, path)
 
 
 def clear_note(files: Files, place: DataDir, path: str) -> None:

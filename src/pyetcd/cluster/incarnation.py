@@ -5,7 +5,7 @@ has the ID and the member IDs of the former one, and its log begins with the sam
 them for one cluster and mix their data. Each of them is an *incarnation*, which is known by two numbers:
 
 * `origin` says how it began: empty, or from a snapshot with a certain revision.
-* `birth` is the hash of its first entry that publishes a member. That entry's request ID holds the time.
+* `birth`, the founding hash, is that of its first entry that publishes a member. That entry holds the time.
 
 Members of one incarnation can only find the same numbers, so different ones prove a conflict. A number that
 is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing. Once no member of
@@ -48,7 +48,7 @@ class Incarnation(NamedTuple):
         if self.is_restored:
             return f"restored at revision {self.origin - FOUNDED} ({self.text})"
         if self.origin == FOUNDED:
-            return f"founded empty ({self.text})"
+            return f"founded without a snapshot ({self.text})"
         return "begun by Go etcd or an earlier version"
 
     def conflicts_with(self, other: Incarnation) -> bool:

@@ -37,6 +37,11 @@ class Member(NamedTuple):
         return self.name != ""
 
     @property
+    def has_served(self) -> bool:
+        """Whether this ID has published itself. The name cannot tell: a founder has one before it starts."""
+        return bool(self.client_urls)
+
+    @property
     def is_shadow(self) -> bool:
         """Whether this is a learner on trial, which only an operator may promote."""
         return shadows.is_shadow(self.name, self.is_learner)

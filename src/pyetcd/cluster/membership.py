@@ -110,6 +110,9 @@ class Membership:
     def learners(self) -> Sequence[Member]:
         return [member for member in self.list() if member.is_learner]
 
+    def is_only_voter(self, id: int) -> bool:
+        return [voter.id for voter in self.voters()] == [id]
+
     @property
     def is_local_learner(self) -> bool:
         local = self.members.get(self.local_id)
@@ -118,7 +121,7 @@ class Membership:
     @property
     def has_served(self) -> bool:
         """Whether any member has published itself, or may have."""
-        return bool(self.removed) or any(member.client_urls for member in self.members.values())
+        return bool(self.removed) or any(member.has_served for member in self.members.values())
 
     def by_name(self, name: str) -> Member | None:
         return next((member for member in self.list() if member.name == name), None)

@@ -1,6 +1,7 @@
-"""Decides whether our own files in `member` still count. They yield to etcd's log and database.
+"""Reads and writes the marker files in `member`, and tells the state that each shows (`_standing.table`).
 
-A restore may replace `snap` and `wal`, and leave the rest of `member`. So:
+Our files yield to etcd's log and database, because a restore may replace `snap` and `wal`, and leave the rest
+of `member`. So:
 
 * `identity` names the log beside which it was written. Beside another log, no side file counts.
 * A `forgotten` that blames the database has a checksum of its meta pages, and counts only for that database.
@@ -10,17 +11,27 @@ A restore may replace `snap` and `wal`, and leave the rest of `member`. So:
 from __future__ import annotations
 
 import zlib
+from typing import Final, NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster import datadir
-from pyetcd.cluster.datadir import DataDir, Forgotten
+from pyetcd.cluster._standing.table import TABLE, Standing, remedy
+from pyetcd.cluster.datadir import DataDir, Forgotten, clear_note, note, note_whole
 from pyetcd.cluster.identity import Identity, has_other_log, log_name, read_identity
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 
-_GAVE_WAY = "this member has taken no write, and gives way to one that has data"
-_DATABASE_SUM = "; checksum of that database's head: "
-_HEAD_BYTES = 128 << 10  # covers both meta pages at any page size
+# Earlier and later releases read these texts, so they must never change.
+_UNANSWERED: Final = "no other member has answered yet"
+_GAVE_WAY: Final = "this member has taken no write, and gives way to one that has data"
+_GAVE_WAY_ADVICE: Final = (
+    ". If the members with data have no quorum, restart one of them once with --force-new-cluster. The "
+    "autopilot does the rest. Without it, move "
+)
+_GAVE_WAY_END: Final = " aside and add this member to their cluster"
+_DATABASE_SUM: Final = "; checksum of that database's head: "
+_FORMER_ADVICE: Final = ". Remove it from the cluster"  # 0.1.0 wrote this behind the reason
+
+_HEAD_BYTES: Final = 128 << 10  # covers both meta pages at any page size
 
 _log = logs.get("cluster")
 
@@ -28,39 +39,69 @@ _log = logs.get("cluster")
 class GaveWay(Forgotten):
     """The member's cluster is empty, and another with the same ID has data. `why` says how that shows."""
 
+    standing = Standing.GAVE_WAY
+
     def __init__(self, why: str, place: DataDir) -> None:
+        advice = remedy(self.standing, place.path)
         super().__init__(
-            f"{_GAVE_WAY}: {why}. If the members with data have no quorum, restart one of them once with "
-            f"--force-new-cluster. The autopilot does the rest. Without it, move {place.path} aside and add "
-            "this member to their cluster"
+            f"this member has taken no write, and gives way to one that has data: {why}. {advice}"
         )
+        self._stored = f"{_GAVE_WAY}: {why}{_GAVE_WAY_ADVICE}{place.path}{_GAVE_WAY_END}"
 
 
-def why_barred(files: Files, place: DataDir) -> str | None:
-    """Return the reason in `forgotten`, or None unless that file exists and counts."""
-    text = datadir.why_forgotten(files, place)
-    if text is None or has_other_log(files, place):
+class Mark(NamedTuple):
+    """A marker file that counts."""
+
+    standing: Standing
+    path: str
+    why: str
+    remedy: str
+
+    @property
+    def message(self) -> str:
+        return f"{self.path}: {self.why}. {self.remedy}"
+
+
+def mark_unanswered(files: Files, place: DataDir) -> None:
+    note(files, place, place.unanswered, _UNANSWERED)
+
+
+def is_unanswered(files: Files, place: DataDir) -> bool:
+    return files.exists(place.unanswered)
+
+
+def mark_doubted(files: Files, place: DataDir, term: int, why: str) -> None:
+    note(files, place, place.doubted, f"{term} {why}")
+
+
+def clear_doubted(files: Files, place: DataDir) -> None:
+    clear_note(files, place, place.doubted)
+
+
+def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
+    """Return the term and the claim in `doubted`, if that exists. A torn file has the term 0."""
+    if not files.exists(place.doubted):
         return None
-    why, _, checksum = text.partition(_DATABASE_SUM)
-    return None if checksum and checksum != _database_sum(files, place) else why
-
-
-def check_not_barred(files: Files, place: DataDir) -> None:
-    """Raise Forgotten if `forgotten` exists and counts."""
-    why = why_barred(files, place)
-    if why is not None:
-        remedy = "" if is_giving_way(why) else f". {datadir.forgotten_remedy(place)}"
-        raise Forgotten(f"{place.forgotten}: {why}{remedy}")
-
-
-def is_giving_way(why: str) -> bool:
-    return why.startswith(_GAVE_WAY)
+    term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
+    return int(term) if term.isdecimal() else 0, why or "a leader has said that entries are missing"
 
 
 def why_doubted(files: Files, place: DataDir) -> str | None:
     """Return the claim in `doubted`, or None unless that file exists and counts."""
-    doubt = datadir.read_doubt(files, place)
+    doubt = read_doubt(files, place)
     return doubt[1] if doubt and not has_other_log(files, place) else None
+
+
+def doubt_mark(files: Files, place: DataDir, *, is_only_voter: bool) -> Mark | None:
+    why = why_doubted(files, place)
+    standing = Standing.SUSPECT_ALONE if is_only_voter else Standing.SUSPECT
+    return None if why is None else Mark(standing, place.doubted, why, remedy(standing, place.path))
+
+
+def bar(files: Files, place: DataDir, why: str, *, overwrite: bool = False) -> None:
+    """Durably refuse later starts."""
+    if overwrite or not files.exists(place.forgotten):
+        note(files, place, place.forgotten, why)
 
 
 def condemn_database(files: Files, place: DataDir, why: str) -> None:
@@ -68,8 +109,59 @@ def condemn_database(files: Files, place: DataDir, why: str) -> None:
 
     An existing marker stays as it is.
     """
-    if datadir.why_forgotten(files, place) is None:
-        datadir.note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
+    if why_forgotten(files, place) is None:
+        note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
+
+
+def text_to_store(error: BaseException) -> str:
+    """Return the `why` for a marker that records this error."""
+    return error._stored if isinstance(error, GaveWay) else str(error)
+
+
+def why_forgotten(files: Files, place: DataDir) -> str | None:
+    """Return the text of `forgotten` if that exists, even if it does not count."""
+    if not files.exists(place.forgotten):
+        return None
+    text = files.read(place.forgotten).decode("utf-8", "replace").strip()
+    return text.partition(_FORMER_ADVICE)[0] or "this member must not rejoin its cluster"
+
+
+def why_barred(files: Files, place: DataDir) -> str | None:
+    """Return the reason in `forgotten`, or None unless that file exists and counts."""
+    text = why_forgotten(files, place)
+    if text is None or has_other_log(files, place):
+        return None
+    why, _, checksum = text.partition(_DATABASE_SUM)
+    return None if checksum and checksum != _database_sum(files, place) else why
+
+
+def is_giving_way(why: str) -> bool:
+    return why.startswith(_GAVE_WAY)
+
+
+def bar_mark(files: Files, place: DataDir) -> Mark | None:
+    why = why_barred(files, place)
+    if why is None:
+        return None
+    standing = Standing.GAVE_WAY if is_giving_way(why) else Standing.BARRED
+    return Mark(standing, place.forgotten, why.partition(_GAVE_WAY_ADVICE)[0], remedy(standing, place.path))
+
+
+def check_not_barred(files: Files, place: DataDir) -> None:
+    """Raise Forgotten if `forgotten` exists and counts."""
+    mark = bar_mark(files, place)
+    if mark is not None and not TABLE[mark.standing].starts:
+        raise Forgotten(mark.message)
+
+
+def _database_sum(files: Files, place: DataDir) -> str:
+    if not files.exists(place.database):
+        return "none"
+    fd = files.open(place.database)
+    try:
+        return f"{zlib.crc32(files.pread(fd, _HEAD_BYTES, 0)):08x}"
+    finally:
+        files.close(fd)
 
 
 def valid_identity(files: Files, place: DataDir, log: wal.Wal) -> Identity | None:
@@ -86,29 +178,25 @@ def clear_outdated(files: Files, place: DataDir, log: wal.Wal, *, is_forced: boo
     would also void the marker that a forced start writes next.
     """
     if why_barred(files, place) is None:
-        datadir.clear_note(files, place, place.forgotten)
+        clear_note(files, place, place.forgotten)
     recorded = read_identity(files, place)
     if recorded is None or not recorded.log or valid_identity(files, place, log):
         return
     _log.info("ignoring side files, because another program has written the log", {"dir": place.member})
-    datadir.clear_notes(files, place)
-    datadir.clear_note(files, place, place.restored_from)
+    clear_notes(files, place)
+    clear_note(files, place, place.restored_from)
     if is_forced:
-        datadir.clear_note(files, place, place.identity)
+        clear_note(files, place, place.identity)
+
+
+def clear_notes(files: Files, place: DataDir) -> None:
+    """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the rest."""
+    for path in (place.unanswered, place.doubted, place.forgotten):
+        clear_note(files, place, path)
 
 
 def clear_all(files: Files, place: DataDir) -> None:
     """Durably remove the side files. `identity` goes last, since it shows that the others are outdated."""
-    datadir.clear_notes(files, place)
+    clear_notes(files, place)
     for path in (place.restored_from, place.identity):
-        datadir.clear_note(files, place, path)
-
-
-def _database_sum(files: Files, place: DataDir) -> str:
-    if not files.exists(place.database):
-        return "none"
-    fd = files.open(place.database)
-    try:
-        return f"{zlib.crc32(files.pread(fd, _HEAD_BYTES, 0)):08x}"
-    finally:
-        files.close(fd)
+        clear_note(files, place, path)

@@ -128,6 +128,9 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.cluster.datadir": {
         "check_memory": "pyetcd.former_names.retired._cluster:check_no_log_loss",
         "check_no_log_loss": "pyetcd.former_names.retired._cluster:check_no_log_loss",
+        "clear_notes": "pyetcd.cluster.side_files:clear_notes",
+        "read_doubt": "pyetcd.cluster.side_files:read_doubt",
+        "why_forgotten": "pyetcd.cluster.side_files:why_forgotten",
     },
     "pyetcd.cluster.migration": {"Described": "pyetcd.proto.pool:Described", "Target": "MigratedBackend"},
     "pyetcd.config.flag_table": {"Kind": "ValueKind"},
@@ -227,7 +230,10 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.applying.state": {"Database": "LoadedDatabase"},
     "pyetcd.member.bootstrap.discovery": {"Registry": "DiscoveryClient"},
     "pyetcd.member.bootstrap.dns_members": {"Found": "DnsMembers"},
-    "pyetcd.member.bootstrap.opening": {"check_contents": "pyetcd.member.bootstrap._checks:check_contents"},
+    "pyetcd.member.bootstrap.opening": {
+        "check_contents": "pyetcd.member.bootstrap._checks:check_contents",
+        "UNANSWERED": "pyetcd.cluster.side_files:_UNANSWERED",
+    },
     "pyetcd.member.bootstrap.registry": {
         "AUTH_NOT_ENABLED": "pyetcd.proto.retries:AUTH_NOT_ENABLED",
         "CLIENT_API_VERSION": "pyetcd.proto.retries:API_VERSION",

@@ -175,7 +175,7 @@ class ClusterInfo(FormerTuple):
     @property
     def has_history(self) -> bool:
         """Whether it holds more than a founder's first entries. A member that is joining lists nobody."""
-        return any(self.incarnation.is_restored or member.client_urls for member in self.members)
+        return any(self.incarnation.is_restored or member.has_served for member in self.members)
 
     def has_token(self, token: str) -> bool:
         """Whether that member was started with this token, or a listed member was founded with it."""
@@ -197,7 +197,7 @@ def has_served(lists: Sequence[ClusterInfo], id: int, founded: int | None = None
     lists can show that the member is new. They cannot show it once the cluster has removed the member,
     because the record of its service went with it.
     """
-    if any(member.id == id and member.client_urls for info in lists for member in info.members):
+    if any(member.id == id and member.has_served for info in lists for member in info.members):
         return True
     own = [info for info in lists if founded in (None, info.id)]
     is_removed = founded is not None and any(info.has_history and not info.member(id) for info in own)

@@ -15,6 +15,8 @@ from pyetcd.api.entrances import Unclaimed
 from pyetcd.api.tls.certificates import BadCertificate
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.auth.tokens import BadTokenOptions
+from pyetcd.cluster._standing.errors import standing_of
+from pyetcd.cluster._standing.table import remedy
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
@@ -24,8 +26,7 @@ from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net.listen import CannotListen
 from pyetcd.runtime._threads import is_refused_thread
 from pyetcd.server.audit_log import CannotAudit
-from pyetcd.server.remedies import REPLACE
-from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError
+from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.wal import WalCorrupt, WalError
 
 UNFORESEEN: Final = "failed to start"
@@ -50,7 +51,6 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     OSError: UNFORESEEN,
 }
 REFUSALS: Final = tuple(_HEADINGS)
-_COMPARE: Final = "If members are down, first make sure with etcdutl hashkv that this one is in the minority."
 _DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS)
 _ALLOW_THREADS: Final = (
     "Raise the limit on processes (ulimit -u, TasksMax, --pids-limit), or allow the system call clone3. "
@@ -81,13 +81,12 @@ def heading(error: Exception) -> str:
 def log_fields(error: BaseException) -> dict[str, object]:
     """Return the log fields for an error, with a remedy if its own text has none."""
     fields: dict[str, object] = {"error": str(error)}
+    standing = standing_of(error)
     if isinstance(error, PeersInconsistent):
         ids = ", ".join(f"{id:x}" for id in error.ids)
         fields["remedy"] = f"Stop the members that differ ({ids}), start this one again, then replace them."
-    elif isinstance(error, Inconsistent):
-        fields["remedy"] = f"{_COMPARE} {REPLACE}"
-    elif isinstance(error, WalCorrupt | DatabaseCorrupt):
-        fields["remedy"] = REPLACE
+    elif standing is not None and not isinstance(error, DataDirError):
+        fields["remedy"] = remedy(standing)
     elif lacks_threads(error):
         fields = {"error": f"cannot start a thread: {error}", "remedy": _ALLOW_THREADS}
     return fields

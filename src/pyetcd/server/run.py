@@ -24,11 +24,12 @@ from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.auth.provider import make_tokens
-from pyetcd.cluster.datadir import DataDir, DataDirError
+from pyetcd.cluster._standing.errors import Unfit
+from pyetcd.cluster.datadir import DataDir
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
-from pyetcd.member.admin.corruption import Inconsistent, Undecided
+from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
@@ -215,8 +216,7 @@ class _Ending:
             return  # one failure causes others; the first is the reason
         self.has_failed = True
         self.has_lost_files = isinstance(error, FilesLost)
-        foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | Inconsistent | OSError)
-        foreseen = foreseen or lacks_threads(error)
+        foreseen = isinstance(error, BackendFailed | DatabaseError | Unfit | OSError) or lacks_threads(error)
         _log.fatal(
             "the member is stopping because of an error", log_fields(error), exc=None if foreseen else error
         )

@@ -57,12 +57,16 @@ ONCE_THERE = (
     ),
     defect(
         "a member that has lost its disk votes",
-        ("peer/calls.py", "if any(member.id == id and member.client_urls for", "if any(False for"),
+        ("peer/calls.py", "if any(member.id == id and member.has_served for", "if any(False for"),
         schedule="member_without_its_disk",
     ),
     defect(
         "a restart ends a member's doubt about its log",
-        ("member/replication/amnesia.py", "recorded = read_doubt(files, place)", "recorded = None"),
+        (
+            "member/replication/amnesia.py",
+            "recorded = side_files.read_doubt(files, place)",
+            "recorded = None",
+        ),
         schedule="a_restart_gives_no_vote_back",
     ),
     defect(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import sys
+from dataclasses import replace
 from typing import Final
 
 from pyetcd.cli.command import Invocation
@@ -22,8 +23,9 @@ from pyetcd.cli.etcdutl.checks.together import check_together
 from pyetcd.cli.etcdutl.output import chosen_format
 from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
-from pyetcd.cluster.datadir import DataDir, forgotten_remedy
-from pyetcd.cluster.side_files import why_barred, why_doubted
+from pyetcd.cluster._standing.table import TABLE
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.side_files import bar_mark, doubt_mark
 from pyetcd.storage._replacing import way_back
 from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
@@ -81,11 +83,11 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
         report.damage(place.wal, "there is no log, and a member cannot start without it", advice)
     check_snap_files(report, files, place.snap)
     _leftovers(report, files, place)
-    if (why := why_barred(files, place)) is not None:
-        report.damage(place.forgotten, why, forgotten_remedy(place) + ".")
-    elif doubt := why_doubted(files, place):
-        advice = f"If nobody leads, start that leader or continue from it. {forgotten_remedy(place)}."
-        report.damage(place.doubted, doubt, advice)
+    cluster = None if contents is None else contents.cluster
+    is_only_voter = cluster is not None and log is not None and cluster.is_only_voter(log.member_id)
+    mark = bar_mark(files, place) or doubt_mark(files, place, is_only_voter=is_only_voter)
+    if mark is not None and not TABLE[mark.standing].votes:
+        report.damage(mark.path, mark.why, f"{mark.remedy}.")
     if contents is not None and log is not None:
         check_together(report, files, place, contents, log)
     elif log is not None and not has_database:
@@ -119,7 +121,7 @@ def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> 
         try:
             contents = check_buckets(report, pin)
             check_history(report, pin, contents.leases)
-            return contents
+            return replace(contents, is_written_by_pyetcd=database.checked_sums)
         finally:
             pin.close()
             database.close()

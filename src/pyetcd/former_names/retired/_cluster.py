@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, forgotten_remedy, why_forgotten
+from pyetcd.cluster.datadir import DataDir, Forgotten, forgotten_remedy
+from pyetcd.cluster.side_files import why_forgotten
 from pyetcd.storage.files import Files
 
 

@@ -5,11 +5,11 @@ The calls are direct, and their order matters. The parts decide what to do; this
 
 from __future__ import annotations
 
+from pyetcd.cluster._standing.errors import row_of
 from pyetcd.cluster.membership import Applied
-from pyetcd.cluster.side_files import GaveWay
+from pyetcd.cluster.side_files import text_to_store
 from pyetcd.member._assembly.building import Parts
 from pyetcd.member._stranding import PROBE
-from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.member.applying.state import Effect, LoadedDatabase, MembershipChanged, NewTerm, VersionSet
 from pyetcd.member.replication import configuration
 from pyetcd.member.telemetry.raft_log import leader_line
@@ -50,8 +50,8 @@ class ReactingParts(Parts):
     def _abort(self, error: BaseException) -> None:
         """End the member, and acknowledge nothing in the turns until it has stopped."""
         self.consensus.stop()
-        if isinstance(error, (Inconsistent, GaveWay)):
-            self._exit_reason = str(error)
+        if row_of(error).condemns_database:
+            self._exit_reason = text_to_store(error)
         self._on_failure(error)
 
     def _log_failed(self, error: Exception) -> None:

@@ -29,6 +29,8 @@ from contextlib import suppress
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd._quorum.verdict import Outcome, Verdict, judge
+from pyetcd.cluster._standing.errors import Unfit
+from pyetcd.cluster._standing.table import Standing
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import duration
@@ -48,8 +50,10 @@ LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to comp
 _log = logs.get("member")
 
 
-class Inconsistent(Exception):
+class Inconsistent(Unfit):
     """This member's data differs from that of its peers, or cannot be read."""
+
+    standing = Standing.DIFFERENT
 
 
 class PeersInconsistent(Inconsistent):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cluster import side_files
+from pyetcd.cluster._standing.table import TABLE
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.membership import Membership
@@ -71,16 +72,9 @@ def check_no_suspected_loss(files: Files, place: DataDir, cluster: Membership) -
 
     It would elect itself, so no other leader would ever confirm or dismiss the loss.
     """
-    is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
-    if not is_alone:
-        return
-    doubt = side_files.why_doubted(files, place)
-    if doubt:
-        # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
-        raise CannotOpen(
-            f"{place.doubted}: {doubt}. It knows no other voter. If its cluster has others, "
-            f"replace it. Otherwise copy {place.path}, then start once with --force-new-cluster"
-        )
+    mark = side_files.doubt_mark(files, place, is_only_voter=cluster.is_only_voter(cluster.local_id))
+    if mark is not None and not TABLE[mark.standing].starts:
+        raise CannotOpen(mark.message)
 
 
 def check_learner_count(cluster: Membership, max_learners: int) -> None:

@@ -24,8 +24,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster import changes
-from pyetcd.cluster.datadir import DataDir, clear_notes, note, received_databases
+from pyetcd.cluster import changes, side_files
+from pyetcd.cluster.datadir import DataDir, received_databases
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.bootstrap.roster import Roster, change_in
@@ -84,13 +84,13 @@ def force(
         roster.members.values(), unapplied=(), id=cluster.local_id, term=hard.term, after=commit
     )
     state = HardState(hard.term, hard.vote, commit + len(forced))
-    if forced and not files.exists(place.forgotten):
-        note(files, place, place.forgotten, CUT_SHORT)
+    if forced:
+        side_files.bar(files, place, CUT_SHORT)
     if any(index > commit for index in received_databases(files, place)):
         # A crash may have left a leader's marker, which a start would use once we commit that far.
         wal.reaffirm(replay.marker)
     wal.save_now(state, forced)
-    clear_notes(files, place)
+    side_files.clear_notes(files, place)
     replay.hard_state = state
     replay.entries = [*committed(replay.entries, commit), *forced]
 

@@ -22,6 +22,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.cluster._standing.table import Standing, remedy
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, NewCluster, new_cluster
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import DataDir
@@ -255,11 +256,8 @@ class _Joining:
         return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS)
 
     def _remedy(self, local: Member) -> str:
-        return (
-            f", and its data are not in {self._config.data_dir}. It must not vote without them: "
-            "put the data back, or remove the member from the cluster (etcdctl member remove "
-            f"{local.hex_id}) and add it again (etcdctl member add)"
-        )
+        advice = remedy(Standing.WIPED, member=local.hex_id)
+        return f", and its data are not in {self._config.data_dir}. It must not vote without them: {advice}"
 
     # A running cluster
 
@@ -274,7 +272,7 @@ class _Joining:
         # The list of a peer that lags behind lacks this member, or has its predecessor. If the quorum needs
         # this member, that peer cannot catch up. So a refusal stands only when no list fits.
         async for info in self._member_lists(others):
-            published.update(member.id for member in info.members if member.client_urls)
+            published.update(member.id for member in info.members if member.has_served)
             try:
                 return await self.join(configured.members, info, published)
             except BadCluster as refusal:

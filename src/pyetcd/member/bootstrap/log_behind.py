@@ -23,15 +23,18 @@ from pyetcd.storage.wal import HardState, Marker, Replay, Wal
 _log = logs.get("member")
 
 
-def must_reach(backend: Backend, applied: int, *, is_alone: bool, is_forced: bool) -> int:
-    """Return the index that an undamaged log must reach, or 0 if that is unknown.
+def is_damage(*, is_alone: bool, is_written_by_pyetcd: bool, is_forced: bool = False) -> bool:
+    """Return whether only damage explains a log that ends before the applied index.
 
     A sole member (`is_alone`) logs entries before applying them, even in Go. With `--force-new-cluster`
     (`is_forced`), a member is not refused for lacking entries that other members have."""
-    is_written_by_pyetcd = backend.database.checked_sums
-    if is_alone or (is_written_by_pyetcd and not is_forced):
-        return applied
-    return 0
+    return is_alone or (is_written_by_pyetcd and not is_forced)
+
+
+def must_reach(backend: Backend, applied: int, *, is_alone: bool, is_forced: bool) -> int:
+    """Return the index that an undamaged log must reach, or 0 if that is unknown."""
+    is_ours = backend.database.checked_sums
+    return applied if is_damage(is_alone=is_alone, is_written_by_pyetcd=is_ours, is_forced=is_forced) else 0
 
 
 def begin_anew(

@@ -315,6 +315,6 @@ def _with_attributes(roster: Roster, cluster: Membership) -> Roster:
     """Keep what members have published in the bucket. From 3.6 on, they publish only there."""
     for id, member in roster.members.items():
         listed = cluster.members.get(id)
-        if listed is not None and (listed.client_urls or not member.client_urls):
+        if listed is not None and (listed.has_served or not member.has_served):
             roster.members[id] = member.with_attributes(listed.name, listed.client_urls)
     return roster

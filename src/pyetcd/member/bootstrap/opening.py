@@ -41,7 +41,7 @@ from pyetcd.cluster.bootstrap import (
     new_cluster,
     read_metadata,
 )
-from pyetcd.cluster.datadir import DataDir, Found, check_database, discard_unused, note, prepare
+from pyetcd.cluster.datadir import DataDir, Found, check_database, discard_unused, prepare
 from pyetcd.cluster.identity import Identity, log_name
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
@@ -72,8 +72,6 @@ from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal
 MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
 MAX_INFLIGHT_BYTES = 8 << 20  # for each follower; far below the backlog at which its stream is cut
-
-UNANSWERED = "no other member has answered yet"
 
 _log = logs.get("member")
 
@@ -204,7 +202,7 @@ class _Opening:
         local_id = beginning.local_id
         members = beginning.cluster.members
         if beginning.is_unanswered:
-            note(self.files, self.place, self.place.unanswered, UNANSWERED)
+            side_files.mark_unanswered(self.files, self.place)
         node = self._build_node(local_id, 0)
         if beginning.is_new:
             # All members derive the same first entries from the members' IDs and JSON.
@@ -341,7 +339,7 @@ class _Opening:
         peers = () if is_forced else cluster.list()
         voters = [peer for peer in peers if not peer.is_learner]
         if identity.incarnation.origin == RESTORED and len(voters) > 1:
-            note(self.files, self.place, self.place.unanswered, UNANSWERED)
+            side_files.mark_unanswered(self.files, self.place)
         return self._assemble(
             wal=wal,
             node=node,

@@ -23,8 +23,8 @@ acknowledged nothing. Rules that hold here:
   and would bring back neither a vote nor what the member has promised in a later term.
 * The claim is recorded in the data directory. If that leader dies, the others may be unable to elect one, and
   a restart must not give this member its vote back.
-* A certain loss is recorded in the data directory before the member exits, and later starts are refused.
 * `--force-new-cluster` ends the wait, the doubt and the refusal (see `forcing`).
+* The markers are written on the loop, which has nothing to replicate meanwhile.
 """
 
 from __future__ import annotations
@@ -32,18 +32,9 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import (
-    DataDir,
-    DataDirError,
-    FalseFounding,
-    Forgotten,
-    OtherIncarnation,
-    clear_note,
-    clear_notes,
-    forgotten_remedy,
-    note,
-    read_doubt,
-)
+from pyetcd.cluster import side_files
+from pyetcd.cluster._standing.table import TABLE, Standing, remedy
+from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, OtherIncarnation
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
@@ -51,6 +42,7 @@ CERTAIN_SECONDS: Final = 1.0
 
 _VOTES: Final = frozenset((MessageType.MsgVote, MessageType.MsgPreVote, MessageType.MsgTimeoutNow))
 _FILL_THE_LOG: Final = frozenset((MessageType.MsgApp, MessageType.MsgSnap))
+_NOT_MARKED: Final = "failed to mark the data directory as unusable; do not reuse it"
 
 _log = logs.get("member")
 
@@ -69,19 +61,24 @@ class Amnesia:
         self._files = files
         self._data_dir = place
         self._local_id = local_id
-        # Nobody has said yet whether this member has served before.
-        self.is_unknown = has_only_begun and files.exists(place.unanswered)
-        self.is_in_doubt = self.is_unknown  # while set, check each message with `holds_back`
+        self.is_unknown = False  # nobody has said yet whether this member has served before
+        self.is_in_doubt = False  # while set, check each message with `holds_back`
+        is_unanswered = has_only_begun and side_files.is_unanswered(files, place)
+        self._become(Standing.UNCONFIRMED if is_unanswered else Standing.SOUND)
         # The latest claim that this member has acknowledged more than its log holds.
         self._claim = ""
         self._claiming_leader = 0
         self._claim_term = 0
         self._claimed_at = 0.0
         self._heartbeat_term_min = 0  # heartbeats of earlier terms are dropped
-        recorded = read_doubt(files, place)
+        recorded = side_files.read_doubt(files, place)
         if recorded is not None:
             term, reason = recorded
             self._suspect_loss(term, reason, has_leader=False)
+
+    def _become(self, standing: Standing) -> None:
+        self.is_unknown = standing is Standing.UNCONFIRMED
+        self.is_in_doubt = not TABLE[standing].votes
 
     def holds_back(self, message: Message) -> bool:
         """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
@@ -100,9 +97,8 @@ class Amnesia:
         if has_served:
             return self._confirm_loss("the cluster says that it has run before, but its log is new")
         # Durably, or a power cut would bring the question back, and the answer would then be another.
-        clear_notes(self._files, self._data_dir)
-        self.is_unknown = False
-        self.is_in_doubt = False
+        side_files.clear_notes(self._files, self._data_dir)
+        self._become(Standing.SOUND)
         return None
 
     def founded_beside(self, cluster_id: int) -> FalseFounding | None:
@@ -129,13 +125,17 @@ class Amnesia:
             f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
             f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
         )
-        self._write_marker(self._data_dir.doubted, f"{term} {reason}")
+        try:
+            side_files.mark_doubted(self._files, self._data_dir, term, reason)
+        except OSError as error:  # the loss will be detected again
+            _log.error(_NOT_MARKED, {"error": error})
         self._suspect_loss(term, reason, has_leader)
         return None
 
     def _suspect_loss(self, term: int, reason: str, has_leader: bool) -> None:
         """Stop voting, because the leader of `term` claims that entries are missing."""
-        self.is_in_doubt = True
+        if not self.is_unknown:  # that state holds back even more
+            self._become(Standing.SUSPECT)
         self._claim_term = term
         self._claim = reason
         if not has_leader:
@@ -152,14 +152,14 @@ class Amnesia:
         if message.term > self._claim_term:
             return self._confirm_loss(self._claim)
         try:
-            clear_note(self._files, self._data_dir, self._data_dir.doubted)
+            side_files.clear_doubted(self._files, self._data_dir)
         except OSError as error:  # the next heartbeat tries again
             _log.warn("failed to remove the mark of a dismissed doubt", {"error": error})
             return None
         fields = {"remote-peer-id": f"{self._claiming_leader:x}", "leader": f"{message.from_:x}"}
         _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
         self._claiming_leader = 0
-        self.is_in_doubt = False
+        self._become(Standing.SOUND)
         return None
 
     def _confirm_loss(self, reason: str) -> Forgotten:
@@ -168,15 +168,8 @@ class Amnesia:
             f"member {self._local_id:x} has lost what it had acknowledged: {reason}. It must neither vote "
             "nor serve, since it could help to elect a leader that lacks committed writes"
         )
-        self._write_marker(self._data_dir.forgotten, text)
-        return Forgotten(f"{text}. {forgotten_remedy(self._data_dir, f'{self._local_id:x}')}")
-
-    def _write_marker(self, path: str, text: str) -> None:
-        """Write a marker file durably, or log that this failed.
-
-        This blocks the loop, which has nothing to replicate during a doubt.
-        """
         try:
-            note(self._files, self._data_dir, path, text)
+            side_files.bar(self._files, self._data_dir, text, overwrite=True)
         except OSError as error:  # the loss will be detected again
-            _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})
+            _log.error(_NOT_MARKED, {"error": error})
+        return Forgotten(f"{text}. {remedy(Standing.BARRED, self._data_dir.path, f'{self._local_id:x}')}")

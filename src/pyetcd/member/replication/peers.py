@@ -29,6 +29,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd.cluster import changes
+from pyetcd.cluster._standing.table import Standing, remedy
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.members import BadMember, Member
 from pyetcd.cluster.membership import Applied, Membership
@@ -46,10 +47,7 @@ from pyetcd.raft.validate import BeyondLog
 INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
 ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
 UNANSWERED_SECONDS = 5.0  # between warnings that nobody has answered
-UNANSWERED_REMEDY = (
-    "Start the other members, and let this one connect to their peer URLs: check firewalls, certificates and "
-    "HTTPS_PROXY. It is not enough that they can connect to it."
-)
+UNANSWERED_REMEDY = remedy(Standing.UNCONFIRMED)
 FORBIDDEN = 403
 NOT_YET = 503
 

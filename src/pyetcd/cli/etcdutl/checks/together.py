@@ -8,6 +8,7 @@ from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
 from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
 from pyetcd.cluster.datadir import DataDir
+from pyetcd.member.bootstrap.log_behind import is_damage
 from pyetcd.storage._replacing import way_back
 from pyetcd.storage.files import Files
 
@@ -26,11 +27,11 @@ def check_together(
     check_entries(report, place.wal, log, applied)
     if applied > log.last_index:
         problem = f"the database has applied entry {applied}, the log ends with {log.last_index}"
-        if len(contents.members) > 1:
-            report.note(WHERE, problem, "Normal after a crash of Go etcd; the member will catch up.")
-        else:
+        if is_damage(is_alone=len(contents.members) < 2, is_written_by_pyetcd=contents.is_written_by_pyetcd):
             report.damage(WHERE, problem, RESTORE)
-    if log.hard_state is not None and contents.term > log.hard_state.term:
+        else:
+            report.note(WHERE, problem, "Normal after a crash of Go etcd; the member will catch up.")
+    elif log.hard_state is not None and contents.term > log.hard_state.term:
         report.damage(
             WHERE, f"the database is of term {contents.term}, the log of {log.hard_state.term}", FOREIGN
         )
