@@ -132,7 +132,7 @@ def test_a_stream_whose_token_has_expired_still_learns_its_progress(root, connec
     root.auth.change_password("app", "pw")
     assert mirror.wait_revision(root.put("other", "v").revision, PATIENCE)
     is_recent = not root.maintenance.status().version.startswith("3.5.")
-    assert mirror._follower._feed._subscription.stream._progress_is_safe is is_recent
+    assert mirror._updater._feed._subscription.stream._progress_is_safe is is_recent
 
 
 def test_a_password_function_is_asked_at_each_login_and_may_fail(root, connect, relay):

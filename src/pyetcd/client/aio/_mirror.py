@@ -1,4 +1,4 @@
-"""A mirror of a prefix, as programs see it. `_replica` holds its state, and `_follower` updates it."""
+"""A mirror of a prefix, as programs see it. `_replica` holds its state, and `_mirror_updater` updates it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyetcd.client import forks
 from pyetcd.client._mirrored import KeyMapping, MirrorSnapshot
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import OnState, call_back, checked
-from pyetcd.client.aio._follower import Follower
+from pyetcd.client.aio._mirror_updater import MirrorUpdater
 from pyetcd.client.aio._replica import AsyncChanges, Replica
 from pyetcd.client.aio.balancer import ONE_ADDRESS_PATIENCE
 from pyetcd.client.aio.key_space import _PagedKeySpace
@@ -48,13 +48,13 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         self._on_connected = checked(on_connected, "on_connected")
         self._page_size = to_integer(page_size, "page_size", 1)
         self._timeout = to_wait(timeout)
-        self._follower = Follower(client, self._prefix, page_size, Replica())
+        self._updater = MirrorUpdater(client, self._prefix, page_size, Replica())
         self._starting = runtime.Mutex()
         self._has_started = False  # in this process
         super().__init__()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._prefix!r} at revision {self._follower.replica.revision}>"
+        return f"<{type(self).__name__} of {self._prefix!r} at revision {self._updater.replica.revision}>"
 
     def __hash__(self) -> int:
         """Hash by identity, unlike other mappings, because `asyncio.gather` hashes what it awaits."""
@@ -72,7 +72,7 @@ class AsyncMirror(KeyMapping, runtime.Startable):
     def connected(self) -> bool:
         """Whether a member is sending the mirror its changes."""
         self._replica()
-        return self._follower.connected
+        return self._updater.connected
 
     def snapshot(self) -> MirrorSnapshot:
         """Return the current state with its revision. The first call after a change copies the mapping."""
@@ -86,13 +86,13 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         """Wait until the mirror is connected and has reached `revision`. Return False after `timeout`."""
         revision, deadline = to_integer(revision, "revision"), Deadline(to_wait(timeout))
         self._replica()
-        return await self._follower.wait_revision(revision, deadline)
+        return await self._updater.wait_revision(revision, deadline)
 
     async def close(self) -> None:
         """Stop following the store. This ends all waits and iterations, and drops their unread changes."""
         forks.notice()
         self._note_use()
-        await self._follower.stop()
+        await self._updater.stop()
 
     def __len__(self) -> int:
         replica = self._replica()
@@ -129,7 +129,7 @@ class AsyncMirror(KeyMapping, runtime.Startable):
             runtime.Startable.__init__(self)
         if not self._has_started:
             raise RuntimeError("the mirror has not been loaded yet: it must be awaited")
-        return self._follower.replica
+        return self._updater.replica
 
     async def _start(self) -> Self:
         forks.notice()
@@ -137,21 +137,21 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         await self._starting.acquire(None)
         try:
             if not self._has_started:
-                await (self._resume() if self._follower.replica.revision else self._load())
+                await (self._resume() if self._updater.replica.revision else self._load())
         finally:
             self._starting.release()
         return self
 
     async def _load(self) -> None:
         self._client._connection.adopt(self)
-        await self._follower.start(self._timeout)
+        await self._updater.start(self._timeout)
         self._has_started = True
         if self._on_change or self._on_connected:
             _with_callbacks[id(self)] = self
         if self._on_change is not None:
             runtime.spawn(partial(self._report, self.changes(), self._on_change), "pyetcd-on-change")
         if self._on_connected is not None:
-            self._follower.report_to(self._on_connected)
+            self._updater.report_to(self._on_connected)
         runtime.spawn(self._run, "pyetcd-mirror")
 
     async def _resume(self) -> None:
@@ -160,13 +160,13 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         runtime.spawn(self._run, "pyetcd-mirror")
         try:
             seconds = ONE_ADDRESS_PATIENCE * self._client._connection.config.failover_timeout
-            await self._follower.has_tried.wait(seconds)
+            await self._updater.has_tried.wait(seconds)
         finally:
             self._has_started = True
 
     async def _run(self) -> None:
         """Follow the store. This keeps the mirror alive, so that its client can close it."""
-        await self._follower.run()
+        await self._updater.run()
 
     async def _report(self, changes: AsyncChanges, on_change: OnChange) -> None:
         failure = "on_change of the mirror of %r has failed at revision %d"
@@ -174,16 +174,16 @@ class AsyncMirror(KeyMapping, runtime.Startable):
             await call_back(on_change, change, failure, self._prefix, change.revision)
 
     def _abandon(self) -> None:
-        self._follower.replica.ended.set()
+        self._updater.replica.ended.set()
 
     async def _shut_down(self, deadline: Deadline) -> None:
         await self.close()
 
     def _after_fork(self) -> None:
         """Keep the keys, and leave the callbacks and the iterators to the parent."""
-        inherited = self._follower.replica
+        inherited = self._updater.replica
         if not inherited.ended.is_set():
-            self._follower = Follower(self._client, self._prefix, self._page_size, inherited.hand_over())
+            self._updater = MirrorUpdater(self._client, self._prefix, self._page_size, inherited.hand_over())
             self._starting, self._has_started = runtime.Mutex(), False
             self._on_change = self._on_connected = None
 
@@ -196,7 +196,7 @@ def _warn_of_fork() -> None:
     with suppress(KeyError):
         while True:
             _, mirror = _with_callbacks.popitem()
-            if not mirror._follower.replica.ended.is_set():
+            if not mirror._updater.replica.ended.is_set():
                 logger().warning(
                     "the callbacks of the mirror of %r do not run in forked processes: "
                     "if those need them, create the mirror after the fork",
