@@ -45,7 +45,7 @@ _FAULTS: Final = frozenset(
         errors.DATA_LOSS,
     )
 )
-_DOOR: Final = frozenset((errors.NO_LEADER.message, errors.NOT_SUPPORTED_FOR_LEARNER.message))
+_EARLY_REFUSALS: Final = frozenset((errors.NO_LEADER.message, errors.NOT_SUPPORTED_FOR_LEARNER.message))
 _STATUS_NAMES: Final = (
     "OK",
     "CANCELLED",
@@ -180,18 +180,18 @@ class UnaryCalls:
         _, _, method, payload, meta = event
         path = self._methods[method]
         span = self._tracing.begin(path, meta, seconds)
-        if span.is_recording() and isinstance(payload, bytes) and not _at_the_door(code, message):
+        if span.is_recording() and isinstance(payload, bytes) and not _was_refused_early(code, message):
             inner = inner_of_unary(path, payload)
             if inner is not None:
                 self._tracing.within(span, inner, seconds)
         self._tracing.end(span, code, message)
 
 
-def _at_the_door(code: int, message: str) -> bool:
+def _was_refused_early(code: int, message: str) -> bool:
     """Whether a call was refused before it reached the member."""
     if code == errors.INVALID_ARGUMENT:
         return message != errors.REQUEST_TOO_LARGE.message
-    return message in _DOOR
+    return message in _EARLY_REFUSALS
 
 
 class StreamCalls:
