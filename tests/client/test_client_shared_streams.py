@@ -8,9 +8,21 @@ from contextlib import closing
 import pytest
 
 import pyetcd
-from pyetcd.client import codec, unread
+from pyetcd.client import unread
 from pyetcd.client.blocking import watch_stream
 from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.client.watch_internals import (
+    await_progress_for_ever,
+    endpoint_of,
+    expire_token,
+    flood,
+    held_bytes,
+    latest_progress,
+    set_progress_safe,
+    stream_of,
+    subscription_of,
+    subscriptions_on,
+)
 from tests.go_programs import go_program
 from tests.interop.servers import Etcd
 from tests.support.ports import free_port
@@ -19,14 +31,6 @@ from tests.support.waiting import until
 LONG = 600
 
 with_progress = pytest.mark.parametrize("server", ["pyetcd", "etcd3.7"], indirect=True)
-
-
-def subscription_of(watch):
-    return getattr(watch, "_target", watch)._subscription
-
-
-def held_bytes(watches):
-    return sum(response.size for each in watches for response in [*subscription_of(each).buffer._responses])
 
 
 @pytest.fixture(scope="module")
@@ -73,12 +77,12 @@ def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limit
     staying = client.watch("k")  # first, or it may race the lock's thread and get a stream of its own
     lock = client.lock(request.node.name, ttl=LONG)
     lock.acquire()
-    stream = subscription_of(staying).stream
-    until(lambda: len(stream._created) == 2)
-    moving = [*stream._created.values()]
-    stream._unsent.extend([codec.watch_cancellation(1 << 30)] * 1000)  # too many at any speed
+    stream = stream_of(staying)
+    until(lambda: len(subscriptions_on(stream)) == 2)
+    moving = subscriptions_on(stream)
+    flood(stream)
     client.watch("other").close()  # it is sent after those, so the stream ends first
-    assert client._connection.balancer.current.watch_pause_seconds
+    assert endpoint_of(client).watch_pause_seconds
     # A request for progress amid the moves would open a second stream, and exceed the limit again.
     until(lambda: all(each.stream is not stream and each.watch_id is not None for each in moving))
     until_moved(staying, stream)
@@ -139,7 +143,7 @@ def test_a_watch_that_ends_leaves_the_others_running(client, other):
 def test_a_request_that_is_too_large_fails_only_its_own_watch(client, other):
     keys = ["k", "k" * (1 << 20)]
     staying = [client.watch(key) for key in keys]
-    assert subscription_of(staying[0]).stream is subscription_of(staying[1]).stream
+    assert stream_of(staying[0]) is stream_of(staying[1])
     other.compact([other.put("busy", text).revision for text in "abc"][-1])
     with pytest.raises(pyetcd.InvalidRequest, match="larger than max"):
         client.watch("k" * (3 << 20))
@@ -168,10 +172,10 @@ def test_progress_that_was_requested_earlier_never_reaches_a_new_watch(connect, 
     first = other.put("k", "v").revision
     client = connect(relay.url)
     asking = client.watch("k")
-    stream = subscription_of(asking).stream
-    stream._unanswered_progress += 1  # as if its answer were still on the way
+    stream = stream_of(asking)
+    await_progress_for_ever(stream)
     replaying = client.watch("k", start_revision=first)
-    assert subscription_of(replaying).stream is not stream
+    assert stream_of(replaying) is not stream
     assert next(replaying).revision == first
 
 
@@ -195,8 +199,8 @@ def test_new_connections_and_tokens_do_not_pile_up_streams(other):
     watches = []
     for _ in range(3 * watch_stream.STREAMS_MAX):
         watches.append(other.watch("k"))
-        other._connection.balancer.current.reset()
-    streams = [watch._subscription.stream for watch in watches]
+        endpoint_of(other).reset()
+    streams = [stream_of(watch) for watch in watches]
     until(lambda: sum(stream.end is None for stream in streams) <= watch_stream.STREAMS_MAX)
     revision = other.put("k", "v").revision
     assert {next(watch).revision for watch in watches} == {revision}
@@ -209,7 +213,7 @@ def test_a_quiet_watch_whose_stream_makes_room_survives_an_earlier_compaction(cl
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.LEAVING_SECONDS", LONG)
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", LONG)
     quiet = client.watch("k")
-    stream = subscription_of(quiet).stream
+    stream = stream_of(quiet)
     other.compact([other.put("busy", text).revision for text in "abc"][-1])
     stream.takes_more = False
     with client.watch("other"):
@@ -224,7 +228,7 @@ def evict(monkeypatch):
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.STREAMS_MAX", 1)
 
     def evict(client, watch):
-        stream = subscription_of(watch).stream
+        stream = stream_of(watch)
         stream.takes_more = False
         with client.watch("other"):
             until_moved(watch, stream)
@@ -238,13 +242,13 @@ def until_moved(watch, stream):
     assert subscription.stream is not stream
 
     def is_served():
-        progress = subscription.buffer._progress
-        subscription.stream._progress_is_safe = True
+        progress = latest_progress(watch)
+        set_progress_safe(subscription.stream, True)
         if subscription.watch_id is not None:
             subscription.stream.request_progress()
         return progress is not before
 
-    before = subscription.buffer._progress
+    before = latest_progress(watch)
     until(is_served)
 
 
@@ -278,7 +282,7 @@ def test_a_watch_from_the_future_moves_too(client, other, evict):
 @only_pyetcd
 def test_under_a_rate_limit_unread_watches_move_after_new_and_read_ones(client, other):
     *_, last_unread, read = watches = [client.watch("k") for _ in range(200)]
-    stream, endpoint = subscription_of(read).stream, client._connection.balancer.current
+    stream, endpoint = stream_of(read), endpoint_of(client)
     endpoint.watch_pause_seconds = 0.3  # all moves would take a minute
     stream.evict()
     until(lambda: stream.end)
@@ -293,8 +297,9 @@ def test_under_a_rate_limit_unread_watches_move_after_new_and_read_ones(client, 
 @only_pyetcd
 def test_a_stream_that_cannot_learn_its_progress_does_not_make_room(client, other, evict):
     quiet = client.watch("k")
-    stream = subscription_of(quiet).stream
-    stream._progress_is_safe = stream.takes_more = False
+    stream = stream_of(quiet)
+    set_progress_safe(stream, False)
+    stream.takes_more = False
     compact_all(other)
     with client.watch("other"):
         assert other.put("k", "v").revision == next(quiet).revision
@@ -304,8 +309,9 @@ def test_streams_that_cannot_learn_their_progress_are_bounded_too(client, other)
     watches, streams = [], []
     for _ in range(30):
         watches.append(client.watch("k"))
-        streams.append(subscription_of(watches[-1]).stream)
-        streams[-1]._progress_is_safe = streams[-1].takes_more = False
+        streams.append(stream_of(watches[-1]))
+        set_progress_safe(streams[-1], False)
+        streams[-1].takes_more = False
     until(lambda: sum(stream.end is None for stream in streams) <= 16)
     revision = other.put("k", "v").revision
     assert {next(watch).revision for watch in watches} == {revision}
@@ -319,7 +325,8 @@ def test_a_watch_that_moves_with_an_expired_token_logs_in_again(tmp_path):
             admin.auth.enable()
         with pyetcd.connect(server.client_url, user="root", password="secret", timeout=PATIENCE) as client:
             quiet = client.watch("k")
-            stream, client._connection._token = subscription_of(quiet).stream, "expired.1"
+            stream = stream_of(quiet)
+            expire_token(client)
             stream.evict()
             until_moved(quiet, stream)
             compact_all(client)
@@ -332,7 +339,7 @@ def test_a_quiet_watch_keeps_up_with_compactions_while_it_is_not_read(connect, r
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", 0.02)
     quiet = connect(relay.url).watch("k")
     revision = [other.put("busy", text).revision for text in "abc"][-1]
-    until(lambda: (progress := subscription_of(quiet).buffer._progress) and progress.revision == revision)
+    until(lambda: (progress := latest_progress(quiet)) and progress.revision == revision)
     other.compact(revision)
     relay.cut()
     assert other.put("k", "v").revision == next(quiet).revision
@@ -346,7 +353,7 @@ def test_a_new_watch_waits_for_requested_progress_instead_of_opening_a_stream(cl
     for _ in range(50):
         first.request_progress()
         with client.watch("k") as watch:
-            assert subscription_of(watch).stream is subscription_of(first).stream
+            assert stream_of(watch) is stream_of(first)
 
 
 @only_pyetcd
