@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import tomllib
+from collections import Counter
+from collections.abc import Collection
 from pathlib import Path
 
 from pyetcd.config.server_config import ServerConfig
@@ -21,14 +23,22 @@ def promises(page: str) -> list[str]:
     return [part for part in parts if part and not part.startswith("#")]
 
 
+def unpaired(promises: Collection[str], beginnings: Collection[str]) -> list[str]:
+    """Return the promises and the beginnings that do not have exactly one of the other kind."""
+    pairs = [(promise, words) for promise in promises for words in beginnings if promise.startswith(words)]
+    counts = Counter(text for pair in pairs for text in set(pair))
+    return [text for text in (*promises, *beginnings) if counts[text] != 1]
+
+
 def exists(test: str) -> bool:
     file, name = test.split("::")
     return (ROOT / file).exists() and f"\ndef {name}(" in (ROOT / file).read_text()
 
 
 def test_every_promise_has_tests_that_exist() -> None:
-    for promise, tests in zip(promises(PAGE), TESTS_BY_PROMISE.values(), strict=True):
-        assert tests, promise
+    assert unpaired(promises(PAGE), TESTS_BY_PROMISE) == []
+    for beginning, tests in TESTS_BY_PROMISE.items():
+        assert tests, beginning
         assert [test for test in tests if not exists(test)] == []
 
 
@@ -37,6 +47,12 @@ def test_promises_in_every_form_and_tests_that_are_gone_are_found() -> None:
     assert promises(page) == ["Prose.", "Short.", "Two lines."]
     assert not exists("tests/test_rooms.py::test_every")
     assert not exists("tests/gone.py::test_moved")
+
+
+def test_a_promise_is_paired_by_its_first_words_and_not_by_its_position() -> None:
+    assert unpaired(["One is so.", "Two is so."], ["Two", "One"]) == []
+    assert unpaired(["One is so.", "Three is so."], ["One", "Two"]) == ["Three is so.", "Two"]
+    assert unpaired(["One is so.", "One is not."], ["One"]) == ["One"]
 
 
 def test_our_parsers_of_network_bytes_are_safe_rust() -> None:
