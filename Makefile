@@ -21,7 +21,7 @@ help:
 
 ## Build and run
 
-run:  ## serve on port 2379, with data in ./default.etcd; slower until `make setup` has run
+run:  ## serve on port 2379 from ./default.etcd; slower until `make setup` has run
 	@scripts/setup --quick
 	@.venv/bin/python scripts/compile.py --remove-stale
 	@$(BYTECODE)
@@ -52,13 +52,13 @@ clean:  ## remove what was built (never data directories)
 
 ## Test
 
-test: $(if $(PART),current)  ## run the quick tests, which need only what `make run` needs; ARGS=tests/mvcc runs any others
+test: $(if $(PART),current)  ## run the quick tests; ARGS=tests/mvcc runs any others
 	@scripts/setup --quick-tests
 	@$(PY) scripts/compile.py --remove-stale
 	@$(BYTECODE)
 	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(if $(PART),,@tests/quick.txt) $(ARGS)
 
-test-all: simulator  ## run all tests on the full-speed build, also beside Go etcd; WAIVE="go chromium" excuses what you lack
+test-all: simulator  ## run all tests, also beside Go etcd; WAIVE="go chromium" skips what you lack
 	@$(PY) -m tests.go_programs
 	@$(PYTEST) $(ARGS)
 
@@ -70,7 +70,7 @@ lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and cl
 	.venv/bin/mypy packaging/helm/pyetcd/files/steward
 	@scripts/lint-native
 
-coverage: interpreted  ## run the tests, or those in ARGS, and report the lines and branches that they miss
+coverage: interpreted  ## list the lines and branches that the tests, or those in ARGS, miss
 	@$(PY) -m coverage erase
 	@WAIVE="mypyc $(WAIVE)" $(PY) -m coverage run -m pytest -n $(WORKERS) --dist loadfile $(ARGS); tests=$$?; \
 	$(PY) -m coverage combine --quiet && $(PY) -m coverage report && $(PY) -m coverage html && exit $$tests
@@ -80,16 +80,16 @@ test-native: $(STAMP)  ## run the unit tests of the Rust crate
 	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
 
-test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or on the Pythons in ARGS
+test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or those in ARGS
 	scripts/test-pythons $(ARGS)
 
-test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see tests/README.md)
+test-arm64: current  ## test storage and a member on emulated arm64 (see tests/README.md)
 	scripts/test-arm64 $(ARGS)
 
-test-packages: deb current  ## test the tarball, the units under systemd-nspawn and the image under podman (needs root)
+test-packages: deb current  ## test the tarball, systemd's units and the image (needs root)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
-test-chart: tarball current  ## test the Helm chart and the steps for kubeadm on real Kubernetes nodes (needs root)
+test-chart: tarball current  ## test the Helm chart and the steps for kubeadm on real nodes (needs root)
 	@# The longest proof starts first, and loadgroup deals the others out one by one.
 	$(PY) -m tests.chart.lab $(PY) -m pytest tests/chart/proof_nodes.py tests/chart/proof_*.py \
 		-n 6 --dist loadgroup --timeout=1800 $(ARGS)
@@ -98,7 +98,7 @@ test-kubernetes: setup  ## test failures of members under an API server of Kuber
 	$(PY) -m tests.go_programs apiserver38
 	$(PY) -m pytest tests/clusters/proof_kubernetes.py --timeout=900 $(ARGS)
 
-raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see tests/README.md)
+raft-vectors: current  ## replay etcd-raft's transcripts from RAFT_VECTORS (see tests/README.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)
 
 ## Search for faults
@@ -118,11 +118,11 @@ simulate-coverage: $(STAMP)  ## simulate for SECONDS (default 600), and list the
 simulate-proof: simulator  ## check that the simulator finds known defects in a copy of the code
 	$(PY) -m tests.simulator.proof $(ARGS)
 
-crowd: setup  ## run random clients against Go etcd and pyetcd, and compare; ARGS="--seeds 1-200" (needs Go)
+crowd: setup  ## compare with Go etcd under random clients; ARGS="--seeds 1-200" (needs Go)
 	$(PY) -m tests.crowd $(ARGS)
 
 soak: SECONDS = 7200
-soak: setup  ## check that three members' memory, descriptors and disk level off within SECONDS (default 7200)
+soak: setup  ## check that memory, descriptors and disk level off in SECONDS (default 7200)
 	$(PY) -m tests.soak $(SECONDS)
 
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
@@ -165,7 +165,7 @@ bench-mirror: BENCH = bench.mirror
 bench-gets: BENCH = bench.consistent_gets
 bench-waits: BENCH = bench.waits --rounds 3 --values large
 
-bench: setup  ## measure all of bench/results beside Go etcd (needs Go, micromamba and root); ARGS="--only put-64" prints one workload
+bench: setup  ## measure beside Go etcd (needs Go, micromamba and root); ARGS="--only put-64"
 	$(if $(ARGS),$(PY) -m bench $(ARGS),$(MAKE) -j1 --keep-going $(BENCH_PAGES:%=bench-%) plots)
 
 bench-tarball: tarball
