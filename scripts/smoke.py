@@ -1,7 +1,7 @@
 """Smoke-test an installed pyetcd: its executables, a server, a put, a get, a check and a restore.
 
 Run it in a writable directory, with the Python that has pyetcd installed. The arguments are the folder of
-the executables, and whether the hot rooms should be `compiled` or `interpreted`. It needs only the standard
+the executables, and whether the hot modules should be `compiled` or `interpreted`. It needs only the standard
 library and pyetcd.
 """
 

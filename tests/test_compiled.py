@@ -1,4 +1,4 @@
-"""The hot rooms and the simulator's core run compiled, and the compiled modules match their sources."""
+"""The hot modules and the simulator's core run compiled, and match their sources."""
 
 import ast
 import importlib
