@@ -162,7 +162,7 @@ async def a_slow_disk_outranks_priority(stage: Stage) -> None:
         assert await leaders_during(stage, 2 * PROBATION_SECONDS) == [middle, high]
 
 
-async def the_first_turn_in_an_early_election_goes_by_priority(stage: Stage) -> None:
+async def the_first_slot_in_an_early_election_goes_by_priority(stage: Stage) -> None:
     for priorities in ((2, 1, 0), (2, 0, 1)):
         leader, *_ = await with_priorities(stage, *priorities)
         leader.kill()
@@ -195,6 +195,6 @@ SCHEDULES = (
     Schedule(a_stopping_leader_chooses_by_health_and_then_by_priority, size=5),
     Schedule(a_leader_whose_disk_hangs_chooses_by_priority),
     Schedule(a_slow_disk_outranks_priority, settings={"autopilot": True}),
-    Schedule(the_first_turn_in_an_early_election_goes_by_priority),
+    Schedule(the_first_slot_in_an_early_election_goes_by_priority),
     Schedule(the_healer_is_the_highest_priority_that_runs_the_autopilot, size=5),
 )

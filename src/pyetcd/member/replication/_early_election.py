@@ -6,9 +6,9 @@ a mistaken member deposes nobody. Rules that hold here:
 
 * The leader and all voters must have announced this member's election timeout. Any of them may win, and
   extends the leases by its own. That must cover the time for which a living leader goes on renewing them.
-* The voters campaign in turns, and grant pre-votes only to better candidates. So votes are seldom split, also
-  if messages or disks take longer than a turn.
-* The turns end when a real election begins, or after an election timeout. Raft's own timer runs meanwhile.
+* Each voter campaigns in a time slot of its own, and grants pre-votes only to better candidates. So votes are
+  seldom split, also if messages or disks take longer than a slot.
+* The slots end when a real election begins, or after an election timeout. Raft's own timer runs meanwhile.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from pyetcd._quorum import quorum_of
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import NONE, Message, Node
 
-NOTICE_TICKS: Final = 0.1  # before the first turn, so that the others have forgotten the leader too
-TURN_TICKS: Final = 0.5
+NOTICE_TICKS: Final = 0.1  # before the first slot, so that the others have forgotten the leader too
+SLOT_TICKS: Final = 0.5
 
 _log = logs.get("member")
 
@@ -45,7 +45,7 @@ class EarlyElection:
         self._tick_seconds = tick_seconds
         self._run_turn = run_turn
         self._term = 0  # in which the leader was last forgotten
-        self._candidates: list[int] = []  # in the order of their turns
+        self._candidates: list[int] = []  # in the order of their slots
         self._ends_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
@@ -74,11 +74,11 @@ class EarlyElection:
         self._term = node.term
         self._candidates = sorted(candidates, key=self._rank)
         self._ends_at = self._loop.time() + node.election_ticks * self._tick_seconds
-        self._campaign_after(NOTICE_TICKS + TURN_TICKS * self._candidates.index(node.id))
+        self._campaign_after(NOTICE_TICKS + SLOT_TICKS * self._candidates.index(node.id))
 
     def admits_pre_vote(self, request: Message) -> bool:
-        """Return whether raft may answer a request, and if so give way to its candidate. During the turns,
-        that needs a longer log than this member's, or the same log and an earlier turn."""
+        """Return whether raft may answer a request, and if so give way to its candidate. During the slots,
+        that needs a longer log than this member's, or the same log and an earlier slot."""
         node, candidates = self._node, self._candidates
         if not self._is_running() or request.from_ not in candidates:
             return True
@@ -87,7 +87,7 @@ class EarlyElection:
         if theirs < ours:
             return False
         node.end_pre_vote()
-        self._campaign_after(TURN_TICKS * (len(candidates) + 1))
+        self._campaign_after(SLOT_TICKS * (len(candidates) + 1))
         return True
 
     def stop(self) -> None:
@@ -95,7 +95,7 @@ class EarlyElection:
             self._timer.cancel()
 
     def _rank(self, id: int) -> tuple[int, int]:
-        """Return a key by which all voters put the turns in the same order, the highest priority first."""
+        """Return a key by which all voters put the slots in the same order, the highest priority first."""
         return -self._transport.announcement(id).leader_priority, id
 
     def _takes_part(self, id: int) -> bool:
@@ -113,4 +113,4 @@ class EarlyElection:
     def _campaign(self) -> None:
         if self._is_running():
             self._node.campaign()
-            self._campaign_after(TURN_TICKS * len(self._candidates))
+            self._campaign_after(SLOT_TICKS * len(self._candidates))
