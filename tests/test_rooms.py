@@ -1,4 +1,7 @@
-"""Rooms import only the rooms that ARCHITECTURE.md allows, and no modules import each other in a circle."""
+"""Rooms import only the rooms that ARCHITECTURE.md allows, and no modules import each other in a circle.
+
+A room is a package directly below `pyetcd`.
+"""
 
 import ast
 from functools import cache
