@@ -407,14 +407,14 @@ class Faults:
         self._after(5 + 3 * fault.seconds, lambda: setattr(disk, "hangs", False))
 
     def lose_power_ahead(self, fault: Fault) -> None:
-        """A disk hangs while its member goes on applying, and then the machine loses power."""
+        """A disk, or only the log's, hangs while its member goes on applying. Then the power fails."""
         machine = self._victim(fault)
-        machine.disk.hangs = True
+        machine.disk.hangs, machine.disk.spares_database = True, fault.amount < 0.5
 
         def cut() -> None:
             if machine.is_up:
                 machine.lose_power()
-            machine.disk.hangs = False
+            machine.disk.hangs = machine.disk.spares_database = False
             self._after(2 * fault.amount, lambda: self._start(machine))
 
         self._undo(fault, cut)

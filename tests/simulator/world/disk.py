@@ -79,6 +79,7 @@ class Disk:
         self.size_bytes = PLENTY_BYTES
         self.is_full = False
         self.hangs = False  # no sync ends
+        self.spares_database = False  # only the log thread's syncs hang, as if the log had its own disk
         self.is_broken = False  # every write fails
         self.is_smb_share = False  # a rename onto an open file fails, and deletes that file
 

@@ -238,7 +238,7 @@ class Machine:
     def heal(self) -> None:
         """End all faults of this machine. A member that is down stays down."""
         disk = self.disk
-        disk.is_full = disk.is_broken = disk.hangs = self.stutters = False
+        disk.is_full = disk.is_broken = disk.hangs = disk.spares_database = self.stutters = False
         disk.cut_after = -1
         disk.size_bytes = PLENTY_BYTES
         disk.be_quick()

@@ -56,7 +56,10 @@ class Threads(DirectExecutor):
         took, around.files.spent = around.files.spent, paid
         if around.machine.disk.is_slow:
             around.slow_syncs_end = max(around.slow_syncs_end, around.world.now + took)
-        around.once_synced(took, self._worked, future, result, failure)
+        if around.machine.disk.spares_database:
+            around.later(took, self._worked, future, result, failure)
+        else:
+            around.once_synced(took, self._worked, future, result, failure)
 
     def _worked(self, future: AnyFuture, result: object, failure: BaseException | None) -> None:
         if isinstance(future, Future):
