@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple, Protocol
 
 from pyetcd import logs
+from pyetcd._quorum import quorum_of
 from pyetcd.cluster import changes, gojson
 from pyetcd.cluster.members import BadMember, Member, from_json, to_json
 from pyetcd.cluster.versions import SERVER, Downgrade, Version, check_not_newer
@@ -149,7 +150,7 @@ class Membership:
     def _too_few(self, change: str, members: Sequence[Member], size: int, *, one_more: int = 0) -> bool:
         """Log why the change is rejected, and return False."""
         started = sum(member.is_started for member in members) + one_more
-        counts = {"number-of-started-member": started, "quorum": size // 2 + 1}
+        counts = {"number-of-started-member": started, "quorum": quorum_of(size)}
         why = f"rejecting member {change}; started member will be less than quorum"
         _log.warn(why, {**counts, **self._ids()})
         return False
