@@ -308,6 +308,10 @@ NAMES: dict[str, dict[str, str]] = {
         "Snapshots": "SnapshotInstaller",
     },
     "pyetcd.member.replication.fair_queue": {"LIGHT_BYTES": "pyetcd.containers.turns:LIGHT_BYTES"},
+    "pyetcd.member.replication.incarnation_guard": {
+        "REFUSAL": "pyetcd.member.replication._incarnation.conflicts:REFUSAL",
+        "WARN_SECONDS": "pyetcd.member.replication._incarnation.conflicts:WARN_SECONDS",
+    },
     "pyetcd.member.replication.peers": {"Peers.is_accused": "suspects_log_loss"},
     "pyetcd.member.replication.snapshot_in": {"TOO_LARGE": "pyetcd.former_names.retired.constants:TOO_LARGE"},
     "pyetcd.member.response_budget": {

@@ -21,7 +21,7 @@ ONCE_THERE = (
         "a member goes on following a leader whose birth it has disproved",
         (
             "member/replication/incarnation_guard.py",
-            "self._disproved_births.add(peer.incarnation.birth)",
+            "self._conflicts.disproved_births.add(peer.incarnation.birth)",
             "pass",
         ),
         schedule="a_repeated_restore_goes_on_after_electing_a_member_that_missed_it",
@@ -33,7 +33,11 @@ ONCE_THERE = (
     ),
     defect(
         "before its birth, a member leads one of another incarnation",
-        ("member/replication/incarnation_guard.py", "return entry is not None and own", "return True or own"),
+        (
+            "member/replication/_incarnation/founding_hash.py",
+            "return entry is not None and own",
+            "return True or own",
+        ),
         schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it",
     ),
     defect(
@@ -43,7 +47,11 @@ ONCE_THERE = (
     ),
     defect(
         "before its birth, a member appends another incarnation's entries to its own",
-        ("member/replication/incarnation_guard.py", "if entry is None or own", "if True or own"),
+        (
+            "member/replication/_incarnation/founding_hash.py",
+            "return entry is None or own",
+            "return True or own",
+        ),
         schedule="a_founder_takes_no_entries_of_the_last_copy_after_its_own",
     ),
     defect(
@@ -90,13 +98,13 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "an uncommitted entry counts as the birth entry",
-        ("member/replication/_birth_entry.py", " if entry.index <= last_kept", ""),
+        ("member/replication/_incarnation/founding_hash.py", " if entry.index <= last_kept", ""),
         schedule="a_founder_whose_first_entries_were_lost_follows_the_next_leader",
     ),
     defect(
         "before its birth, a member leads nobody who knows that birth",
         (
-            "member/replication/incarnation_guard.py",
+            "member/replication/_incarnation/founding_hash.py",
             "return entry is not None and own",
             "return False and own",
         ),
