@@ -160,7 +160,7 @@ def conflict(data: Identity, lists: Sequence[ClusterInfo]) -> str:
     for info in lists:
         theirs = info.incarnation
         listed = info.member(data.member_id)
-        is_new_there = theirs.origin and listed is not None and not listed.client_urls
+        is_new_there = theirs.origin and listed is not None and not listed.has_served
         may_have_diverged = own.is_restored or own.conflicts_with(theirs) or is_new_there
         if theirs == own or not may_have_diverged:
             return ""
@@ -194,7 +194,7 @@ def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = 
         return ""
     if claimant.has_data and (old is None or claimant.lost_id):
         return "it has been removed from the cluster; to bring it back, move its data and its log aside"
-    if old is not None and old.client_urls and old.name != claimant.name:
+    if old is not None and old.has_served and old.name != claimant.name:
         return f"its peer URL belongs to the member {old.name}; remove that member, or correct the flags"
     return ""
 
@@ -205,8 +205,7 @@ def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) 
     One list may be stale. So data is given up only for a learner that most voters report, and with
     `has_data` the lists must be those of different voters.
     """
-    # A founder has its name before it starts, so only client URLs show that an ID has been used.
-    served = {member.id for info in lists for member in info.members if member.client_urls}
+    served = {member.id for info in lists for member in info.members if member.has_served}
     for info in lists:
         own = claimant.among(info.members)
         if own is None or own.id in served or own.id in (claimant.lost_id, claimant.given_up):
@@ -240,7 +239,7 @@ def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: Clus
     if awaiting is not None and not doubt(claimant, lists):
         return Start.JOIN
     # An operator may have added it, perhaps under another spelling of its URL. etcd's own checks tell.
-    is_expected = any(not member.client_urls for info in lists for member in info.members)
+    is_expected = any(not member.has_served for info in lists for member in info.members)
     if founding is None and is_expected and not claimant.lost_id:
         return Start.AS_FLAGGED
     return Start.ASK
@@ -259,7 +258,7 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
     """Return why the claimant may not be given a new ID now, or an empty string if it may."""
     old = claimant.among(members)
     others = [member for member in members if member is not old]
-    if old and old.is_learner and not old.client_urls and old.id not in (claimant.lost_id, claimant.given_up):
+    if old and old.is_learner and not old.has_served and old.id not in (claimant.lost_id, claimant.given_up):
         return f"it has been added as the learner {old.hex_id}, and has yet to join"
     count = sum(member.id in healthy and not member.is_learner for member in others)
     if count < _quorum(members):
@@ -275,7 +274,7 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
 
 def is_abandoned(member: Member, silent_seconds: float) -> bool:
     """Return whether this is a learner that the autopilot has added, and that has not started in time."""
-    is_unstarted = member.is_learner and not member.client_urls
+    is_unstarted = member.is_learner and not member.has_served
     return is_unstarted and is_heir(member.id) and silent_seconds >= ABANDONED_SECONDS
 
 

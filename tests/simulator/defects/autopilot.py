@@ -5,7 +5,7 @@ from tests.simulator.defects.defect import defect
 IMAGINED = (
     defect(
         "the autopilot replaces a founder that starts late",
-        ("autopilot/decisions.py", "if member.client_urls}", "if member.is_started}"),
+        ("autopilot/decisions.py", "if member.has_served}", "if member.is_started}"),
         schedule="a_founder_that_starts_late_keeps_its_id",
     ),
     defect(
