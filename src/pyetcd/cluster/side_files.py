@@ -20,7 +20,7 @@ from pyetcd.cluster.identity import Identity, has_other_log, log_name, read_iden
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 
-# Earlier and later releases read these texts, so they must never change.
+# Other releases read these texts, so they must never change. Any other text in `forgotten` means BARRED.
 _UNANSWERED: Final = "no other member has answered yet"
 _GAVE_WAY: Final = "this member has taken no write, and gives way to one that has data"
 _GAVE_WAY_ADVICE: Final = (

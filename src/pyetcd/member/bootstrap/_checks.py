@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from pyetcd.cluster import side_files
 from pyetcd.cluster._standing.table import TABLE
 from pyetcd.cluster.changes import check_learners
@@ -9,13 +11,14 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.member.bootstrap.forcing import is_removed, kept
+from pyetcd.member.bootstrap.old_members import LogTail
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, InvalidMessage
 from pyetcd.raft.codec import conf_change_of, decode_conf_state
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
 from pyetcd.storage.schema import storage_version
-from pyetcd.storage.wal import Marker, Replay
+from pyetcd.storage.wal import EntryLike, Marker, Replay
 
 
 class CannotOpen(Exception):
@@ -40,15 +43,21 @@ def check_unused(files: Files, place: DataDir, applied: int) -> None:
     side_files.check_not_barred(files, place)  # such a log cannot be forced
 
 
-def check_owner(place: DataDir, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-    """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
-    though the log had this one by then. A member that joins applies older entries before its addition."""
+def is_foreign(id: int, members: Collection[int], removed: Collection[int], history: LogTail) -> bool:
+    """Return whether a database lists members, but not the log's member `id`, though the log had it by then.
+
+    A member that joins applies older entries before its addition.
+    """
+    if not members or id in members or id in removed:
+        return False
+    changed_at = [entry.index for entry in history.entries if entry.type and _changes_member(entry, id)]
+    return max(changed_at) <= history.applied if changed_at else _may_be_member_at(history.marker, id)
+
+
+def check_owner(place: DataDir, cluster: Membership, history: LogTail) -> None:
+    """Raise CannotOpen if the database does not belong to this log."""
     id = cluster.local_id
-    if not cluster.members or id in cluster.members or id in cluster.removed:
-        return
-    changed_at = [entry.index for entry in replay.entries if entry.type and _changes_member(entry, id)]
-    should_be_listed = max(changed_at) <= applied if changed_at else _may_be_member_at(replay.marker, id)
-    if should_be_listed:
+    if is_foreign(id, cluster.members, cluster.removed, history):
         members = ", ".join(member.hex_id for member in cluster.list())
         raise CannotOpen(
             f"{place.database} does not belong to the log {place.wal}: that is the log of "
@@ -100,10 +109,10 @@ def _may_be_member_at(marker: Marker, id: int) -> bool:
     return not state.voters or id in state.voters or id in state.learners
 
 
-def _changes_member(entry: Entry, id: int) -> bool:
+def _changes_member(entry: EntryLike, id: int) -> bool:
     """Return whether the entry is a configuration change that concerns the member `id`."""
     try:
-        change = conf_change_of(entry).as_v2()
+        change = conf_change_of(Entry(entry.term, entry.index, entry.type, entry.data)).as_v2()
     except InvalidMessage:
         return False
     return any(single.node_id == id for single in change.changes)

@@ -295,7 +295,7 @@ class _Opening:
             raise CannotOpen(f"{self.place.database}: {error}") from None
         history = LogTail(replay.marker, replay.entries, applied)
         if not lists_only_former(cluster, history):
-            _checks.check_owner(self.place, cluster, replay, applied)
+            _checks.check_owner(self.place, cluster, history)
         settle(backend=backend, cluster=cluster, files=self.files, place=self.place, history=history)
 
     def _restart(

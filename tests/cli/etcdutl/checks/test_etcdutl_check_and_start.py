@@ -16,6 +16,7 @@ import pytest
 
 from pyetcd.autopilot.logbook import Logbook
 from pyetcd.autopilot.rejoining import Rejoining
+from pyetcd.cli.etcdutl.checks.members import FOREIGN
 from pyetcd.cluster import side_files
 from pyetcd.cluster._standing.errors import standing_of
 from pyetcd.cluster._standing.table import TABLE, Healing, Standing, remedy
@@ -26,6 +27,7 @@ from pyetcd.cluster.members import new_member, to_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.member.bootstrap.joining import find_cluster
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.server.refusals import REFUSALS, log_fields
 from tests.cli.etcdutl.utl_runner import Utl
@@ -218,6 +220,17 @@ def test_a_rolled_back_log(utl: Utl, directories: Path, tmp_path: Path, release:
     assert_all_agree(utl, config, Standing.DAMAGED)
     Path(f"{place.database}.sum").unlink()  # as after a crash of Go etcd
     assert_all_agree(utl, config, Standing.SOUND)
+
+
+def test_another_clusters_database(utl: Utl, directories: Path, tmp_path: Path) -> None:
+    """The log still has the entry that added its member, and the database is past that index."""
+    config = config_of(1, 3, tmp_path)
+    place = DataDir(str(shutil.copytree(directories / "three/1", config.data_dir)))
+    shutil.rmtree(place.snap)
+    shutil.copytree(directories / "one/0/member/snap", place.snap)
+    assert checked(utl, config) == [FOREIGN]
+    with pytest.raises(CannotOpen, match="does not belong to the log"):
+        asyncio.run(start(config))
 
 
 def test_a_wiped_member(utl: Utl, directories: Path, tmp_path: Path) -> None:

@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from google.protobuf.message import DecodeError
-
 from pyetcd.cli.etcdutl.checks.buckets import META, DatabaseContents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.member.bootstrap import old_members
+from pyetcd.member.bootstrap import _checks, old_members
 from pyetcd.member.bootstrap.roster import Roster
-from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
 from pyetcd.storage.files import Files
 
 WHERE: Final = "database and log"
@@ -30,7 +27,7 @@ def check_members(
 ) -> None:
     cluster, owner = contents.cluster, log.member_id
     history = old_members.LogTail(log.marker, log.entries, contents.consistent_index)
-    is_foreign = bool(contents.members) and owner not in contents.members | contents.removed | _added(log)
+    is_foreign = _checks.is_foreign(owner, contents.members, contents.removed, history)
     if is_foreign and (cluster is None or not old_members.lists_only_former(cluster, history)):
         report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
         return
@@ -58,19 +55,3 @@ def check_members(
 def _check_removed(report: Report, owner: int, removed: Collection[int]) -> None:
     if owner in removed:
         report.warn(WHERE, f"member {owner:x} was removed from the cluster", REMOVED)
-
-
-def _added(log: LogState) -> frozenset[int]:
-    """Return the IDs of the members named in the log's configuration changes."""
-    found: set[int] = set()
-    for entry in log.entries:
-        try:
-            if not entry.type:
-                continue
-            if entry.type == 1:
-                found.add(ConfChange.FromString(entry.data).node_id)
-            else:
-                found.update(each.node_id for each in ConfChangeV2.FromString(entry.data).changes)
-        except DecodeError:
-            continue  # `check_entries` reports it
-    return frozenset(found)
