@@ -192,7 +192,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 
 # The modules of `member` that only configure, log or count. All others decide something.
 DECIDE_NOTHING: tuple[str, ...] = (
-    "member/telemetry/config_log.py",
+    "member/bootstrap/config_log.py",
     "member/telemetry/instruments.py",
     "member/telemetry/loop_lag.py",
     "member/telemetry/metrics.py",

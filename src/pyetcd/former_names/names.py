@@ -136,7 +136,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.config.flag_table": {"Kind": "ValueKind"},
     "pyetcd.config.server_config": {
         "RECOMMENDED_QUOTA_BYTES_MAX": "pyetcd.former_names.retired.constants:RECOMMENDED_QUOTA_BYTES_MAX",
-        "RECOMMENDED_REQUEST_BYTES_MAX": "pyetcd.member.telemetry.config_log:RECOMMENDED_REQUEST_BYTES",
+        "RECOMMENDED_REQUEST_BYTES_MAX": "pyetcd.member.bootstrap.config_log:RECOMMENDED_REQUEST_BYTES",
         "ServerConfig.backend_path": "pyetcd.former_names.retired.config:backend_path",
         "ServerConfig.splits_http": "pyetcd.former_names.retired.config:splits_http",
     },

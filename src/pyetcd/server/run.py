@@ -30,13 +30,13 @@ from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
+from pyetcd.member.bootstrap.config_log import log_start
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
 from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
-from pyetcd.member.telemetry.config_log import log_start
 from pyetcd.member.telemetry.instruments import Instruments
 from pyetcd.member.telemetry.loop_lag import LoopLag
 from pyetcd.member.telemetry.metrics import MemberMetrics

@@ -9,7 +9,7 @@ import pytest
 from pyetcd import logs
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import DescriptorSink
-from pyetcd.member.telemetry.config_log import log_start
+from pyetcd.member.bootstrap.config_log import log_start
 
 
 @pytest.mark.parametrize(
