@@ -168,7 +168,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.listen": ("pyetcd.net.listen", {}),
     "pyetcd.loop": ("pyetcd.runtime.loop", {}),
     "pyetcd.member.alarms": ("pyetcd.member.applying.alarms", {}),
-    "pyetcd.member.amnesia": ("pyetcd.member.replication.amnesia", {}),
+    "pyetcd.member.amnesia": ("pyetcd.member.bootstrap.amnesia", {}),
     "pyetcd.member.apply": ("pyetcd.member.applying.apply", {}),
     "pyetcd.member.auto_defrag": ("pyetcd.member.admin.auto_defrag", {}),
     "pyetcd.member.automatic": (
@@ -218,6 +218,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.reconfigure": ("pyetcd.member.admin.reconfigure", {}),
     "pyetcd.member.registry": ("pyetcd.member.bootstrap.registry", {}),
     "pyetcd.member.renewals": ("pyetcd.member.leasing.renewals", {}),
+    "pyetcd.member.replication.amnesia": ("pyetcd.member.bootstrap.amnesia", {}),
     "pyetcd.member.request_text": ("pyetcd.member.telemetry.request_text", {}),
     "pyetcd.member.request_times": ("pyetcd.member.telemetry.request_times", {}),
     "pyetcd.member.requests": ("pyetcd.member.client_requests.requests", {}),

@@ -228,6 +228,11 @@ NAMES: dict[str, dict[str, str]] = {
         "Running.request": "command.request",
     },
     "pyetcd.member.applying.state": {"Database": "LoadedDatabase"},
+    "pyetcd.member.bootstrap.amnesia": {
+        "Amnesia.accused": "on_commit_beyond_log",
+        "Amnesia.heard": "on_leader_message",
+        "Amnesia.told": "on_peer_answer",
+    },
     "pyetcd.member.bootstrap.discovery": {"Registry": "DiscoveryClient"},
     "pyetcd.member.bootstrap.dns_members": {"Found": "DnsMembers"},
     "pyetcd.member.bootstrap.opening": {
@@ -295,11 +300,6 @@ NAMES: dict[str, dict[str, str]] = {
         "Member.request": "writes.request",
         "Member.snapshot_seconds": "upkeep.snapshot_seconds",
         "PUBLISH_RETRY_SECONDS": "pyetcd.member.client_requests.writes:PUBLISH_RETRY_SECONDS",
-    },
-    "pyetcd.member.replication.amnesia": {
-        "Amnesia.accused": "on_commit_beyond_log",
-        "Amnesia.heard": "on_leader_message",
-        "Amnesia.told": "on_peer_answer",
     },
     "pyetcd.member.replication.consensus": {
         "Consensus.durable": "flush",

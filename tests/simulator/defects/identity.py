@@ -71,7 +71,7 @@ ONCE_THERE = (
     defect(
         "a restart ends a member's doubt about its log",
         (
-            "member/replication/amnesia.py",
+            "member/bootstrap/amnesia.py",
             "recorded = side_files.read_doubt(files, place)",
             "recorded = None",
         ),
@@ -79,12 +79,12 @@ ONCE_THERE = (
     ),
     defect(
         "a replaced leader ends a member's doubt about its log",
-        ("member/replication/amnesia.py", "is_outdated or ", ""),
+        ("member/bootstrap/amnesia.py", "is_outdated or ", ""),
         schedule="a_replaced_leader_ends_no_doubt",
     ),
     defect(
         "a snapshot hides that a member has lost entries",
-        ("member/replication/amnesia.py", " or message.type in _FILL_THE_LOG", ""),
+        ("member/bootstrap/amnesia.py", " or message.type in _FILL_THE_LOG", ""),
         ("member/replication/peers.py", "is_in_doubt:\n            raise", "is_unknown:\n            raise"),
         schedule="without_the_autopilot_such_a_member_stays_out",
     ),

@@ -9,7 +9,7 @@ from typing import Any
 
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member, to_json
-from pyetcd.member.replication.amnesia import Amnesia
+from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.replication.peers import Peers
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls

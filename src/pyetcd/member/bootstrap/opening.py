@@ -53,12 +53,12 @@ from pyetcd.member.bootstrap import _checks
 from pyetcd.member.bootstrap._checks import CannotOpen as CannotOpen
 from pyetcd.member.bootstrap._database import DatabaseOpener
 from pyetcd.member.bootstrap._recent_entries import RecentEntries
+from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.replication import retention
-from pyetcd.member.replication.amnesia import Amnesia
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
 from pyetcd.raft import Config, Entry, HardState, MemoryStorage, Node, Snapshot, SnapshotMetadata

@@ -33,7 +33,7 @@ from pyetcd.cluster._standing.table import Standing, remedy
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.members import BadMember, Member
 from pyetcd.cluster.membership import Applied, Membership
-from pyetcd.member.replication.amnesia import Amnesia
+from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import RecentAppends, Thinning
