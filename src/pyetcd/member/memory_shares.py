@@ -4,6 +4,7 @@ from __future__ import annotations
 
 REQUEST_COPIES = 4  # of a write in progress: as received, as parsed, as a log entry and in the log's buffer
 RESPONSE_SHARE = 0.5  # the rest is for requests
+WINDOW_BYTES_MAX = 32 << 20  # well below the backlog at which a peer's stream is cut
 
 
 class MemoryShares:
@@ -13,6 +14,8 @@ class MemoryShares:
         # Beyond it, heavy senders wait. With its copies, it takes a quarter of the budget. A second quarter
         # is left for the bytes that are already on their way when the senders are stopped.
         self.requests = budget_bytes // 4 // REQUEST_COPIES
+        # How far raft's window may grow. It is as much of those requests as one sender may hold.
+        self.window = min(self.requests // 2, WINDOW_BYTES_MAX)
         # Beyond it, the wire ends streams that are not read.
         self.responses = int(budget_bytes * RESPONSE_SHARE)
         # The part of that in which responses are made ahead of their clients. The rest is for small pieces.

@@ -130,6 +130,20 @@ IMAGINED = (
         ),
         schedule="two_snapshots_at_once",
     ),
+    defect(
+        "a leader does not time its batches, so its window stays small between distant members",
+        (
+            "member/replication/window.py",
+            "        self._time(batch[-1], used + cost)\n        if not self._node.is_leader:\n",
+            "        if not self._node.is_leader:\n            self._time(batch[-1], used + cost)\n",
+        ),
+        schedule="large_writes_between_distant_members",
+    ),
+    defect(
+        "the window grows beyond its share of the memory budget",
+        ("member/replication/window.py", "peak_bytes, self._widest_bytes)", "peak_bytes, 1 << 30)"),
+        schedule="large_writes_between_distant_members",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from pyetcd._native import Meta
 from pyetcd.member import response_budget
 from pyetcd.member.member import Member
+from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import window
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, WatchRequest
@@ -143,7 +144,8 @@ class Flood:
 def _check_pipeline(name: str, member: Member) -> None:
     node = member.consensus.node
     used = node.unapplied_bytes if node.is_leader else member.consensus._window.used_bytes
-    most = 2 * window.WINDOW_BYTES + member.config.max_request_bytes + ENTRY_BYTES + UNQUEUED_BYTES
+    widest = max(MemoryShares(member.config.effective_memory_budget_bytes).window, window.WINDOW_BYTES)
+    most = widest + window.WINDOW_BYTES + member.config.max_request_bytes + ENTRY_BYTES + UNQUEUED_BYTES
     if used > most:
         raise Violation(f"{name} has {used} bytes in raft's pipeline, and may have {most}")
 

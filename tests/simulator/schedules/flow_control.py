@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from itertools import permutations
 
 from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
+from pyetcd.member.replication.window import Window
 from pyetcd.member.response_budget import STALLED_SECONDS
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -32,6 +34,7 @@ ALL = RangeRequest(key=b"k", range_end=b"l")
 SORTED = RangeRequest(key=b"k", range_end=b"l", sort_target="MOD", sort_order="ASCEND")
 WHOLE = TxnRequest(success=[{"request_range": ALL}])
 WATCH = "/etcdserverpb.Watch/Watch"
+WINDOW_BYTES = "member.replication.window.WINDOW_BYTES"
 
 
 async def filled(stage: Stage, count: int) -> tuple[Machine, list[bytes]]:
@@ -164,7 +167,8 @@ async def steady_readers_beside_a_compaction(stage: Stage) -> None:
 async def writes_in_a_queue_that_moves(stage: Stage) -> None:
     """They do not time out, and a small one overtakes the large ones of its own connection."""
     leader = await stage.leader()
-    limits.apply({"member.replication.window.WINDOW_BYTES": len(VALUE)})
+    limits.apply({WINDOW_BYTES: len(VALUE)})
+    leader.member.consensus._window = Window(leader.member.consensus.node)  # which keeps its size
     for other in stage.others(leader):
         stage.cluster.network.link(leader.name, other.name).seconds = 0.3
     began, request = stage.world.now, PutRequest(key=b"large", value=VALUE)
@@ -175,6 +179,29 @@ async def writes_in_a_queue_that_moves(stage: Stage) -> None:
     await stage.ask(leader, KV + "Put", PutRequest(key=b"small"), PutResponse, seconds=1.5)
     await puts
     assert stage.world.now - began > leader.member.config.request_timeout_seconds
+
+
+async def large_writes_between_distant_members(stage: Stage) -> None:
+    """The windows of a follower and its leader grow with the round trip, as far as the memory budget lets
+    them. A small write waits for no room in them."""
+    limits.apply({WINDOW_BYTES: len(VALUE)})
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    for ends in permutations([machine.name for machine in stage.machines], 2):
+        stage.cluster.network.slow_down(ends, 0.02)
+    await asyncio.sleep(2)
+    await stage.put(follower, b"small")
+    began = stage.world.now
+    large = asyncio.gather(*(stage.put(follower, b"large", VALUE[:20_000]) for _ in range(400)))
+    fullest = 0
+    while not large.done():
+        asked = stage.world.now
+        await stage.put(follower, b"small")
+        assert stage.world.now - asked < 0.25, "a small write waits behind the large ones"
+        fullest = max(fullest, follower.member.consensus._window.used_bytes)
+    await large
+    assert stage.world.now - began < 3, "the window bounds the rate"
+    assert fullest < SMALL_BUDGET["memory_budget_bytes"] / 32 + len(VALUE), "the window exceeds its share"
 
 
 async def a_member_stops_while_many_watchers_catch_up(stage: Stage) -> None:
@@ -200,4 +227,5 @@ SCHEDULES = (
     Schedule(list_that_is_not_read, size=1, settings=SMALL_BUDGET),
     Schedule(steady_readers_beside_a_compaction, size=1, settings=SMALL_BUDGET),
     Schedule(writes_in_a_queue_that_moves),
+    Schedule(large_writes_between_distant_members, settings=SMALL_BUDGET),
 )

@@ -230,6 +230,7 @@ async def start_during_a_compaction(stage: Stage) -> None:
 async def old_leader_with_a_follower(stage: Stage) -> None:
     """Writes sent to a partitioned leader and its follower do not overwrite newer values later."""
     limits.apply(LIMITS | limits.tiny("member.replication.window.WINDOW_BYTES"))
+    await asyncio.sleep(2.0)  # until the idle windows have returned to that size
     leader = await stage.leader()
     follower, *others = stage.others(leader)
     links = [(one.name, other.name) for one in (leader, follower) for other in others]

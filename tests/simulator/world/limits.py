@@ -53,7 +53,9 @@ TINY: Sequence[Limits] = (
     _of("member.client_requests.reads", _BUSY_READS_PER_SECOND=1),
     _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),
     _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1),
-    _of("member.replication.window", WINDOW_BYTES=16_000)
+    _of("member.replication.window", WINDOW_BYTES=16_000, NARROWEST_BYTES=4000)
+    | _of("member.memory_shares", WINDOW_BYTES_MAX=64_000)
+    | _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10)
     | _of("containers.turns", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
@@ -65,7 +67,6 @@ TINY: Sequence[Limits] = (
     _of("mvcc.listing", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
-    _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10),
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),
     _of("member.client_requests.writes", MAX_WAITING=20),
     _of("member.replication.retention", CACHE_BYTES_MAX=2000, CACHE_BYTES_KEPT=1500, LOG_BYTES_MAX=50_000),

@@ -280,10 +280,11 @@ class Parts:
             active_since=self.transport.active_since,
             clock=loop.time,
         )
+        shares = MemoryShares(config.effective_memory_budget_bytes)
         self._ahead = Ahead(
             node=opened.node,
             backend=self.backend,
-            unsynced_bytes_max=MemoryShares(config.effective_memory_budget_bytes).unsynced_log,
+            unsynced_bytes_max=shares.unsynced_log,
             takes_receipts=lambda id: self.transport.announcement(id).takes_receipts,
         )
         self.consensus = Consensus(
@@ -307,6 +308,7 @@ class Parts:
             lost_writes=self.lost_writes,
             choose_successor=self.succession.choose,
             ahead=self._ahead,
+            window_bytes_max=shares.window,
         )
         self.retention = Retention(
             config=config,

@@ -58,6 +58,7 @@ from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import retention
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
@@ -71,7 +72,7 @@ from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal
 
 MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
-MAX_INFLIGHT_BYTES = 8 << 20  # for each follower; far below the backlog at which its stream is cut
+MAX_INFLIGHT_BYTES = 8 << 20  # for each follower, unless the window may grow further
 
 _log = logs.get("member")
 
@@ -409,6 +410,7 @@ class _Opening:
         return commit
 
     def _build_node(self, id: int, applied: int) -> Node:
+        shares = MemoryShares(self.config.effective_memory_budget_bytes)
         return Node(
             Config(
                 id=id,
@@ -420,7 +422,7 @@ class _Opening:
                 async_storage=True,
                 max_message_bytes=MAX_MESSAGE_BYTES,
                 max_inflight_messages=MAX_INFLIGHT_MESSAGES,
-                max_inflight_bytes=MAX_INFLIGHT_BYTES,
+                max_inflight_bytes=max(MAX_INFLIGHT_BYTES, shares.window),
                 check_quorum=True,
                 pre_vote=self.config.pre_vote,
                 founding_term=BOOTSTRAP_TERM,

@@ -141,6 +141,7 @@ class Consensus:
         lost_writes: LostWrites | None = None,
         choose_successor: Choose = without_priorities,
         ahead: Ahead | None = None,
+        window_bytes_max: int = 0,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -165,7 +166,7 @@ class Consensus:
         self._disks = SlowDisks(node, choose_successor)
         self._proposals = Proposals(node)
         self._queue = self._proposals.queue
-        self._window = Window(node)
+        self._window = Window(node, loop.time, window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[_Append] = deque()
         self._markers: deque[_Marker] = deque()

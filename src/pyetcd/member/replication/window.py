@@ -5,32 +5,103 @@ that it has forwarded and not applied. Those may be lost, so it forgets them whe
 `LOST_TICKS`.
 
 * A batch takes half of the window at most. One is replicated while the one before it is applied.
-* Light senders may exceed the window by its size, so they wait for no batch of another.
+* Light senders may exceed the window by `WINDOW_BYTES`, so they wait for no batch of another.
 * While the database's commits are behind, a heavy proposal goes only into an empty pipeline. That slows heavy
   senders down before the buffer is full, when everybody would wait.
+
+The window's size follows the *trip*: the time from proposing a batch to applying it, which is taken for one
+batch at a time. The usual trip through an empty pipeline is the *base*. A longer one has waited behind
+other bytes, which add nothing to the rate. So the window is scaled until a trip takes `TRIP_FACTOR` times the
+base. It then holds that many times the product of the base and the rate.
+
+* It starts at `WINDOW_BYTES`, and returns there with a new leader, and when no trip ends for `LOST_TICKS`.
+* It grows beyond that only as far as it is used. It falls below only while large entries delay small ones.
+* A busy pipeline does not show that its base has changed. So a window of another size *probes* now and then:
+  for two trips, heavy proposals go one by one. The first empties the pipeline, and the second is unhindered.
 """
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Callable
 from typing import Final
 
+from pyetcd.containers.turns import SMALL_BYTES
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES, FairQueue, cost_of
 from pyetcd.raft import Node
 
 WINDOW_BYTES = 2 << 20
+NARROWEST_BYTES = 512 << 10  # smaller batches would cost too many syncs and messages
+TRIP_FACTOR: Final = 2
+JITTER_SECONDS: Final = 0.002  # by which any trip may be longer
+SHRINK_FACTOR: Final = 0.75  # the most for one trip, which may have met a single pause
+TRIPS_BETWEEN_PROBES: Final = 32
+BASE_TRIPS: Final = 3  # the base is their median; the quickest would take a disk's jitter for a queue
 LOST_TICKS: Final = 10
 MARK_BYTES: Final = 16  # the beginning of one of our proposals, which holds its request ID
 
 
-class Window:
-    """Bounds the cost of the proposals in raft's pipeline. `fair_queue.cost_of` defines a cost."""
+class _Size:
+    """Derives the window's size from trips."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, widest_bytes: int) -> None:
+        self.current_bytes = WINDOW_BYTES
+        self.probing_trips = 0  # that remain of a probe
+        self._widest_bytes = widest_bytes
+        self._unhindered: deque[float] = deque(maxlen=BASE_TRIPS)  # the last trips through an empty pipeline
+        self._unprobed_trips = 0.0  # for which the size has relied on the base; a late one counts for more
+
+    def reset(self) -> None:
+        self.current_bytes = WINDOW_BYTES
+        self.probing_trips = 0
+        self._unprobed_trips = 0.0
+
+    def add_trip(self, seconds: float, peak_bytes: int, narrowest_bytes: int) -> None:
+        """Adapt to a trip, during which the pipeline has held up to `peak_bytes`."""
+        if self.probing_trips == 1 or peak_bytes <= NARROWEST_BYTES // 4 or not self._unhindered:
+            self._unhindered.append(seconds)
+            self._unprobed_trips = 0.0
+        if self.probing_trips:
+            self.probing_trips -= 1
+            return
+        base_seconds = sorted(self._unhindered)[(len(self._unhindered) - 1) // 2]
+        wanted_seconds = TRIP_FACTOR * base_seconds + JITTER_SECONDS
+        factor = max(wanted_seconds / max(seconds, JITTER_SECONDS), SHRINK_FACTOR)
+        widest = max(min(TRIP_FACTOR * peak_bytes, self._widest_bytes), WINDOW_BYTES)
+        self.current_bytes = min(max(int(factor * self.current_bytes), narrowest_bytes), widest)
+        if self.current_bytes != WINDOW_BYTES:
+            self._unprobed_trips += max(seconds / wanted_seconds, 1.0)
+        if self._unprobed_trips > TRIPS_BETWEEN_PROBES:
+            self.probing_trips = 2
+
+
+class Window:
+    """Bounds the cost of the proposals in raft's pipeline. `fair_queue.cost_of` defines a cost.
+
+    It grows up to `widest_bytes`. Without a `clock`, it keeps its size.
+    """
+
+    def __init__(self, node: Node, clock: Callable[[], float] = lambda: 0.0, widest_bytes: int = 0) -> None:
         self._node = node
+        self._clock = clock
+        self._widest_bytes = widest_bytes
+        self._size = _Size(widest_bytes)
         # The cost and the tick of each forwarded batch. Its ID is the beginning of its last proposal.
         self._forwarded: dict[bytes, tuple[int, int]] = {}
         self._forwarded_bytes = 0
         self._ticks = 0
+        self._timed: bytes | None = None  # the last proposal of the batch whose trip is being timed
+        self._timed_at = 0.0
+        self._timed_tick = 0
+        self._peak_bytes = 0  # in the pipeline during that trip
+        self._heavy_bytes = 0  # the most that heavy senders may still have in the pipeline
+        self._small_tick = -LOST_TICKS  # at which the last small entry was applied
+        self._large_tick = -LOST_TICKS
+        self._large_bytes = 0  # the size of the last large entry
+
+    @property
+    def size_bytes(self) -> int:
+        return self._size.current_bytes
 
     @property
     def used_bytes(self) -> int:
@@ -42,37 +113,70 @@ class Window:
     def take(self, queue: FairQueue, is_behind: bool) -> list[bytes]:
         """Remove the next batch from the queue. It may be empty."""
         used = self.used_bytes
-        if not is_behind:
-            allowance = min(WINDOW_BYTES - used, WINDOW_BYTES // 2)
-        elif used == 0:
-            allowance = 1  # enough for exactly one proposal, of any size
-        else:
-            allowance = 0
-        light_allowance = min(2 * WINDOW_BYTES - used, WINDOW_BYTES)
+        size = self._size.current_bytes
+        allowance = min(size - used, size // 2, WINDOW_BYTES // 2)
+        if is_behind:
+            allowance = 1 if used == 0 else 0  # 1 is enough for exactly one proposal, of any size
+        elif self._size.probing_trips:
+            allowance = min(allowance, 1) if self._timed is None else 0
+        self._heavy_bytes = max(min(self._heavy_bytes, used), size, WINDOW_BYTES)
+        light_allowance = min(self._heavy_bytes + WINDOW_BYTES - used, WINDOW_BYTES)
         batch = queue.take(allowance, light_allowance)
-        if batch and not self._node.is_leader:
+        if not batch:
+            return batch
+        cost = cost_of(batch)
+        self._time(batch[-1], used + cost)
+        if not self._node.is_leader:
             batch_id = batch[-1][:MARK_BYTES]
-            cost = cost_of(batch)
             self._forget(batch_id)
             self._forwarded[batch_id] = (cost, self._ticks)
             self._forwarded_bytes += cost
         return batch
 
     def applied(self, data: bytes) -> None:
-        """Stop counting a forwarded batch, if the applied entry's `data` is its last proposal."""
+        """Note an applied entry's `data`. If that is the last proposal of a batch, its trip has ended."""
+        if len(data) <= SMALL_BYTES:
+            self._small_tick = self._ticks
+        else:
+            self._large_tick = self._ticks
+            self._large_bytes = len(data)
         if self._forwarded_bytes:
             self._forget(data[:MARK_BYTES])
+        if self._timed is not None and data == self._timed:
+            self._timed = None
+            self._size.add_trip(self._clock() - self._timed_at, self._peak_bytes, self._narrowest_bytes())
 
     def tick(self) -> None:
-        """Count one tick, and stop counting the forwarded batches that seem to be lost."""
+        """Count one tick, and stop counting the batches that seem to be lost."""
         self._ticks += 1
         for batch_id, (_, tick) in list(self._forwarded.items()):
             if self._ticks - tick > LOST_TICKS:
                 self._forget(batch_id)
+        if self._ticks - self._timed_tick > LOST_TICKS:
+            self._timed = None
+            self._size.reset()
 
     def leadership_changed(self) -> None:
         self._forwarded.clear()
         self._forwarded_bytes = 0
+        self._timed = None
+        self._size = _Size(self._widest_bytes)
+
+    def _time(self, last: bytes, used: int) -> None:
+        """Time the batch that ends with `last`, unless one is being timed. With it, `used` bytes are used."""
+        if self._timed is None:
+            self._timed = last
+            self._timed_at = self._clock()
+            self._timed_tick = self._ticks
+            self._peak_bytes = 0
+        self._peak_bytes = max(self._peak_bytes, used)
+
+    def _narrowest_bytes(self) -> int:
+        """Return how far the window may shrink. It keeps room for two large entries."""
+        is_mixed = self._ticks - min(self._small_tick, self._large_tick) < LOST_TICKS
+        if not is_mixed:
+            return WINDOW_BYTES
+        return min(max(NARROWEST_BYTES, 2 * self._large_bytes), WINDOW_BYTES)
 
     def _forget(self, batch_id: bytes) -> None:
         if batch_id in self._forwarded:

@@ -1,0 +1,158 @@
+"""The window follows the round trip and the rate of a modelled cluster, and never holds a light sender up."""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import count
+from random import Random
+
+import pytest
+
+from pyetcd.member.replication.fair_queue import FairQueue, cost_of
+from pyetcd.member.replication.window import LOST_TICKS, WINDOW_BYTES, Window
+from pyetcd.raft import Config, ConfState, MemoryStorage, Node, Snapshot, SnapshotMetadata
+
+MIB = 1 << 20
+WIDEST_BYTES = 8 * MIB
+SMALL_BYTES = 100
+STEP_SECONDS = 0.001
+NEAR_SECONDS, FAR_SECONDS = 0.002, 0.09
+
+
+class Pipeline:
+    """A follower's window. Batches pass a bottleneck of `rate` bytes a second in order, and then a delay."""
+
+    def __init__(self, delay_seconds: float, widest_bytes: int = WIDEST_BYTES) -> None:
+        storage = MemoryStorage()
+        storage.apply_snapshot(Snapshot(SnapshotMetadata(1, 1, ConfState((1, 2, 3)))))
+        node = Node(Config(id=1, election_ticks=10, heartbeat_ticks=1, storage=storage, random=Random(1)))
+        self.delay_seconds = delay_seconds
+        self.rate = 60e6
+        self.jitter = 0.0  # the deviation of the delay's logarithm
+        self._chance = Random(1)
+        self.now = 0.0
+        self.window = Window(node, lambda: self.now, widest_bytes)
+        self.queue = FairQueue()
+        self.small_waits: list[float] = []  # of the last run
+        self.most_used = 0
+        self._free_at = 0.0  # the bottleneck
+        self._under_way: deque[tuple[float, list[bytes]]] = deque()
+        self._small: dict[bytes, float] = {}
+        self._ids = count()
+        self._steps = count()
+
+    def add(self, sender: int, size: int) -> bytes:
+        data = (b"%16d" % next(self._ids)).ljust(size)
+        self.queue.add(sender, data)
+        return data
+
+    def run(self, seconds: float, large_bytes: int = 100_000, *, has_small: bool = False) -> float:
+        """Keep a backlog of large proposals, if `large_bytes` is not 0. Return their bytes a second."""
+        self.small_waits = []
+        self.most_used = moved = 0
+        for _ in range(round(seconds / STEP_SECONDS)):
+            self.now += STEP_SECONDS
+            step = next(self._steps)
+            if step % 100 == 0:
+                self.window.tick()
+            if has_small and step % 10 == 0:
+                self._small[self.add(2, SMALL_BYTES)] = self.now
+            while large_bytes and self.queue.size_bytes < 2 * WINDOW_BYTES:
+                self.add(1, large_bytes)
+            moved += self._apply()
+            self._propose()
+        return moved / seconds
+
+    def _apply(self) -> int:
+        moved = 0
+        while self._under_way and self._under_way[0][0] <= self.now:
+            for data in self._under_way.popleft()[1]:
+                self.window.applied(data)
+                moved += len(data)
+                if len(data) == SMALL_BYTES:
+                    self.small_waits.append(self.now - self._small.pop(data))
+        return moved
+
+    def _propose(self) -> None:
+        while batch := self.window.take(self.queue, False):
+            self._free_at = max(self._free_at, self.now) + cost_of(batch) / self.rate
+            delay_seconds = self.delay_seconds * self._chance.lognormvariate(0, self.jitter)
+            self._under_way.append((self._free_at + delay_seconds, batch))
+        self.most_used = max(self.most_used, self.window.used_bytes)
+        assert SMALL_BYTES not in map(len, self.queue.held_back()), "a light sender waits for room"
+
+
+def settled(delay_seconds: float, *, has_small: bool = False, widest_bytes: int = WIDEST_BYTES) -> Pipeline:
+    pipeline = Pipeline(delay_seconds, widest_bytes)
+    pipeline.run(0.3, 0, has_small=True)
+    pipeline.run(1.5, has_small=has_small)
+    return pipeline
+
+
+@pytest.mark.parametrize("has_small", [False, True])
+def test_distant_members_get_the_rate_of_their_bottleneck(has_small: bool) -> None:
+    pipeline = settled(FAR_SECONDS, has_small=has_small)
+    assert pipeline.run(8, has_small=has_small) > 0.9 * pipeline.rate > 2 * WINDOW_BYTES / FAR_SECONDS
+
+
+@pytest.mark.parametrize("widest_bytes", [0, 3 * MIB])
+def test_the_window_stays_within_its_share_of_memory(widest_bytes: int) -> None:
+    pipeline = settled(FAR_SECONDS, widest_bytes=widest_bytes)
+    pipeline.run(1)
+    assert 0 <= pipeline.most_used - max(widest_bytes, WINDOW_BYTES) < 101_000
+
+
+def test_small_writes_wait_behind_little_where_members_are_near() -> None:
+    pipeline = settled(NEAR_SECONDS, has_small=True)
+    assert pipeline.run(2, has_small=True) > 0.9 * pipeline.rate
+    assert max(pipeline.small_waits) < WINDOW_BYTES / pipeline.rate / 2
+
+
+def test_large_writes_keep_the_whole_window_when_the_small_ones_end() -> None:
+    pipeline = settled(NEAR_SECONDS, has_small=True)
+    pipeline.run(1.2)
+    assert pipeline.window.size_bytes == WINDOW_BYTES
+
+
+def test_the_window_has_room_for_two_large_values() -> None:
+    pipeline = Pipeline(NEAR_SECONDS)
+    pipeline.run(2, MIB, has_small=True)
+    assert pipeline.window.size_bytes >= 2 * MIB
+
+
+@pytest.mark.parametrize("delay_seconds", [NEAR_SECONDS, FAR_SECONDS])
+def test_the_window_starts_anew_after_a_pause_and_with_a_new_leader(delay_seconds: float) -> None:
+    paused, led_anew = (settled(delay_seconds, has_small=True) for _ in range(2))
+    assert paused.window.size_bytes != WINDOW_BYTES
+    paused.run(0.1 * LOST_TICKS + 0.5, 0)
+    led_anew.window.leadership_changed()
+    assert paused.window.size_bytes == led_anew.window.size_bytes == WINDOW_BYTES
+
+
+def test_a_window_that_is_hardly_used_neither_grows_nor_shrinks() -> None:
+    pipeline = Pipeline(FAR_SECONDS)
+    for _ in range(10):
+        pipeline.add(1, 100_000)
+        pipeline.run(0.2, 0, has_small=True)
+        assert pipeline.window.size_bytes == WINDOW_BYTES
+
+
+def test_a_narrow_window_widens_when_the_disks_become_slow() -> None:
+    pipeline = settled(NEAR_SECONDS, has_small=True)
+    pipeline.delay_seconds = FAR_SECONDS
+    pipeline.run(3, has_small=True)
+    assert pipeline.run(2, has_small=True) > 0.9 * pipeline.rate
+
+
+@pytest.mark.parametrize("delay_seconds", [0.005, 0.03])
+def test_a_disk_whose_syncs_vary_does_not_cost_large_writes_their_rate(delay_seconds: float) -> None:
+    adapting, fixed = Pipeline(delay_seconds), Pipeline(delay_seconds, widest_bytes=0)
+    adapting.jitter = fixed.jitter = 0.8
+    assert adapting.run(10, has_small=True) > 0.8 * fixed.run(10)
+
+
+def test_a_wide_window_narrows_when_the_disks_recover() -> None:
+    pipeline = settled(FAR_SECONDS, has_small=True)
+    pipeline.delay_seconds = NEAR_SECONDS
+    pipeline.run(12, has_small=True)
+    assert pipeline.window.size_bytes < WINDOW_BYTES / 2
