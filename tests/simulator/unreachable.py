@@ -43,7 +43,7 @@ def _never_false(module: str, reason: str, *conditions: str) -> list[Unreachable
 
 
 def _broken_invariants() -> Iterator[Unreachable]:
-    for file in (*sorted(SOURCE.glob("raft/*.py")), SOURCE / "member/replication/configuration.py"):
+    for file in (*sorted(SOURCE.glob("raft/*.py")), SOURCE / "member/applying/configuration.py"):
         for line in dict.fromkeys(map(str.strip, file.read_text().splitlines())):
             if line.startswith("raise InvariantBroken"):
                 yield Unreachable(str(file.relative_to(SOURCE)), BUG, text=line)

@@ -219,6 +219,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.registry": ("pyetcd.member.bootstrap.registry", {}),
     "pyetcd.member.renewals": ("pyetcd.member.leasing.renewals", {}),
     "pyetcd.member.replication.amnesia": ("pyetcd.member.bootstrap.amnesia", {}),
+    "pyetcd.member.replication.configuration": ("pyetcd.member.applying.configuration", {}),
     "pyetcd.member.request_text": ("pyetcd.member.telemetry.request_text", {}),
     "pyetcd.member.request_times": ("pyetcd.member.telemetry.request_times", {}),
     "pyetcd.member.requests": ("pyetcd.member.client_requests.requests", {}),

@@ -27,6 +27,7 @@ from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.admin.trial import Trial
 from pyetcd.member.admin.upkeep import Upkeep
 from pyetcd.member.admin.version_keeper import VersionKeeper
+from pyetcd.member.applying import configuration
 from pyetcd.member.applying.apply import Applier
 from pyetcd.member.applying.inquiries import Inquiries
 from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
@@ -47,7 +48,6 @@ from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.memory_shares import MemoryShares
-from pyetcd.member.replication import configuration
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._early_election import EarlyElection
 from pyetcd.member.replication._succession import Succession

@@ -10,8 +10,8 @@ from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import text_to_store
 from pyetcd.member._assembly.building import Parts
 from pyetcd.member._stranding import PROBE
+from pyetcd.member.applying import configuration
 from pyetcd.member.applying.state import Effect, LoadedDatabase, MembershipChanged, NewTerm, VersionSet
-from pyetcd.member.replication import configuration
 from pyetcd.member.telemetry.raft_log import leader_line
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

@@ -32,13 +32,11 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import LOWEST, Downgrade, Version
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Held, Lessor
-from pyetcd.member.applying import old_entries
+from pyetcd.member.applying import configuration, old_entries
 from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
-from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.client_requests.quota import cost_of
 from pyetcd.member.client_requests.requests import LoggedRequest
-from pyetcd.member.replication import configuration
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.existing import Existing
@@ -404,7 +402,7 @@ class ReplicatedState:
             refusal = error if isinstance(error, EtcdError) else EtcdError(UNKNOWN, str(error))
             return MembershipChanged(change.id, refusal)
         result = self.cluster.apply(change)
-        self.position.conf_state = conf_state_of(self.cluster.list())
+        self.position.conf_state = configuration.conf_state_of(self.cluster.list())
         if entry.term > BOOTSTRAP_TERM:  # raft counts all founders before their entries are applied
             configuration.check(counted, self.cluster, entry.index)
         return MembershipChanged(change.id, result)

@@ -34,9 +34,10 @@ from pyetcd.cluster.members import BadMember, from_json
 from pyetcd.cluster.membership import Buckets, Membership
 from pyetcd.cluster.v2store import read_membership
 from pyetcd.cluster.versions import LOWEST, Version, is_too_old
+from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.applying.old_entries import v2_request, v2_value
 from pyetcd.member.applying.position import conf_state_json
-from pyetcd.member.bootstrap.roster import Roster, change_in, conf_state_of
+from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import ConfState, EntryType, InvalidMessage
 from pyetcd.raft.codec import decode_conf_state
 from pyetcd.storage import snap

@@ -47,6 +47,7 @@ from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.applying.old_entries import warn_of_v2_keys
 from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap import _checks
@@ -57,7 +58,6 @@ from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
-from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import retention
 from pyetcd.member.telemetry.raft_log import RaftLogger

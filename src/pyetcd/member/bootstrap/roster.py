@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
+from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import ConfState, EntryType
@@ -57,11 +58,3 @@ def change_in(entry: EntryLike) -> ConfChange | None:
         return ConfChange.FromString(entry.data)
     except DecodeError:
         return None
-
-
-def conf_state_of(members: Iterable[Member]) -> ConfState:
-    """Return raft's configuration for these members, with its IDs sorted."""
-    ordered = sorted(members, key=lambda member: member.id)
-    voters = tuple(member.id for member in ordered if not member.is_learner)
-    learners = tuple(member.id for member in ordered if member.is_learner)
-    return ConfState(voters=voters, learners=learners)

@@ -49,7 +49,7 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import duration
-from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node

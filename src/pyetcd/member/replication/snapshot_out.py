@@ -19,7 +19,7 @@ from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.peer.seams import SnapshotSource
 from pyetcd.raft import Message, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema

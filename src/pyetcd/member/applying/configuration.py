@@ -6,10 +6,20 @@ check runs wherever either side changes: at a start, after each applied change, 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.raft import ConfState, InvariantBroken
 from pyetcd.raft.describe import describe_conf_state
+
+
+def conf_state_of(members: Iterable[Member]) -> ConfState:
+    """Return raft's configuration for these members, with its IDs sorted."""
+    ordered = sorted(members, key=lambda member: member.id)
+    voters = tuple(member.id for member in ordered if not member.is_learner)
+    learners = tuple(member.id for member in ordered if member.is_learner)
+    return ConfState(voters=voters, learners=learners)
 
 
 def check(counted: ConfState, cluster: Membership, index: int) -> None:
