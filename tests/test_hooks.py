@@ -19,7 +19,7 @@ EXCEPTIONS = {
     "lease/checkpointer.py": {"on_checkpoint"},  # checkpoints
     "lease/revoker.py": {"on_deadline"},  # the expiry of leases
     "member/applying/state.py": {"before_commit"},  # the applied index in each commit
-    "member/telemetry/instruments.py": {"gatherers"},  # the samples of histograms
+    "member/instruments.py": {"gatherers"},  # the samples of histograms
     "mvcc/deletion.py": {"on_forgotten"},  # freeing memory in slices
     "mvcc/watch/hub.py": {"on_overrun", "must_wait"},  # the flow control of the `Watch` service
     "peer/port.py": {"on_request"},  # all requests of peers

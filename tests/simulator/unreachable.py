@@ -193,7 +193,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 # The modules of `member` that only configure, log or count. All others decide something.
 DECIDE_NOTHING: tuple[str, ...] = (
     "member/bootstrap/config_log.py",
-    "member/telemetry/instruments.py",
+    "member/instruments.py",
     "member/telemetry/loop_lag.py",
     "member/telemetry/metrics.py",
     "member/telemetry/peer_metrics.py",

@@ -34,10 +34,10 @@ from pyetcd.member.bootstrap.config_log import log_start
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
+from pyetcd.member.instruments import Instruments
 from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
-from pyetcd.member.telemetry.instruments import Instruments
 from pyetcd.member.telemetry.loop_lag import LoopLag
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics

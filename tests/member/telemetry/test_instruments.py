@@ -12,9 +12,9 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pyetcd.member.client_requests.quota import DEFAULT_BYTES
+from pyetcd.member.instruments import Instruments
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts
-from pyetcd.member.telemetry.instruments import Instruments
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
 from pyetcd.metrics import Registry

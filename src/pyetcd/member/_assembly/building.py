@@ -523,7 +523,7 @@ class Parts:
         on_saved: Callable[[Saved], None],
         on_grant: Callable[[int], object],
     ) -> None:
-        """Set the hooks by which the parts feed the histograms of `telemetry/instruments.py`."""
+        """Set the hooks by which the parts feed the histograms of `instruments.py`."""
         self.backend.on_commit = on_commit
         self.retention.on_saved = on_saved
         self.leases.lessor.on_grant = on_grant

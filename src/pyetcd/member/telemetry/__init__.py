@@ -1,4 +1,4 @@
 """A member's metrics and log lines. Nothing here decides anything.
 
-Start at `metrics`, which names the metrics. `instruments` binds them to the member's attributes.
+Start at `metrics`, which names the metrics. `pyetcd.member.instruments` binds them to attributes.
 """
