@@ -50,6 +50,7 @@ HOT = (
     "member/telemetry/{flow_reasons,phases,request_samples,request_times}.py",
     "metrics/histogram.py",
     "api/dispatch.py",
+    "api/gateway/{decode,json_tokens}.py",
     "api/services/{keep_alive,kv,lease,watch}.py",
     "api/interceptors/{_leader_waits,leadership}.py",
     "api/local/calls.py",

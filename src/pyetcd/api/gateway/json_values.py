@@ -19,6 +19,7 @@ UNEXPECTED_EOF: Final = "unexpected EOF"
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
 _STRING: Final = re.compile(rb'"[^"\\\x00-\x1f]{0,4096}"')  # the common case: short, no escapes
+_NAME: Final = re.compile(_STRING.pattern + rb":")
 _PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]{0,%d}' % RUN)
 _NUMBER: Final = re.compile(rb"(-?(?:0|[1-9][0-9]*+))(\.[0-9]++)?([eE][-+]?[0-9]++)?")
 _HEX: Final = b"0123456789abcdefABCDEF"
@@ -56,8 +57,10 @@ def value_end(text: bytes, at: int) -> Generator[None, None, int]:
                 continue
             nested.pop()
             at += 1
+        elif byte == _QUOTE:
+            at = yield from _string(text, at)
         else:
-            at = yield from _scalar(text, at)
+            at = _literal_or_number(text, at)
         while nested:  # a value has ended before `at`; its containers may end too
             at = _skip(text, at)
             byte = text[at]
@@ -85,6 +88,8 @@ def _skip_space(text: bytes, at: int) -> int:
 
 def _skip(text: bytes, at: int) -> int:
     """Skip whitespace. Raise BadJson if the text ends there."""
+    if at < len(text) and text[at] > 0x20:  # the common case, and faster than any pattern
+        return at
     at = _skip_space(text, at)
     if at == len(text):
         raise BadJson(UNEXPECTED_EOF)
@@ -93,6 +98,9 @@ def _skip(text: bytes, at: int) -> int:
 
 def _name(text: bytes, at: int) -> Generator[None, None, int]:
     """Return the position after a field name and its colon."""
+    match = _NAME.match(text, at)
+    if match is not None:
+        return match.end()
     if text[at] != _QUOTE:
         raise _bad(text[at], "looking for beginning of object key string")
     at = _skip(text, (yield from _string(text, at)))
@@ -101,10 +109,8 @@ def _name(text: bytes, at: int) -> Generator[None, None, int]:
     return at + 1
 
 
-def _scalar(text: bytes, at: int) -> Generator[None, None, int]:
+def _literal_or_number(text: bytes, at: int) -> int:
     byte = text[at]
-    if byte == _QUOTE:
-        return (yield from _string(text, at))
     literal = _LITERALS.get(byte)
     if literal is not None:
         return _literal(text, at, literal)
