@@ -18,7 +18,7 @@ EQUIVALENT: dict[str, str] = {
     "lease/revoker.py:Revoker._wait:29a86f": TUNING,
     "member/admin/version_keeper.py:VersionKeeper._migrate:07d7d5": "equal versions are never migrated",
     "member/bootstrap/opening.py:_Opening._continue:6cd676": "two rows or three, neither is fewer than two",
-    "member/client_requests/requests.py:RequestIds.__init__:d623f3": "no suffix is negative",
+    "member/requests.py:RequestIds.__init__:d623f3": "no suffix is negative",
     "member/replication/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
     "member/telemetry/process_metrics.py:ProcessMetrics._idle:11709e": "at 0 both branches give 0",
     "mvcc/events.py:EventReader.read:4f9999": "it is read only after a row has set it",

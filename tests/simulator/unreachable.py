@@ -180,7 +180,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
     *_never_true("member/bootstrap/forcing.py", RELEASED, "for entry in unapplied:"),
-    *_never_true("member/client_requests/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
+    *_never_true("member/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(
         "member/client_requests/writes.py",
         EMBEDDED,

@@ -251,10 +251,6 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.member.client_requests._lost_writes": {"LostWrites.doubt_callers": "stop_repeating"},
     "pyetcd.member.client_requests.quota": {"limit_bytes": "pyetcd.former_names.retired.member:limit_bytes"},
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
-    "pyetcd.member.client_requests.requests": {
-        "Command": "LoggedRequest",
-        "Waiters.outlast": "keep_after_failure",
-    },
     "pyetcd.member.client_requests.token_waits": {"TokenWaits.hold": "defer"},
     "pyetcd.member.client_requests.writes": {
         "QUEUE_LOOK_SECONDS": "QUEUE_POLL_SECONDS",
@@ -314,6 +310,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.member.replication.peers": {"Peers.is_accused": "suspects_log_loss"},
     "pyetcd.member.replication.snapshot_in": {"TOO_LARGE": "pyetcd.former_names.retired.constants:TOO_LARGE"},
+    "pyetcd.member.requests": {
+        "Command": "LoggedRequest",
+        "Waiters.outlast": "keep_after_failure",
+    },
     "pyetcd.member.response_budget": {
         "ResponseBudget.is_short_only_of_kept": "pyetcd.former_names.retired.member:is_short_only_of_kept",
         "SHARE": "pyetcd.member.memory_shares:RESPONSE_SHARE",

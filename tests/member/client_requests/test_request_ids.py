@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyetcd.member.client_requests.requests import RequestIds
+from pyetcd.member.requests import RequestIds
 from pyetcd.proto.splice import varint
 
 

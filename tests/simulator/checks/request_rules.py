@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.member.client_requests.requests import _header_of
 from pyetcd.member.member import Member
+from pyetcd.member.requests import _header_of
 from pyetcd.raft import Entry, Message
 
 ID_BYTES_MIN = 5  # the entries of `stray_messages` have a shorter header or none, and do repeat

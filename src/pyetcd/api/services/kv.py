@@ -23,8 +23,8 @@ from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, SMALL_BYTES
 from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
-from pyetcd.member.client_requests.requests import Done
 from pyetcd.member.member import Member
+from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer, Job, Work
 from pyetcd.mvcc.listing import LeftOut

@@ -15,8 +15,8 @@ from pyetcd.api.services.keep_alive import Answers, KeepAlive
 from pyetcd.auth.caller import Caller
 from pyetcd.lease.lease import NO_LEASE, Lease
 from pyetcd.member.client_requests.quota import LEASE_COST
-from pyetcd.member.client_requests.requests import Done
 from pyetcd.member.member import Member
+from pyetcd.member.requests import Done
 from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors, strict
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

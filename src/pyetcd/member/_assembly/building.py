@@ -39,7 +39,6 @@ from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.quota import Admit, Quota
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
-from pyetcd.member.client_requests.requests import RequestIds, Waiters
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.jobs import Jobs
@@ -60,6 +59,7 @@ from pyetcd.member.replication.retention import Retention
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.ticker import Ticker
+from pyetcd.member.requests import RequestIds, Waiters
 from pyetcd.member.response_budget import ResponseBudget, Wire
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.phases import Phases

@@ -33,8 +33,8 @@ from pyetcd.member.applying.state import (
     decode,
 )
 from pyetcd.member.client_requests.quota import Quota
-from pyetcd.member.client_requests.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.jobs import Jobs
+from pyetcd.member.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished

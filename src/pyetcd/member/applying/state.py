@@ -36,7 +36,7 @@ from pyetcd.member.applying import configuration, old_entries
 from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
 from pyetcd.member.client_requests.quota import cost_of
-from pyetcd.member.client_requests.requests import LoggedRequest
+from pyetcd.member.requests import LoggedRequest
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.existing import Existing

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd import logs
-from pyetcd.member.client_requests.requests import QUEUED, UNBOUND, Waiters
+from pyetcd.member.requests import QUEUED, UNBOUND, Waiters
 from pyetcd.peer._announcement import Announcement
 from pyetcd.raft import Node
 

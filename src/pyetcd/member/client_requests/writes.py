@@ -31,10 +31,10 @@ from pyetcd.member.background import Background
 from pyetcd.member.client_requests._clients import moves_on, turned_away
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.quota import Quota
-from pyetcd.member.client_requests.requests import MAX_WAITING, QUEUED, Done, Token, Waiter, Waiters
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
+from pyetcd.member.requests import MAX_WAITING, QUEUED, Done, Token, Waiter, Waiters
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes

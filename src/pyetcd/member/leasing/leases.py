@@ -24,7 +24,7 @@ from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.lessor import Lessor
 from pyetcd.lease.revoker import Revoker
-from pyetcd.member.client_requests.requests import Done, Token
+from pyetcd.member.requests import Done, Token
 from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
