@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from pyetcd.member.client_requests.quota import cost_of
+from pyetcd.member.applying.quota import cost_of
 from pyetcd.proto.plain_put import (
     PlainGet,
     PlainPut,

@@ -18,7 +18,7 @@ from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.config.checks import prefix_quotas
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.member.client_requests.quota import put_cost
+from pyetcd.member.applying.quota import put_cost
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.store import Store

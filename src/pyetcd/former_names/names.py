@@ -227,6 +227,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Running.kind": "command.kind",
         "Running.request": "command.request",
     },
+    "pyetcd.member.applying.quota": {"limit_bytes": "pyetcd.former_names.retired.member:limit_bytes"},
     "pyetcd.member.applying.state": {"Database": "LoadedDatabase"},
     "pyetcd.member.bootstrap.amnesia": {
         "Amnesia.accused": "on_commit_beyond_log",
@@ -249,7 +250,6 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.member.chores": {"chores": "pyetcd.former_names.retired._chores:chores"},
     "pyetcd.member.client_requests._lost_writes": {"LostWrites.doubt_callers": "stop_repeating"},
-    "pyetcd.member.client_requests.quota": {"limit_bytes": "pyetcd.former_names.retired.member:limit_bytes"},
     "pyetcd.member.client_requests.reads": {"Reader": "WaitingRead"},
     "pyetcd.member.client_requests.token_waits": {"TokenWaits.hold": "defer"},
     "pyetcd.member.client_requests.writes": {

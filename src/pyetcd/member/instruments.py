@@ -11,7 +11,7 @@ from typing import Protocol
 
 from pyetcd.member._stranding import Cause
 from pyetcd.member.applying.alarms import name_of
-from pyetcd.member.client_requests.quota import DEFAULT_BYTES
+from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics

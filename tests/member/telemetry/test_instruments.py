@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pyetcd.member.client_requests.quota import DEFAULT_BYTES
+from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.instruments import Instruments
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts

@@ -14,7 +14,7 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.local.calls import Body, LocalCalls
 from pyetcd.auth.caller import NOBODY
 from pyetcd.member import abandoned_places
-from pyetcd.member.client_requests.quota import txn_cost
+from pyetcd.member.applying.quota import txn_cost
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer

@@ -22,7 +22,7 @@ from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, SMALL_BYTES
-from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
+from pyetcd.member.applying.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.member import Member
 from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks

@@ -14,7 +14,7 @@ from pyetcd.api.interceptors.leadership import Leadership
 from pyetcd.api.services.keep_alive import Answers, KeepAlive
 from pyetcd.auth.caller import Caller
 from pyetcd.lease.lease import NO_LEASE, Lease
-from pyetcd.member.client_requests.quota import LEASE_COST
+from pyetcd.member.applying.quota import LEASE_COST
 from pyetcd.member.member import Member
 from pyetcd.member.requests import Done
 from pyetcd.mvcc.answer import Answer, Job

@@ -10,7 +10,7 @@ from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox, Unary
 from pyetcd.api.services.health import Health
 from pyetcd.api.services.snapshot import SnapshotStream
 from pyetcd.member.applying.alarms import name_of
-from pyetcd.member.client_requests.quota import DEFAULT_BYTES
+from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INVALID_ARGUMENT, UNKNOWN, EtcdError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pyetcd._native import Meta
-from pyetcd.member.client_requests.quota import DEFAULT_BYTES
+from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.replication.consensus import Consensus

@@ -30,6 +30,7 @@ from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying import configuration
 from pyetcd.member.applying.apply import Applier
 from pyetcd.member.applying.inquiries import Inquiries
+from pyetcd.member.applying.quota import Admit, Quota
 from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
@@ -37,7 +38,6 @@ from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader
-from pyetcd.member.client_requests.quota import Admit, Quota
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Writes

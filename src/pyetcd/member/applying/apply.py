@@ -24,6 +24,7 @@ from pyetcd._native import FAILURES
 from pyetcd.logs import duration
 from pyetcd.member.applying import old_entries
 from pyetcd.member.applying.inquiries import Inquiries
+from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import (
     TXN,
     Effect,
@@ -32,7 +33,6 @@ from pyetcd.member.applying.state import (
     ReplicatedState,
     decode,
 )
-from pyetcd.member.client_requests.quota import Quota
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal

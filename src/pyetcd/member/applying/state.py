@@ -35,7 +35,7 @@ from pyetcd.lease.lessor import Held, Lessor
 from pyetcd.member.applying import configuration, old_entries
 from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
-from pyetcd.member.client_requests.quota import cost_of
+from pyetcd.member.applying.quota import cost_of
 from pyetcd.member.requests import LoggedRequest
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig

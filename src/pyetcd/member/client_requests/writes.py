@@ -26,11 +26,11 @@ from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
 from pyetcd.member.admin.reconfigure import connected_since
+from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests._clients import moves_on, turned_away
 from pyetcd.member.client_requests.identity import Identity
-from pyetcd.member.client_requests.quota import Quota
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
