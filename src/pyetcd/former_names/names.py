@@ -270,8 +270,8 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.member.lost_files": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.member.member": {
-        "ADVANCE_CHECKS": "pyetcd.member.replication.ticker:ADVANCE_CHECKS",
-        "ADVANCE_CHECK_SECONDS": "pyetcd.member.replication.ticker:ADVANCE_CHECK_SECONDS",
+        "ADVANCE_CHECKS": "pyetcd.member.ticker:ADVANCE_CHECKS",
+        "ADVANCE_CHECK_SECONDS": "pyetcd.member.ticker:ADVANCE_CHECK_SECONDS",
         "CHECKPOINTS_SINCE": "pyetcd.member.applying.state:CHECKPOINTS_SINCE",
         "MAX_APPLY_GAP": "pyetcd.member.client_requests.writes:MAX_APPLY_GAP",
         "MAX_PRIORITY_GAP": "pyetcd.member.client_requests.writes:MAX_PRIORITY_GAP",

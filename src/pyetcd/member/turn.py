@@ -6,7 +6,7 @@ Most turns begin with one of these events:
 * A finished fsync. The log thread shares its wake descriptor with the client port, so that one turn serves
   both. Such a turn may have no events; its work is in `Consensus.after_fsync`.
 * Peer events: `PeerWire` passes its handler.
-* Ticks: `replication/ticker.py`.
+* Ticks: `ticker.py`.
 
 Any other code that queues or releases a proposal or a read outside a turn starts one too, with `Turn.run` or
 `Turn.soon`. Turns do not nest.

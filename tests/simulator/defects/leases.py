@@ -63,12 +63,12 @@ ONCE_THERE = (
     ),
     defect(
         "a leader that is cut off renews leases for as long as raft lets it lead",
-        ("member/replication/ticker.py", "self._last_confirmed_at() + ", "self._last_confirmed_at() + 2 * "),
+        ("member/ticker.py", "self._last_confirmed_at() + ", "self._last_confirmed_at() + 2 * "),
         schedule="renewals_at_two_leaders",
     ),
     defect(
         "a leader takes old answers of its quorum for fresh ones",
-        ("member/replication/ticker.py", "return began", "return self._ticked_at"),
+        ("member/ticker.py", "return began", "return self._ticked_at"),
         schedule="answers_that_wait_for_a_replaced_leader",
     ),
 )
@@ -76,7 +76,7 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "a renewal is granted by a leader that was suspended",
-        ("member/replication/ticker.py", "return now < self._certain_until", "return True"),
+        ("member/ticker.py", "return now < self._certain_until", "return True"),
         schedule="renewal_at_a_paused_leader",
     ),
     defect(

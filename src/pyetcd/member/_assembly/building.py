@@ -58,7 +58,6 @@ from pyetcd.member.replication.peers import Peers
 from pyetcd.member.replication.retention import Retention
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
-from pyetcd.member.replication.ticker import Ticker
 from pyetcd.member.requests import RequestIds, Waiters
 from pyetcd.member.response_budget import ResponseBudget, Wire
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
@@ -66,6 +65,7 @@ from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.telemetry.slow_requests import SlowRequests
+from pyetcd.member.ticker import Ticker
 from pyetcd.member.turn import Outbox, Turn
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.peer._announcement import Announcement
