@@ -24,8 +24,8 @@ from pyetcd.api.interceptors._leader_waits import LeaderWaits
 from pyetcd.api.interceptors._moving import Moving
 from pyetcd.api.interceptors._turning_away import TurningAway
 from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
-from pyetcd.api.interceptors.leadership import Leadership
 from pyetcd.api.interceptors.permissions import PermissionInterceptor
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.local.counts import CALLER_HEADER, HANDLING_BOUNDS, LocalCounts
 from pyetcd.api.locks.election import Election

@@ -11,7 +11,7 @@ import pytest
 from google.protobuf.message import Message
 
 from pyetcd._native import Meta
-from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.keep_alive import BACKLOG_BYTES, OVERRUN, WAITING_MAX, Answers, KeepAlive
 from pyetcd.api.services.watch import MALFORMED
 from pyetcd.config.features import FeatureGates

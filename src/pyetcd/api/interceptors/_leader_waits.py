@@ -10,7 +10,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Defer
-from pyetcd.api.interceptors.leadership import requires_leader
+from pyetcd.api.leadership import requires_leader
 from pyetcd.member.client_requests.token_waits import Fail, Run
 from pyetcd.member.member import Member
 

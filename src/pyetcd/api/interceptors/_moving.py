@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyetcd._native import Meta, Server
-from pyetcd.api.interceptors.leadership import requires_leader
+from pyetcd.api.leadership import requires_leader
 from pyetcd.api.services.health import Health
 from pyetcd.api.services.keep_alive import KeepAlive
 from pyetcd.api.services.watch import Watch, WatchCall

@@ -23,7 +23,7 @@ from google.protobuf.message import DecodeError
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Divert, OpenStream, Outbox, Stream
 from pyetcd.api.interceptors._returning_calls import ReturningCalls, identify
-from pyetcd.api.interceptors.leadership import RANGE, requires_leader
+from pyetcd.api.leadership import RANGE, requires_leader
 from pyetcd.api.rpcs import STREAMS
 from pyetcd.member._stranding import Cause
 from pyetcd.member.client_requests._clients import is_ours, moves_on, repeats_reads, turned_away

@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import OpenStream, Outbox, Stream
-from pyetcd.api.interceptors.leadership import SNAPSHOT, Leadership, requires_leader
+from pyetcd.api.leadership import SNAPSHOT, Leadership, requires_leader
 from pyetcd.proto.errors import CANCELED_CODE, EtcdError
 
 HEALTH: Final = "/grpc.health.v1.Health/Watch"

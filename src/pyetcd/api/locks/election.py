@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox
-from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.locks import lock_queue
 from pyetcd.api.locks.lock_places import Places

@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
-from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.watch import MALFORMED
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.member import Member

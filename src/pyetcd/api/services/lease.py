@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from pyetcd._native import FAILURES, Meta, delimited
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
-from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.keep_alive import Answers, KeepAlive
 from pyetcd.auth.caller import Caller
 from pyetcd.lease.lease import NO_LEASE, Lease

@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import OpenStream
-from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.mvcc.watch.group import Shape, WatchStream
 from pyetcd.mvcc.watch.hub import WatchHub
