@@ -13,7 +13,7 @@ from typing import Final
 from pyetcd.former_names.names import NAMES
 
 MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
-    "pyetcd.api.around": ("pyetcd.api.interceptors.stream_interceptor", {"Around": "StreamInterceptor"}),
+    "pyetcd.api.around": ("pyetcd.api.stream_interceptor", {"Around": "StreamInterceptor"}),
     "pyetcd.api.audit": ("pyetcd.api.telemetry.audit", {}),
     "pyetcd.api.audit_fields": ("pyetcd.api.telemetry.audit_fields", {}),
     "pyetcd.api.audit_writer": ("pyetcd.api.telemetry.audit_writer", {}),
@@ -35,6 +35,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.api.inside": ("pyetcd.api.local.client", {"Inside": "LocalClient"}),
     "pyetcd.api.interceptors.held_stream": ("pyetcd.api.held_stream", {}),
     "pyetcd.api.interceptors.leadership": ("pyetcd.api.leadership", {}),
+    "pyetcd.api.interceptors.stream_interceptor": ("pyetcd.api.stream_interceptor", {}),
     "pyetcd.api.keep_alive": ("pyetcd.api.services.keep_alive", {}),
     "pyetcd.api.key_pairs": ("pyetcd.former_names.retired.key_pairs", {}),
     "pyetcd.api.kv": ("pyetcd.api.services.kv", {}),
@@ -62,7 +63,6 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.api.self_signed": ("pyetcd.api.tls.self_signed", {}),
     "pyetcd.api.snapshot": ("pyetcd.api.services.snapshot", {}),
     "pyetcd.api.span_attributes": ("pyetcd.api.telemetry.span_attributes", {}),
-    "pyetcd.api.stream_interceptor": ("pyetcd.api.interceptors.stream_interceptor", {}),
     "pyetcd.api.tracing": ("pyetcd.api.telemetry.tracing", {}),
     "pyetcd.api.watch": ("pyetcd.api.services.watch", {}),
     "pyetcd.api.wire_metrics": ("pyetcd.api.telemetry.wire_metrics", {}),

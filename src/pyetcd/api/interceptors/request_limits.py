@@ -17,7 +17,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
-from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError

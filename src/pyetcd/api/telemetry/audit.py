@@ -25,7 +25,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
-from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.api.telemetry.audit_fields import Fields, fields_of, range_fields
 from pyetcd.member.client_requests.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError

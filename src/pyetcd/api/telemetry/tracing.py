@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
-from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.api.telemetry._otel_tls import tls_of
 from pyetcd.api.telemetry._otel_variables import translated_environment
 from pyetcd.api.telemetry.span_attributes import Inner, inner_of_message, inner_of_unary
