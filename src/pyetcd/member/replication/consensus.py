@@ -30,7 +30,6 @@ from functools import partial
 from typing import Final, Protocol
 
 from pyetcd.containers.turns import connection_of
-from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._contact import Contact
 from pyetcd.member.replication._succession import Choose, without_priorities
@@ -78,6 +77,13 @@ class SnapshotInstaller(Protocol):
     def install(self, snapshot: Snapshot) -> None:
         """Replace the state machine; then call `Consensus.resume`."""
         ...
+
+
+class _BoundWrites(Protocol):
+    """The part of `LostWrites` that notes the term of each batch, and holds newer ones back."""
+
+    def bind(self, batch: list[bytes]) -> bool: ...
+    def are_undecided(self) -> bool: ...
 
 
 def is_sole_voter(node: Node) -> bool:
@@ -138,7 +144,7 @@ class Consensus:
         loop: Loop,
         is_behind: Callable[[], bool] = lambda: False,
         look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
-        lost_writes: LostWrites | None = None,
+        lost_writes: _BoundWrites | None = None,
         choose_successor: Choose = without_priorities,
         ahead: Ahead | None = None,
         window_bytes_max: int = 0,
