@@ -130,6 +130,7 @@ def test_a_start_keeps_only_the_applied_entries_that_followers_and_the_archive_m
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, archive: str, kept: int
 ) -> None:
     monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 50_000)
+    monkeypatch.setattr("pyetcd.member.bootstrap.opening.CACHE_BYTES_MAX", 50_000)
     settings = config(
         tmp_path, snapshot_count=1000, archive=ArchiveConfig(archive, max_pending_bytes=130_000)
     )

@@ -58,8 +58,7 @@ from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.bootstrap.forcing import force
 from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
-from pyetcd.member.memory_shares import MemoryShares
-from pyetcd.member.replication import retention
+from pyetcd.member.memory_shares import CACHE_BYTES_MAX, MemoryShares
 from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
 from pyetcd.raft import Config, Entry, HardState, MemoryStorage, Node, Snapshot, SnapshotMetadata
@@ -272,7 +271,7 @@ class _Opening:
             return RecentEntries(0, 0)  # any entry may belong to it
         archive = self.config.archive
         archive_bytes = archive.max_pending_bytes if archive.place else 0
-        return RecentEntries(applied, max(retention.CACHE_BYTES_MAX, archive_bytes))
+        return RecentEntries(applied, max(CACHE_BYTES_MAX, archive_bytes))
 
     def _load_membership(
         self, found: Found, backend: Backend, cluster: Membership, replay: Replay[Entry], applied: int

@@ -50,7 +50,7 @@ from pyetcd.cluster.v2store import membership_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import duration
 from pyetcd.member.applying.configuration import conf_state_of
-from pyetcd.member.memory_shares import MemoryShares
+from pyetcd.member.memory_shares import CACHE_BYTES_MAX, MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
 from pyetcd.raft import Snapshot as RaftSnapshot
@@ -60,8 +60,7 @@ from pyetcd.storage.backend import BackendFailed, Pinned
 from pyetcd.storage.snap import Saved, Snapshot, Snapshots
 
 COMPACT_EVERY_ENTRIES = 100
-CACHE_BYTES_MAX = 64 << 20
-CACHE_BYTES_KEPT = 48 << 20  # lower, so that a full cache is not compacted for every entry
+CACHE_BYTES_KEPT = 48 << 20  # below `CACHE_BYTES_MAX`, so that a full cache is not compacted for every entry
 LOG_BYTES_MAX = 256 << 20
 PURGE_SECONDS = 30.0
 ARCHIVE_POLL_SECONDS = 0.25
