@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import permutations
 
 from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
-from pyetcd.member.replication.window import Window
+from pyetcd.member.replication.window import BASE_TRIPS, Window
 from pyetcd.member.response_budget import STALLED_SECONDS
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -190,7 +190,8 @@ async def large_writes_between_distant_members(stage: Stage) -> None:
     for ends in permutations([machine.name for machine in stage.machines], 2):
         stage.cluster.network.slow_down(ends, 0.02)
     await asyncio.sleep(2)
-    await stage.put(follower, b"small")
+    for _ in range(BASE_TRIPS):  # the members were near at their start
+        await stage.put(follower, b"small")
     began = stage.world.now
     large = asyncio.gather(*(stage.put(follower, b"large", VALUE[:20_000]) for _ in range(400)))
     fullest = 0

@@ -53,7 +53,7 @@ TINY: Sequence[Limits] = (
     _of("member.client_requests.reads", _BUSY_READS_PER_SECOND=1),
     _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),
     _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1),
-    _of("member.replication.window", WINDOW_BYTES=16_000, NARROWEST_BYTES=4000)
+    _of("member.replication.window", WINDOW_BYTES=16_000)
     | _of("member.memory_shares", WINDOW_BYTES_MAX=64_000)
     | _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10)
     | _of("containers.turns", LIGHT_BYTES=2000)

@@ -4,7 +4,7 @@ The pipeline of a leader holds the entries that it has not applied. That of a fo
 that it has forwarded and not applied. Those may be lost, so it forgets them when the leader changes, or after
 `LOST_TICKS`.
 
-* A batch takes half of the window at most. One is replicated while the one before it is applied.
+* A batch takes half of `WINDOW_BYTES` at most. One is replicated while the one before it is applied.
 * Light senders may exceed the window by `WINDOW_BYTES`, so they wait for no batch of another.
 * While the database's commits are behind, a heavy proposal goes only into an empty pipeline. That slows heavy
   senders down before the buffer is full, when everybody would wait.
@@ -15,8 +15,9 @@ other bytes, which add nothing to the rate. So the window is scaled until a trip
 base. It then holds that many times the product of the base and the rate.
 
 * It starts at `WINDOW_BYTES`, and returns there with a new leader, and when no trip ends for `LOST_TICKS`.
-* It grows beyond that only as far as it is used. It falls below only while large entries delay small ones.
-* A busy pipeline does not show that its base has changed. So a window of another size *probes* now and then:
+* It grows only as far as it is used. It never falls below `WINDOW_BYTES`: small writes would wait less, but
+  batches would cost so much more that large writes on a busy machine time out.
+* A busy pipeline does not show that its base has changed. So a window that has grown *probes* now and then:
   for two trips, heavy proposals go one by one. The first empties the pipeline, and the second is unhindered.
 """
 
@@ -26,12 +27,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.containers.turns import SMALL_BYTES
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES, FairQueue, cost_of
 from pyetcd.raft import Node
 
 WINDOW_BYTES = 2 << 20
-NARROWEST_BYTES = 512 << 10  # smaller batches would cost too many syncs and messages
+EMPTY_SHARE: Final = 1 / 16  # of `WINDOW_BYTES`; a pipeline with no more than that counts as empty
 TRIP_FACTOR: Final = 2
 JITTER_SECONDS: Final = 0.002  # by which any trip may be longer
 SHRINK_FACTOR: Final = 0.75  # the most for one trip, which may have met a single pause
@@ -56,9 +56,9 @@ class _Size:
         self.probing_trips = 0
         self._unprobed_trips = 0.0
 
-    def add_trip(self, seconds: float, peak_bytes: int, narrowest_bytes: int) -> None:
+    def add_trip(self, seconds: float, peak_bytes: int) -> None:
         """Adapt to a trip, during which the pipeline has held up to `peak_bytes`."""
-        if self.probing_trips == 1 or peak_bytes <= NARROWEST_BYTES // 4 or not self._unhindered:
+        if self.probing_trips == 1 or peak_bytes <= EMPTY_SHARE * WINDOW_BYTES or not self._unhindered:
             self._unhindered.append(seconds)
             self._unprobed_trips = 0.0
         if self.probing_trips:
@@ -67,8 +67,8 @@ class _Size:
         base_seconds = sorted(self._unhindered)[(len(self._unhindered) - 1) // 2]
         wanted_seconds = TRIP_FACTOR * base_seconds + JITTER_SECONDS
         factor = max(wanted_seconds / max(seconds, JITTER_SECONDS), SHRINK_FACTOR)
-        widest = max(min(TRIP_FACTOR * peak_bytes, self._widest_bytes), WINDOW_BYTES)
-        self.current_bytes = min(max(int(factor * self.current_bytes), narrowest_bytes), widest)
+        scaled_bytes = min(int(factor * self.current_bytes), TRIP_FACTOR * peak_bytes, self._widest_bytes)
+        self.current_bytes = max(scaled_bytes, WINDOW_BYTES)
         if self.current_bytes != WINDOW_BYTES:
             self._unprobed_trips += max(seconds / wanted_seconds, 1.0)
         if self._unprobed_trips > TRIPS_BETWEEN_PROBES:
@@ -95,9 +95,6 @@ class Window:
         self._timed_tick = 0
         self._peak_bytes = 0  # in the pipeline during that trip
         self._heavy_bytes = 0  # the most that heavy senders may still have in the pipeline
-        self._small_tick = -LOST_TICKS  # at which the last small entry was applied
-        self._large_tick = -LOST_TICKS
-        self._large_bytes = 0  # the size of the last large entry
 
     @property
     def size_bytes(self) -> int:
@@ -114,12 +111,12 @@ class Window:
         """Remove the next batch from the queue. It may be empty."""
         used = self.used_bytes
         size = self._size.current_bytes
-        allowance = min(size - used, size // 2, WINDOW_BYTES // 2)
+        allowance = min(size - used, WINDOW_BYTES // 2)
         if is_behind:
             allowance = 1 if used == 0 else 0  # 1 is enough for exactly one proposal, of any size
         elif self._size.probing_trips:
             allowance = min(allowance, 1) if self._timed is None else 0
-        self._heavy_bytes = max(min(self._heavy_bytes, used), size, WINDOW_BYTES)
+        self._heavy_bytes = max(min(self._heavy_bytes, used), size)
         light_allowance = min(self._heavy_bytes + WINDOW_BYTES - used, WINDOW_BYTES)
         batch = queue.take(allowance, light_allowance)
         if not batch:
@@ -135,16 +132,11 @@ class Window:
 
     def applied(self, data: bytes) -> None:
         """Note an applied entry's `data`. If that is the last proposal of a batch, its trip has ended."""
-        if len(data) <= SMALL_BYTES:
-            self._small_tick = self._ticks
-        else:
-            self._large_tick = self._ticks
-            self._large_bytes = len(data)
         if self._forwarded_bytes:
             self._forget(data[:MARK_BYTES])
         if self._timed is not None and data == self._timed:
             self._timed = None
-            self._size.add_trip(self._clock() - self._timed_at, self._peak_bytes, self._narrowest_bytes())
+            self._size.add_trip(self._clock() - self._timed_at, self._peak_bytes)
 
     def tick(self) -> None:
         """Count one tick, and stop counting the batches that seem to be lost."""
@@ -170,13 +162,6 @@ class Window:
             self._timed_tick = self._ticks
             self._peak_bytes = 0
         self._peak_bytes = max(self._peak_bytes, used)
-
-    def _narrowest_bytes(self) -> int:
-        """Return how far the window may shrink. It keeps room for two large entries."""
-        is_mixed = self._ticks - min(self._small_tick, self._large_tick) < LOST_TICKS
-        if not is_mixed:
-            return WINDOW_BYTES
-        return min(max(NARROWEST_BYTES, 2 * self._large_bytes), WINDOW_BYTES)
 
     def _forget(self, batch_id: bytes) -> None:
         if batch_id in self._forwarded:
