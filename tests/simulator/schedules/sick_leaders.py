@@ -92,7 +92,7 @@ async def a_preferred_leader_that_was_starved_returns_only_when_it_is_well(stage
 async def a_load_that_stalls_each_leader_moves_the_leadership_once(stage: Stage) -> None:
     """So it is if all members have a CPU quota that suffices only for a follower."""
     stutter(stage, stage.cluster.leader)
-    await leaders_during(stage, 2 * SETTLE_SECONDS)
+    assert len(await leaders_during(stage, 4 * SETTLE_SECONDS)) == 2
     assert handovers(stage) == 1
 
 
@@ -115,7 +115,7 @@ async def a_leader_stays_if_all_members_are_starved(stage: Stage) -> None:
     leader = await stage.leader()
     for machine, pause in zip([leader, *stage.others(leader)], (0.45, 0.23, 0.31), strict=True):
         stutter(stage, lambda machine=machine: machine, pause)
-    assert await leaders_during(stage, SETTLE_SECONDS) == [leader]
+    assert await leaders_during(stage, 4 * SETTLE_SECONDS) == [leader]
 
 
 async def a_distant_leader_stays(stage: Stage) -> None:

@@ -17,7 +17,7 @@ while there is no leader or the leadership is moving. A leader batches forwarded
 * A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
   index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
   Nothing else is appended while its file is being written.
-* Proposals wait while `is_full` says so. Callers bound their own by `backlog_bytes`.
+* Proposals wait while `is_full` or `is_paused` says so. Callers bound their own by `backlog_bytes`.
 * A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
   applied.
 """
@@ -120,8 +120,9 @@ class Consensus:
     * `on_read_state` gets each read index, and `send` the messages for other members.
     * `on_dropped` gets the proposals that raft has refused, and `on_failure` a fatal error.
 
-    `is_full` tells whether proposals must wait. `is_behind` tells whether the database commits more slowly
-    than it is written to. Without `lost_writes`, no proposal is bound to a term.
+    `is_full` tells whether proposals must wait for the database, and `is_paused` whether they must after a
+    pause of the process. `is_behind` tells whether the database commits more slowly than it is written to.
+    Without `lost_writes`, no proposal is bound to a term.
     """
 
     def __init__(
@@ -148,6 +149,7 @@ class Consensus:
         choose_successor: Choose = without_priorities,
         ahead: Ahead | None = None,
         window_bytes_max: int = 0,
+        is_paused: Callable[[], bool] = lambda: False,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -161,6 +163,7 @@ class Consensus:
         self._on_failure = on_failure
         self._send = send
         self._is_full = is_full
+        self._is_paused = is_paused
         self._is_behind = is_behind
         self._lost_writes = lost_writes
         self._ahead = ahead
@@ -371,6 +374,7 @@ class Consensus:
             and self._is_batch_due()
             and bool(node.lead)
             and not node.transferee
+            and not self._is_paused()
             and not self._is_full()
             and not (self._lost_writes is not None and self._lost_writes.are_undecided())
         )
