@@ -80,6 +80,7 @@ class Stranding:
         self._read_index = 0  # the latest
         self._progress = (0, 0, 0)  # in step 2, as of the last tick
         self._unreachable: list[int] = []  # as last logged
+        self._has_no_quorum = False  # as known when the leader was given up
         self._absent_ticks: dict[int, int] = {}  # for which a voter was unreachable while a leader was heard
 
     @property
@@ -95,7 +96,10 @@ class Stranding:
     def expects_leader(self) -> bool:
         """Whether the leader was lost a moment ago, and enough voters are connected to elect the next."""
         node = self._node
-        return node.lead == NONE and self._leaderless_ticks <= node.election_ticks and self._reaches_quorum()
+        if node.lead != NONE or self._leaderless_ticks > node.election_ticks:
+            return False
+        voters = len(node.config.voters.ids())
+        return voters - len(self._unreachable_voters()) >= quorum_of(voters)
 
     @property
     def is_refused_by_all(self) -> bool:
@@ -169,7 +173,10 @@ class Stranding:
         """Update `cause` and `sends_clients_on`, and log a change of them or of the links that are down."""
         cause = self._find_cause()
         unreachable = [] if cause is None else self._unreachable_voters()
-        sends_on = cause is not None and not (cause is Cause.NO_LEADER and self._knows_quorum_is_lost())
+        if cause is not self.cause:  # only once, because a peer that returns is connected before it serves
+            self._has_no_quorum = cause is Cause.NO_LEADER and self._are_too_many_down()
+        # Members that refuse connections send the clients back, unless a firewall is the cause.
+        sends_on = cause is not None and (not self._has_no_quorum or self.is_refused_by_all)
         if (cause, unreachable, sends_on) == (self.cause, self._unreachable, self.sends_clients_on):
             return
         self.cause, self._unreachable, self.sends_clients_on = cause, unreachable, sends_on
@@ -194,23 +201,15 @@ class Stranding:
             return Cause.UNANSWERED
         return Cause.HUNG_LOG if self._consensus.oldest_write else Cause.NO_ENTRIES
 
-    def _knows_quorum_is_lost(self) -> bool:
+    def _are_too_many_down(self) -> bool:
         """Return whether so many voters are down that the rest cannot serve without this member. A voter
         that fell silent together with the leader does not count as down, because a cut looks the same."""
-        if self.is_refused_by_all:
-            return False  # their clients are refused too, and come back, unless a firewall is the cause
-        if self._leaderless_ticks >= 2 * self._stalled_ticks and self._reaches_quorum():
-            return False  # silent links have timed out by now, so these voters follow a leader
         left = [id for id in self._other_voters() if not self._is_down(id)]
         return len(left) < quorum_of(len(self._node.config.voters.ids()))
 
     def _is_down(self, id: int) -> bool:
         was_absent = self._absent_ticks.get(id, 0) >= self._node.election_ticks
         return self._peers.is_gone(id) or (was_absent and self._peers.active_since(id) is None)
-
-    def _reaches_quorum(self) -> bool:
-        voters = len(self._node.config.voters.ids())
-        return voters - len(self._unreachable_voters()) >= quorum_of(voters)
 
     def _unreachable_voters(self) -> list[int]:
         return [id for id in self._other_voters() if self._peers.active_since(id) is None]

@@ -70,7 +70,7 @@ DEFECTS = (
     ),
     defect(
         "failover: clients are sent on although the quorum is known to be lost",
-        ("member/_stranding.py", "cause is Cause.NO_LEADER and self._knows_quorum_is_lost()", "False"),
+        ("member/_stranding.py", "cause is Cause.NO_LEADER and self._are_too_many_down()", "False"),
         schedule="nothing_moves_if_a_second_member_falls_silent",
     ),
     defect(

@@ -167,9 +167,6 @@ async def connections_stay_if_the_other_members_are_gone(stage: Stage) -> None:
     assert await failure_of(stage.put(follower, KEY)) == TURNED_AWAY
     assert _goodbyes(follower) == 0
     assert watch.attempts < 20
-    stage.cut_off(follower)
-    await asyncio.sleep(10.0)
-    assert _goodbyes(follower) > 0, "silent peers may be serving"
 
 
 async def nothing_moves_if_a_second_member_falls_silent(stage: Stage) -> None:
@@ -189,14 +186,19 @@ async def nothing_moves_if_a_second_member_falls_silent(stage: Stage) -> None:
         await stage.put(follower, KEY)
 
 
-async def clients_move_if_the_leader_is_a_member_that_was_out_of_reach(stage: Stage) -> None:
+async def nothing_moves_while_the_quorum_returns(stage: Stage) -> None:
+    """A member that has started again is connected before a leader is elected."""
     follower, leader = await follower_of_go_clients(stage), await stage.leader()
-    (hidden,) = (machine for machine in stage.others(leader) if machine is not follower)
-    stage.cluster.network.cut([(follower.name, hidden.name), (hidden.name, follower.name)])
-    await asyncio.sleep(8.0)
-    watch = await _created(stage, follower)
-    leader.member.consensus.node.transfer_leader(hidden.member.id)
-    assert await _end_of(watch, 7.0) == TURNED_AWAY
+    (first,) = (machine for machine in stage.others(leader) if machine is not follower)
+    first.kill()
+    await asyncio.sleep(2.0)
+    watch = await _created(stage, follower, key=KEY)
+    leader.around.suspend()
+    await asyncio.sleep(15.0)
+    stage.start_again(first)
+    await stage.leader(follower, first)
+    await stage.put(follower, KEY)
+    assert WatchResponse.FromString(await watch.receive(0.1)).events
 
 
 async def a_client_that_is_served_keeps_its_connection(stage: Stage) -> None:
@@ -221,6 +223,6 @@ SCHEDULES = (
     Schedule(a_renewal_that_waits_is_moved),
     Schedule(connections_stay_if_the_other_members_are_gone),
     Schedule(nothing_moves_if_a_second_member_falls_silent),
-    Schedule(clients_move_if_the_leader_is_a_member_that_was_out_of_reach),
+    Schedule(nothing_moves_while_the_quorum_returns),
     Schedule(a_client_that_is_served_keeps_its_connection),
 )
