@@ -111,7 +111,7 @@ def test_a_batch_whose_indexes_grow_by_a_digit_has_right_sizes() -> None:
         assert entry.size == Entry(entry.term, entry.index, entry.type, entry.data).size
 
 
-def test_responses_to_empty_appends_do_not_pile_up_behind_a_hung_disk() -> None:
+def test_responses_to_appends_do_not_pile_up_behind_a_hung_disk() -> None:
     node = Node(
         Config(
             id=2,

@@ -80,10 +80,10 @@ class Node:
             step(self._raft, message)
 
     def _piles_up(self, message: Message) -> bool:
-        """Return whether this is an empty append, whose response would wait behind a disk that hangs. The
-        leader sends one after each heartbeat."""
+        """Return whether this is an append whose response would wait behind a disk that hangs. The leader
+        repeats one after each heartbeat."""
         is_hung = len(self._appending) >= UNSTABLE_READYS_MAX and not self._applies_unstable
-        return is_hung and message.type is MessageType.MsgApp and not message.entries
+        return is_hung and message.type is MessageType.MsgApp
 
     def propose(self, payloads: list[bytes]) -> None:
         """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.
