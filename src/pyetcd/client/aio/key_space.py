@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from typing import Protocol, Unpack
+from typing import Literal, Protocol, Unpack
 
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch import AsyncWatch
@@ -25,6 +25,10 @@ class AsyncKeySpace(Protocol):
     ) -> RangeResult: ...
 
     async def txn(self, transaction: Txn, *, timeout: float | None = None) -> TxnResult: ...
+
+    def watch(
+        self, key: Data, *, start_revision: int = 0, only: Literal["put", "delete"] | None = None
+    ) -> AsyncWatch: ...
 
     async def list_and_watch(self, prefix: Data = "") -> tuple[list[KeyValue], AsyncWatch]: ...
 

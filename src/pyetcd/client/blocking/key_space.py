@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Protocol, Unpack
+from typing import Literal, Protocol, Unpack
 
 from pyetcd.client.arguments import Data, RangeOptions
 from pyetcd.client.blocking.connection import Connection
@@ -26,6 +26,10 @@ class KeySpace(Protocol):
     ) -> RangeResult: ...
 
     def txn(self, transaction: Txn, *, timeout: float | None = None) -> TxnResult: ...
+
+    def watch(
+        self, key: Data, *, start_revision: int = 0, only: Literal["put", "delete"] | None = None
+    ) -> Watch: ...
 
     def list_and_watch(self, prefix: Data = "") -> tuple[list[KeyValue], Watch]: ...
 
