@@ -28,6 +28,8 @@ _GAVE_WAY_ADVICE: Final = (
     "autopilot does the rest. Without it, move "
 )
 _GAVE_WAY_END: Final = " aside and add this member to their cluster"
+NEW_LOG: Final = "the cluster says that it has run before, but its log is new"  # means WIPED
+_FORMER_NEW_LOG: Final = "the cluster knows it as one that has served, and its log has only begun"  # 0.1.0's
 _DATABASE_SUM: Final = "; checksum of that database's head: "
 _FORMER_ADVICE: Final = ". Remove it from the cluster"  # 0.1.0 wrote this behind the reason
 
@@ -139,11 +141,18 @@ def is_giving_way(why: str) -> bool:
     return why.startswith(_GAVE_WAY)
 
 
+def standing_of_bar(why: str) -> Standing:
+    """Return the state that this reason in `forgotten` shows."""
+    if is_giving_way(why):
+        return Standing.GAVE_WAY
+    return Standing.WIPED if NEW_LOG in why or _FORMER_NEW_LOG in why else Standing.BARRED
+
+
 def bar_mark(files: Files, place: DataDir) -> Mark | None:
     why = why_barred(files, place)
     if why is None:
         return None
-    standing = Standing.GAVE_WAY if is_giving_way(why) else Standing.BARRED
+    standing = standing_of_bar(why)
     return Mark(standing, place.forgotten, why.partition(_GAVE_WAY_ADVICE)[0], remedy(standing, place.path))
 
 

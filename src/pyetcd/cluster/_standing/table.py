@@ -70,8 +70,8 @@ TABLE: Final = {
         "once with --force-new-cluster"
     ),
     Standing.WIPED: Row(
-        "put the data back, or remove the member from the cluster (etcdctl member remove {member}) and add "
-        "it again (etcdctl member add)",
+        "Put the data back, or remove the member from the cluster (etcdctl member remove {member}) and add "
+        "it again (etcdctl member add), with an empty data directory",
         healing=Healing.WITH_QUORUM,
     ),
     Standing.DAMAGED: Row(_REPLACE, healing=Healing.WITH_QUORUM),

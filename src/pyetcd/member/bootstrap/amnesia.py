@@ -95,7 +95,7 @@ class Amnesia:
             )
             return OtherIncarnation(reason, self._data_dir)
         if has_served:
-            return self._confirm_loss("the cluster says that it has run before, but its log is new")
+            return self._confirm_loss(side_files.NEW_LOG)
         # Durably, or a power cut would bring the question back, and the answer would then be another.
         side_files.clear_notes(self._files, self._data_dir)
         self._become(Standing.SOUND)
@@ -172,4 +172,5 @@ class Amnesia:
             side_files.bar(self._files, self._data_dir, text, overwrite=True)
         except OSError as error:  # the loss will be detected again
             _log.error(_NOT_MARKED, {"error": error})
-        return Forgotten(f"{text}. {remedy(Standing.BARRED, self._data_dir.path, f'{self._local_id:x}')}")
+        advice = remedy(side_files.standing_of_bar(text), self._data_dir.path, f"{self._local_id:x}")
+        return Forgotten(f"{text}. {advice}")

@@ -257,7 +257,7 @@ class _Joining:
 
     def _remedy(self, local: Member) -> str:
         advice = remedy(Standing.WIPED, member=local.hex_id)
-        return f", and its data are not in {self._config.data_dir}. It must not vote without them: {advice}"
+        return f", and its data are not in {self._config.data_dir}. It must not vote without them. {advice}"
 
     # A running cluster
 

@@ -45,16 +45,17 @@ DOUBTED = (
     b"7 the leader of term 7, 2b, says that this member has acknowledged entry 99, but this member's log "
     b"ends with entry 9\n"
 )
-FIRST_LOST = (
+FIRST_NEW_LOG = (
     b"member 1a has lost what it had acknowledged: the cluster knows it as one that has served, and its log "
     b"has only begun. It must neither vote nor serve, since a leader without that could be elected. Remove "
     b"it from the cluster (etcdctl member remove 1a), empty /old, and add it again (etcdctl member add)\n"
 )
-LOST = (
+NEW_LOG = (
     b"member 1a has lost what it had acknowledged: the cluster says that it has run before, but its log is "
     b"new. It must neither vote nor serve, since it could help to elect a leader that lacks committed "
     b"writes\n"
 )
+LOST = NEW_LOG.replace(b"the cluster says that it has run before, but its log is new", DOUBTED[2:-1])
 CUT_SHORT = b"a start with --force-new-cluster was interrupted, and may have changed the log\n"
 GIVEN_UP = b"its data differs from that of the majority\n"
 DIFFERED = (
@@ -90,8 +91,9 @@ WRITTEN = {
     "doubted": Written(Standing.SUSPECT, RELEASES[2:], "three", "doubted", DOUBTED),
     "torn doubted": Written(Standing.SUSPECT, RELEASES[2:], "three", "doubted"),
     "doubted alone": Written(Standing.SUSPECT_ALONE, RELEASES[2:], "one", "doubted", DOUBTED),
-    "first lost": Written(Standing.BARRED, RELEASES[1:2], "founder", "forgotten", FIRST_LOST),
-    "lost": Written(Standing.BARRED, RELEASES[2:], "founder", "forgotten", LOST),
+    "first new log": Written(Standing.WIPED, RELEASES[1:2], "founder", "forgotten", FIRST_NEW_LOG),
+    "new log": Written(Standing.WIPED, RELEASES[2:], "founder", "forgotten", NEW_LOG),
+    "lost": Written(Standing.BARRED, RELEASES[2:], "three", "forgotten", LOST),
     "torn forgotten": Written(Standing.BARRED, RELEASES[1:], "three", "forgotten"),
     "cut short": Written(Standing.BARRED, RELEASES[2:], "three", "forgotten", CUT_SHORT),
     "given up": Written(Standing.BARRED, RELEASES[2:], "three", "forgotten", GIVEN_UP),
@@ -197,7 +199,7 @@ def assert_all_agree(utl: Utl, config: ServerConfig, standing: Standing) -> None
 
 
 def test_these_tests_take_every_state() -> None:
-    others = {Standing.DAMAGED, Standing.WIPED}
+    others = {Standing.DAMAGED}
     assert {each.standing for each in WRITTEN.values()} | LEARNED.keys() | others == set(Standing)
 
 
@@ -280,4 +282,4 @@ def test_the_markers_keep_their_bytes_when_the_advice_is_reworded(
     side_files.mark_doubted(FILES, place, 7, DOUBTED[2:-1].decode())
     assert Path(place.doubted).read_bytes() == DOUBTED
     Amnesia(FILES, place, 0x1A, True).on_peer_answer(has_served=True)
-    assert Path(place.forgotten).read_bytes() == LOST
+    assert Path(place.forgotten).read_bytes() == NEW_LOG
