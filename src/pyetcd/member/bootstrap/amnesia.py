@@ -17,6 +17,9 @@ acknowledged nothing. Rules that hold here:
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
   or any member leads in a later term. If a leader of the same term sends a heartbeat that fits the log, the
   claim did not come from a real leader and is dismissed.
+* A member syncs a term before it acknowledges anything in it. So a commit index from a later term than the
+  stored one also indicates a loss, until this start has acknowledged entries. The log may be long enough
+  then, but end with other entries, which that heartbeat would commit.
 * A leader of an earlier term may have been replaced without knowing it. It can dismiss the claim only if this
   member had a leader when the claim came, and has not restarted since. Otherwise it is not even answered.
 * Until then the member takes neither entries nor a snapshot. They would hide the gap from later heartbeats,
@@ -29,6 +32,7 @@ acknowledged nothing. Rules that hold here:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from pyetcd import logs
@@ -51,12 +55,22 @@ class Amnesia:
     """Tracks a suspected loss of log entries. The member is *in doubt* until that is confirmed or dismissed.
 
     `has_only_begun` means that the log has no entry from any leader. A method that confirms a loss returns
-    the error that the member must exit with.
+    the error that the member must exit with. `stored_term` and `stored_index` are what the start has read.
     """
 
     def __init__(
-        self, files: Files, place: DataDir, local_id: int, has_only_begun: bool, is_restored: bool = False
+        self,
+        files: Files,
+        place: DataDir,
+        local_id: int,
+        has_only_begun: bool,
+        is_restored: bool = False,
+        stored_term: int = 0,
+        stored_index: int = 0,
     ) -> None:
+        self.is_untried = stored_term > 0  # while set, call `note_sent` and `counts_on_lost_term`
+        self._stored_term = stored_term
+        self._stored_index = stored_index
         self._is_restored = is_restored
         self._files = files
         self._data_dir = place
@@ -87,6 +101,19 @@ class Amnesia:
         is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._heartbeat_term_min
         return message.to == self._local_id and (is_outdated or message.type in _FILL_THE_LOG)
 
+    def note_sent(self, messages: Sequence[Message]) -> None:
+        """Trust the log once a leader's entries have fitted it, or this member leads."""
+        for message in messages:
+            is_fitting = message.type is MessageType.MsgAppResp and message.index > 0 and not message.reject
+            if is_fitting or message.type is MessageType.MsgHeartbeat:
+                self.is_untried = False
+
+    def counts_on_lost_term(self, message: Message) -> bool:
+        """Return whether this is a heartbeat that would commit stored entries, by an acknowledgement in a
+        term that was not stored."""
+        is_later = message.type is MessageType.MsgHeartbeat and message.term > self._stored_term
+        return is_later and 0 < message.commit <= self._stored_index
+
     def on_peer_answer(self, has_served: bool) -> DataDirError | None:
         """Handle another member's answer on whether this one has served before."""
         if has_served and self._is_restored:
@@ -109,9 +136,10 @@ class Amnesia:
         return FalseFounding(reason, self._data_dir)
 
     def on_commit_beyond_log(
-        self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
+        self, heartbeat: Message, last_index: int | None, now: float, has_leader: bool = True
     ) -> Forgotten | None:
-        """Handle a heartbeat whose commit index is beyond the end of the log."""
+        """Handle a heartbeat whose commit index is beyond the log. Without a `last_index`, it
+        `counts_on_lost_term`."""
         leader = heartbeat.from_
         term = heartbeat.term
         is_repeated = leader == self._claiming_leader and term == self._claim_term
@@ -121,9 +149,10 @@ class Amnesia:
             return None
         self._claiming_leader = leader
         self._claimed_at = now
+        own = f"term {self._stored_term}" if last_index is None else f"entry {last_index}"
         reason = (
             f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
-            f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
+            f"{heartbeat.commit}, but this member's log ends with {own}"
         )
         try:
             side_files.mark_doubted(self._files, self._data_dir, term, reason)

@@ -462,6 +462,8 @@ class _Opening:
                 place=self.place,
                 local_id=local_id,
                 has_only_begun=self._has_only_begun(),
+                stored_term=self.storage.initial_state()[0].term,
+                stored_index=self.storage.last_index(),
                 is_restored=is_restored,
             ),
             identity=identity._replace(log=log_name(wal.secret)),

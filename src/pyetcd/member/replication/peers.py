@@ -198,6 +198,8 @@ class Peers:
         """Send raft's messages, except the redundant ones."""
         if self._amnesia.is_in_doubt:
             messages = [message for message in messages if not self._amnesia.holds_back(message)]
+        if self._amnesia.is_untried:
+            self._amnesia.note_sent(messages)
         removed = self._cluster.removed
         out: list[Message] = []
         for message in self._thinning.needed(messages):
@@ -221,6 +223,10 @@ class Peers:
             return
         if not self._admits(message):
             return
+        if self._amnesia.is_untried and self._amnesia.counts_on_lost_term(message):
+            if self._may_lead(message):
+                self._suspect_loss(message, None)
+            return
         deliver: Callable[[Message], None] = self._node.step
         if message.type is MessageType.MsgProp:
             deliver = self._forward
@@ -235,12 +241,14 @@ class Peers:
         except BeyondLog as beyond:  # mypyc wants a name for each type
             if not self._may_lead(message):
                 raise
-            has_leader = self._node.lead != NONE
-            loss = self._amnesia.on_commit_beyond_log(message, beyond.last_index, self._clock(), has_leader)
-            self._fail_if(loss)
+            self._suspect_loss(message, beyond.last_index)
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
                 self._fail_if(self._amnesia.on_leader_message(message))
+
+    def _suspect_loss(self, heartbeat: Message, last_index: int | None) -> None:
+        has_leader = self._node.lead != NONE
+        self._fail_if(self._amnesia.on_commit_beyond_log(heartbeat, last_index, self._clock(), has_leader))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
