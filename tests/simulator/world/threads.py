@@ -134,7 +134,7 @@ class Appender:
             return
         finally:
             files.spent = paid
-        self._completed += count
+        self._completed = min(self._completed + count, self._appended)  # `close` may have counted them
         self._is_busy = bool(self._queue)
         if self._queue:
             self._around.later(0.0, self._write)
@@ -165,3 +165,4 @@ class Appender:
                 files.pwrite(fd, data, offset)
             for fd in dict.fromkeys([*synced, *[fd for fd, _, _, sync in queue if sync]]):
                 files.fdatasync(fd)
+            self._completed = self._appended
