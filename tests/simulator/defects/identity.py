@@ -4,6 +4,11 @@ from tests.simulator.defects.defect import defect
 
 ONCE_THERE = (
     defect(
+        "a heartbeat commits the stale entries of a rolled-back log",
+        ("member/bootstrap/amnesia.py", "self.is_untried = stored_term > 0", "self.is_untried = False"),
+        schedule="rollback_to_entries_that_were_overwritten",
+    ),
+    defect(
         "a leader's snapshot brings no birth",
         ("member/replication/incarnation_guard.py", "if sender is not None and", "if False and"),
         schedule="a_snapshot_of_the_old_cluster_brings_its_birth",

@@ -1,8 +1,9 @@
-"""Schedules that reproduce pyetcd's past bugs in changes of the membership."""
+"""Schedules that reproduce pyetcd's past bugs in changes of the membership, and with lost disks."""
 
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
@@ -106,11 +107,29 @@ async def join_past_a_peer_that_lags(stage: Stage) -> None:
     await stage.serves(new)
 
 
+async def rollback_to_entries_that_were_overwritten(stage: Stage) -> None:
+    """The log is as long as the new leader believes, but ends with the entries of a deposed one."""
+    deposed = await stage.leader()
+    links = stage.cut_off(deposed)
+    for _ in range(4):
+        assert await failure_of(stage.put(deposed, b"lost", seconds=0.05))
+    image = deposed.disk.image()
+    await stage.put(await stage.leader(*stage.others(deposed)), b"kept")
+    stage.heal(deposed, links)
+    await stage.all_alike()
+    await asyncio.sleep(0.5)
+    stage.cluster.roll_back(deposed, image)
+    stage.start_again(deposed)
+    await stage.until(lambda: not deposed.is_up, "it does not notice its loss")
+    assert "log ends with term" in Path(deposed.data_dir, "member/forgotten").read_text()
+
+
 SCHEDULES = (
     Schedule(
         snapshot_over_waiting_changes,
         settings={**UNCHECKED, "snapshot_count": 10, "snapshot_catchup_entries": 5},
     ),
+    Schedule(rollback_to_entries_that_were_overwritten),
     Schedule(reads_beside_a_learner, size=1),
     Schedule(
         read_at_a_removed_leader,
