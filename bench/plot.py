@@ -14,7 +14,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from bench.kubernetes import PEAK
-from bench.outages import FAILED
+from bench.outages import FAILED, SLOW_OR_FAILED
 from bench.programs import REPOSITORY
 from bench.servers import GO, KINDS, PYETCD
 from bench.tarball import ETCDCTL_GET
@@ -58,6 +58,7 @@ PANELS = {
         Row("the leader is killed", "outages", f"leader-kill: {FAILED}"),
         Row("the leader is cut off", "outages", f"leader-cut: {FAILED}"),
         Row("the leader freezes", "outages", f"leader-freeze: {FAILED}"),
+        Row("one slow disk (with slow calls)", "outages", f"follower-slowdisk: {SLOW_OR_FAILED}"),
     ),
 }
 RATIOS = (
@@ -103,12 +104,12 @@ def advantage(row: Row, servers: Mapping[str, Spread]) -> Spread:
 
 
 def headline(results: Path) -> Figure:
-    figure = Figure(figsize=(800 / PIXELS_PER_INCH, 220 / PIXELS_PER_INCH))
+    figure = Figure(figsize=(800 / PIXELS_PER_INCH, 275 / PIXELS_PER_INCH))
     for number, ((title, subtitle), rows) in enumerate(PANELS.items()):
         left = 0.02 + number * 0.33
-        figure.text(left, 0.9, title, size=10, weight="bold")
-        figure.text(left, 0.825, subtitle, color=FAINT_INK)
-        _panel(figure.add_axes((left, 0.03, 0.3, 0.75)), results, rows)
+        figure.text(left, 0.92, title, size=10, weight="bold")
+        figure.text(left, 0.86, subtitle, color=FAINT_INK)
+        _panel(figure.add_axes((left, 0.025, 0.3, 0.8)), results, rows)
     figure.text(0.02, 0.06, "Bars are medians, and lines\nspan all runs.", color=FAINT_INK, style="italic")
     return figure
 
@@ -117,7 +118,7 @@ def _panel(axes: Axes, results: Path, rows: Sequence[Row]) -> None:
     measured = {row.label: read(results, row) for row in rows}
     longest = max(spread.most for servers in measured.values() for spread in servers.values()) or 1
     left = -0.36 * longest  # the names stand before the bars, and the figures after them
-    axes.set(xlim=(left, 1.3 * longest), ylim=(9.7, -0.6))
+    axes.set(xlim=(left, 1.3 * longest), ylim=(13.2, -0.6))
     axes.set_axis_off()
     for number, (label, servers) in enumerate(measured.items()):
         top = number * 3.5
