@@ -161,10 +161,11 @@ class Node:
         """Ask the leader to hand over to `to`. Proposals are dropped during the transfer."""
         step(self._raft, Message(MessageType.MsgTransferLeader, from_=to))
 
-    def step_down(self) -> None:
-        """Give up leadership without naming a successor."""
+    def step_down(self, head_start_ticks: int = 0) -> None:
+        """Give up leadership without naming a successor. The others get a head start in the election."""
         if self.is_leader:
             become_follower(self._raft, self._raft.term, NONE)
+            self._raft.randomized_timeout += head_start_ticks
 
     def forget_leader(self) -> None:
         """Forget a leader that is known to be dead, so that we can vote for another at once."""

@@ -26,6 +26,16 @@ IMAGINED = (
         schedule="a_preferred_member_that_a_voter_cannot_reach_is_passed_over",
     ),
     defect(
+        "a sick leader stays if its handover is lost",
+        ("member/admin/_sick_leader.py", "self._transfer.step_down()", "pass"),
+        schedule="a_sick_leader_steps_down_if_its_handover_is_lost",
+    ),
+    defect(
+        "a sick leader that has stepped down campaigns as soon as the others",
+        ("member/admin/transfer.py", "HEAD_START_TIMEOUTS = 3", "HEAD_START_TIMEOUTS = 0"),
+        schedule="a_sick_leader_steps_down_if_its_handover_is_lost",
+    ),
+    defect(
         "a distant leader counts as sick",
         ("member/admin/_round_trips.py", "2 * min(times, default=0.0) + JITTER_SECONDS", "JITTER_SECONDS"),
         schedule="a_distant_leader_stays",

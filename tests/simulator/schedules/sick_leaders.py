@@ -64,6 +64,21 @@ async def a_leader_that_loses_packets_hands_over(stage: Stage) -> None:
     await serve_quickly(stage, stage.others(sick))
 
 
+async def a_sick_leader_steps_down_if_its_handover_is_lost(stage: Stage) -> None:
+    """The others elect one of themselves, although the former leader has the longest log."""
+    for _ in range(4):
+        sick, high, _ = await with_priorities(stage, 0, 1, 0)
+        starved, before = [sick], handovers(stage)
+        stutter(stage, lambda starved=starved: starved[0], pause=0.3)
+        await stage.until(lambda before=before: handovers(stage) > before, "no handover", step=0.0001)
+        links = [(sick.name, high.name), (high.name, sick.name)]
+        stage.cluster.network.cut(links)
+        starved[0] = None
+        await leaders_during(stage, 4.0)
+        assert await stage.leader() is not sick
+        stage.heal(sick, links)
+
+
 async def a_sick_leader_chooses_by_priority_among_those_that_reach_all(stage: Stage) -> None:
     sick, voter, high, middle, _ = await with_priorities(stage, 3, 0, 2, 1, 0)
     cut_between(stage, voter, high)
@@ -139,6 +154,7 @@ async def a_sick_leader_stays_without_the_gate(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_starved_leader_hands_over),
     Schedule(a_leader_that_loses_packets_hands_over),
+    Schedule(a_sick_leader_steps_down_if_its_handover_is_lost),
     Schedule(a_sick_leader_chooses_by_priority_among_those_that_reach_all, size=5),
     Schedule(a_sick_leader_passes_over_a_member_that_applies_nothing),
     Schedule(a_preferred_leader_that_was_starved_returns_only_when_it_is_well),

@@ -30,7 +30,7 @@ from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.calls import CallFailed, Calls, Survey
 from pyetcd.peer.transport import Transport
 from pyetcd.proto.errors import EtcdError
-from pyetcd.raft import Node
+from pyetcd.raft import NONE, Node
 
 HEARTBEAT_SECONDS_MIN = 0.1  # shorter intervals count as this, because clients hardly feel their lapses
 LAPSE_HEARTBEATS = 2.5  # a lapse is a longer time without a quorum's answer
@@ -40,7 +40,6 @@ ASK_SECONDS = 2 * SURVEY_SECONDS
 PAUSES_SECONDS = (0.0, 0.0, 0.0, 5.0, 15.0, 30.0)  # after each survey, while the lapses go on
 BUSY_SHARE = 0.5
 REST_SECONDS = 300.0  # "soon afterwards"; it begins again with each stall
-TRANSFERS = 3  # a transfer's own messages may be lost too
 
 _log = logs.get("member")
 
@@ -155,20 +154,20 @@ class SickLeader:
         return better_leaders(self._node.id, surveys, [voter.id for voter in connected], quorum)
 
     async def _hand_over(self, id: int, term: int) -> bool:
-        """Transfer the leadership of `term`. Return whether this member has tried, and no longer has it."""
+        """Transfer the leadership of `term`, or else step down. Return whether it has been given up."""
         node = self._node
         if node.term != term or not node.is_leader or node.transferee:
             return False
         fields = {"local-member-id": f"{node.id:x}", "transferee-member-id": f"{id:x}"}
         _log.warn("the other members reach each other much sooner than this leader; handing over", fields)
-        for _ in range(TRANSFERS):
-            try:
-                await self._transfer.move(id)
-            except EtcdError as error:
-                _log.warn("leadership transfer failed", {**fields, "error": error.message})
-            if node.term != term or not node.is_leader:
-                return True
-        return False
+        try:
+            await self._transfer.move(id)
+        except EtcdError as error:  # its messages have to cross the same links
+            _log.warn("leadership transfer failed", {**fields, "error": error.message})
+            if node.term == term and node.is_leader and node.transferee in (NONE, id):
+                _log.warn("no other member took over from this slow leader; stepping down", fields)
+                self._transfer.step_down()
+        return node.term != term or not node.is_leader
 
     def _other_voters(self) -> list[Member]:
         return [voter for voter in self._cluster.voters() if voter.id != self._node.id]

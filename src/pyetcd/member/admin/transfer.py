@@ -14,6 +14,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 
 TOOK_TOO_LONG = "etcdserver: request timed out, leader transfer took too long"  # etcd gives it no code
+HEAD_START_TIMEOUTS = 3  # election timeouts; the former leader has the longest log, and would often win again
 
 _log = logs.get("member")
 
@@ -78,6 +79,12 @@ class Transfer:
                 "took": duration(loop.time() - began),
             },
         )
+
+    def step_down(self) -> None:
+        """Leave the choice of the next leader to an election, which needs no message from this member."""
+        node = self._consensus.node
+        node.step_down(HEAD_START_TIMEOUTS * node.election_ticks)
+        self._consensus.flush()
 
     async def before_stop(self) -> None:
         """If this member leads, hand over. Among equals, a voter that has synced all committed entries wins,
