@@ -32,7 +32,7 @@ from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
 from pyetcd.cluster import datadir, side_files
 from pyetcd.cluster._standing.errors import may_be_healed
-from pyetcd.cluster._standing.table import TABLE, Healing
+from pyetcd.cluster._standing.table import TABLE, Healing, Standing
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
 from pyetcd.cluster.claim import Claimant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
@@ -160,7 +160,7 @@ class Rejoining:
         return await find_cluster(self._config, self._files, wire, executor, initial=initial)
 
     def _lacks_usable_data(self) -> bool:
-        """Return whether the member's data is missing or unusable.
+        """Return whether the member's data is missing or unusable, in a way that may be healed.
 
         Unusable data that holds only a founding, or that has given way to another copy, is moved aside.
         """
@@ -170,6 +170,8 @@ class Rejoining:
         healing = Healing.NEVER if mark is None else TABLE[mark.standing].healing
         if self._data_error is None and mark is not None and healing is not Healing.NEVER:
             self._data_error = Forgotten(mark.why)
+        if self._data_error is None and TABLE[Standing.WIPED].healing is Healing.NEVER:
+            return False  # without an error, it can only be sound, new or wiped
         if self._data_error is None and datadir.find_files(files, data_dir).has_log:
             return not has_begun(files, self._config)
         datadir.check_reachable(files, data_dir)

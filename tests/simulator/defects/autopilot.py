@@ -60,6 +60,11 @@ IMAGINED = (
         ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",
     ),
+    defect(
+        "the table lets no wiped member be healed",
+        ("cluster/_standing/table.py", 'directory",\n        healing=Healing.WITH_QUORUM,', 'directory",'),
+        schedule="a_member_that_waits_behind_a_learner_founds_nothing",
+    ),
 )
 
 _LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or claimant.token == token", "or token")
