@@ -244,7 +244,7 @@ class Parts:
             clock=loop.time,
             ask=opened.node.read_index,
             next_id=self._request_ids.next,
-            applied=self._applied_index,
+            applied=lambda: self.state.applied_index,
             timeout_seconds=timeout,
             slow_requests=self.slow_requests,
         )
@@ -357,7 +357,7 @@ class Parts:
         )
         self.token_waits = TokenWaits(
             identity=self.identity,
-            applied_index=self._applied_index,
+            applied_index=lambda: self.state.applied_index,
             clock=loop.time,
             timeout_seconds=timeout,
             soon=loop.call_soon,
@@ -542,9 +542,6 @@ class Parts:
 
     @property
     def applied_index(self) -> int:
-        return self.state.applied_index
-
-    def _applied_index(self) -> int:
         return self.state.applied_index
 
     def when_current(

@@ -136,10 +136,18 @@ class Amnesia:
         return FalseFounding(reason, self._data_dir)
 
     def on_commit_beyond_log(
-        self, heartbeat: Message, last_index: int | None, now: float, has_leader: bool = True
+        self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
     ) -> Forgotten | None:
-        """Handle a heartbeat whose commit index is beyond the log. Without a `last_index`, it
-        `counts_on_lost_term`."""
+        """Handle a heartbeat whose commit index is beyond the log."""
+        return self._on_claim(heartbeat, f"entry {last_index}", now, has_leader)
+
+    def on_lost_term(self, heartbeat: Message, now: float, has_leader: bool) -> Forgotten | None:
+        """Handle a heartbeat that `counts_on_lost_term`."""
+        return self._on_claim(heartbeat, f"term {self._stored_term}", now, has_leader)
+
+    def _on_claim(
+        self, heartbeat: Message, end_of_log: str, now: float, has_leader: bool
+    ) -> Forgotten | None:
         leader = heartbeat.from_
         term = heartbeat.term
         is_repeated = leader == self._claiming_leader and term == self._claim_term
@@ -149,10 +157,9 @@ class Amnesia:
             return None
         self._claiming_leader = leader
         self._claimed_at = now
-        own = f"term {self._stored_term}" if last_index is None else f"entry {last_index}"
         reason = (
             f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
-            f"{heartbeat.commit}, but this member's log ends with {own}"
+            f"{heartbeat.commit}, but this member's log ends with {end_of_log}"
         )
         try:
             side_files.mark_doubted(self._files, self._data_dir, term, reason)

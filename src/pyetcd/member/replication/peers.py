@@ -225,7 +225,7 @@ class Peers:
             return
         if self._amnesia.is_untried and self._amnesia.counts_on_lost_term(message):
             if self._may_lead(message):
-                self._suspect_loss(message, None)
+                self._fail_if(self._amnesia.on_lost_term(message, self._clock(), self._node.lead != NONE))
             return
         deliver: Callable[[Message], None] = self._node.step
         if message.type is MessageType.MsgProp:
@@ -241,14 +241,11 @@ class Peers:
         except BeyondLog as beyond:  # mypyc wants a name for each type
             if not self._may_lead(message):
                 raise
-            self._suspect_loss(message, beyond.last_index)
+            now, has_leader = self._clock(), self._node.lead != NONE
+            self._fail_if(self._amnesia.on_commit_beyond_log(message, beyond.last_index, now, has_leader))
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
                 self._fail_if(self._amnesia.on_leader_message(message))
-
-    def _suspect_loss(self, heartbeat: Message, last_index: int | None) -> None:
-        has_leader = self._node.lead != NONE
-        self._fail_if(self._amnesia.on_commit_beyond_log(heartbeat, last_index, self._clock(), has_leader))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
