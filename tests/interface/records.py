@@ -4,6 +4,7 @@
 
 records a release. The checkout, by default this one, needs its crate. A record never loses a fact. It has
 only the facts that the records written before it lack: that of e14409d came first, and is complete.
+That of 559b078 lacks the methods that only its own protocols declare. It has those of their implementations.
 
 A fact is a scope with one item. A line has a scope, ` | ` and its items; an indented line has more of them.
 

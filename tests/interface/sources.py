@@ -87,8 +87,6 @@ def _defined(node: ast.stmt, *, is_member: bool) -> dict[str, str]:
 
 
 def _members(node: ast.ClassDef) -> dict[str, str]:
-    if "Protocol" in bases(node):
-        return {}  # its implementations are compared
     members = {name: name for name in _assigned_to_self(node)}
     if "NamedTuple" in bases(node) or _has_decorator(node, "dataclass"):
         fields = list(_fields(node))

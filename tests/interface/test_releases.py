@@ -95,8 +95,9 @@ class Exported(Base):
 class Taken:
     def give(self) -> list[Given]: ...
     def _keep(self) -> Unseen: ...
-class Given:
+class Given(Protocol):
     field: int
+    def method(self): ...
 class Unseen:
     def method(self): ...
 """,
@@ -113,4 +114,5 @@ class Unseen:
         ("pyetcd._inner:Taken", "give()"),
         ("pyetcd._inner", "Given"),
         ("pyetcd._inner:Given", "field"),
+        ("pyetcd._inner:Given", "method()"),
     }
