@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member.abandoned_places import release_here
+from pyetcd.member.admin._round_trips import LOG_WAITS
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import DATABASE_BYTES, TOKEN_HASH, PeerHash, Survey, Versions, token_hash
@@ -126,7 +127,7 @@ class PeerService:
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
         if member.log_stall_seconds >= 2 * _SLOW_SYNC_SECONDS:  # it is counted in ticks
-            return "its log is waiting for its disk"
+            return LOG_WAITS
         if member.backend.full:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)

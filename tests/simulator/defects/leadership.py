@@ -36,6 +36,16 @@ IMAGINED = (
         schedule="a_sick_leader_steps_down_if_its_handover_is_lost",
     ),
     defect(
+        "a sick leader steps down although its successor has died",
+        ("member/admin/_sick_leader.py", "if has_timed_out and ", "if "),
+        schedule="a_sick_leader_stays_if_its_successor_dies",
+    ),
+    defect(
+        "a sick leader counts on a follower whose disk hangs",
+        ("member/admin/_round_trips.py", "reached - hanging", "reached"),
+        schedule="a_sick_leader_stays_while_a_quorum_needs_its_disk",
+    ),
+    defect(
         "a distant leader counts as sick",
         ("member/admin/_round_trips.py", "2 * min(times, default=0.0) + JITTER_SECONDS", "JITTER_SECONDS"),
         schedule="a_distant_leader_stays",

@@ -79,6 +79,25 @@ async def a_sick_leader_steps_down_if_its_handover_is_lost(stage: Stage) -> None
         stage.heal(sick, links)
 
 
+async def a_sick_leader_stays_if_its_successor_dies(stage: Stage) -> None:
+    sick, high, _ = await with_priorities(stage, 0, 1, 0)
+    stutter(stage, lambda: sick, pause=0.3)
+    await stage.until(lambda: handovers(stage) > 0, "no handover", step=0.0001)
+    high.kill()
+    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+
+
+async def a_sick_leader_stays_while_a_quorum_needs_its_disk(stage: Stage) -> None:
+    sick = await stage.leader()
+    hung, _ = stage.others(sick)
+    hung.disk.hangs = True
+    stutter(stage, lambda: sick, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+    assert handovers(stage) == 0
+    hung.disk.hangs = False
+    assert (await leaders_during(stage, 3 * SETTLE_SECONDS))[-1] is not sick
+
+
 async def a_sick_leader_chooses_by_priority_among_those_that_reach_all(stage: Stage) -> None:
     sick, voter, high, middle, _ = await with_priorities(stage, 3, 0, 2, 1, 0)
     cut_between(stage, voter, high)
@@ -155,6 +174,8 @@ SCHEDULES = (
     Schedule(a_starved_leader_hands_over),
     Schedule(a_leader_that_loses_packets_hands_over),
     Schedule(a_sick_leader_steps_down_if_its_handover_is_lost),
+    Schedule(a_sick_leader_stays_if_its_successor_dies),
+    Schedule(a_sick_leader_stays_while_a_quorum_needs_its_disk),
     Schedule(a_sick_leader_chooses_by_priority_among_those_that_reach_all, size=5),
     Schedule(a_sick_leader_passes_over_a_member_that_applies_nothing),
     Schedule(a_preferred_leader_that_was_starved_returns_only_when_it_is_well),

@@ -21,6 +21,7 @@ LATE_PROBES = 3  # fewer may be a single pause
 STALLING_SHARE = 0.25  # of the time
 SMOOTH_SHARE = 0.1
 SOONER_FACTOR = 4
+LOG_WAITS = "its log is waiting for its disk"  # a `why_unfit`; that follower neither votes nor acknowledges
 
 
 async def time_round_trips(calls: Calls, member: Member) -> list[float]:
@@ -48,17 +49,18 @@ def better_leaders(
     """Return the followers that would serve the cluster much better than `leader`, the quickest first.
 
     `surveys` are by follower, and `connected` are the voters that the leader reaches. The leader must stall
-    for a quorum. Its successor must be fit, reach those voters too, and reach a quorum smoothly and much
-    sooner than it reaches the leader.
+    for a quorum. Its successor must be fit, reach those voters too, and reach a quorum of working logs
+    smoothly and much sooner than it reaches the leader.
     """
     witnesses = {id: each for id, each in surveys.items() if stalls(each.round_trips.get(leader, ()))}
     if len(witnesses) < quorum:
         return []
+    hanging = {id for id, each in surveys.items() if each.why_unfit == LOG_WAITS}
     ranked = []
     for id, (why_unfit, round_trips) in witnesses.items():
         others = {peer: times for peer, times in round_trips.items() if times and peer != leader}
         reached = {peer for peer, times in others.items() if min(times) < LOST_SECONDS}
-        waits = sorted(_usual_wait(others[peer]) for peer in reached if _is_smooth(others[peer]))
+        waits = sorted(_usual_wait(others[peer]) for peer in reached - hanging if _is_smooth(others[peer]))
         if why_unfit or not set(connected) <= {id, leader, *reached} or 1 + len(waits) < quorum:
             continue
         for_quorum = max(waits[: quorum - 1], default=0.0)

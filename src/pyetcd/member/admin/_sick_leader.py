@@ -30,7 +30,7 @@ from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.calls import CallFailed, Calls, Survey
 from pyetcd.peer.transport import Transport
 from pyetcd.proto.errors import EtcdError
-from pyetcd.raft import NONE, Node
+from pyetcd.raft import Node
 
 HEARTBEAT_SECONDS_MIN = 0.1  # shorter intervals count as this, because clients hardly feel their lapses
 LAPSE_HEARTBEATS = 2.5  # a lapse is a longer time without a quorum's answer
@@ -164,7 +164,9 @@ class SickLeader:
             await self._transfer.move(id)
         except EtcdError as error:  # its messages have to cross the same links
             _log.warn("leadership transfer failed", {**fields, "error": error.message})
-            if node.term == term and node.is_leader and node.transferee in (NONE, id):
+            # If the successor has died, the others may need this member for a quorum.
+            has_timed_out = not node.transferee and self._transport.active_since(id) is not None
+            if has_timed_out and node.term == term and node.is_leader:
                 _log.warn("no other member took over from this slow leader; stepping down", fields)
                 self._transfer.step_down()
         return node.term != term or not node.is_leader
