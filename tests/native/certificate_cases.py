@@ -41,7 +41,7 @@ ODD_URI = "a URI whose host contains `%` or a stray `]`"
 POLICY_CONSTRAINTS = "`policyConstraints`"
 SHORT_KEY = "short RSA keys"
 OBSOLETE_KEY = "DSA and P-224 keys"
-EXCLUDED_RANGE = "every address in an excluded IP range"
+EXCLUDED_RANGE = "an address in an excluded IP range"
 MANY_ISSUERS = "many intermediates of one name"
 LATER_LIST = "every revocation list in a file"
 
