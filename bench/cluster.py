@@ -21,9 +21,9 @@ from bench.servers import (
     SNAPSHOT_COUNT,
     Server,
     ServerFailed,
-    free_ports,
 )
 from pyetcd.proto.rpc_pb2 import StatusRequest, StatusResponse
+from tests.support.ports import free_port
 
 
 class Member(Server):
@@ -88,10 +88,8 @@ class Cluster:
 
     def __init__(self, kind: str, programs: Programs, size: int) -> None:
         self.kind = kind
-        ports = free_ports(2 * size)
         self.members = [
-            Member(kind, programs, f"m{number}", (ports[2 * number], ports[2 * number + 1]))
-            for number in range(size)
+            Member(kind, programs, f"m{number}", (free_port(), free_port())) for number in range(size)
         ]
         initial = ",".join(f"{member.name}={member.peer_url}" for member in self.members)
         for member in self.members:

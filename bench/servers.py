@@ -11,7 +11,6 @@ import json
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import time
@@ -21,6 +20,7 @@ from urllib.request import ProxyHandler, build_opener
 
 from bench.process import Threads, cpu_seconds, kernel_seconds, thread_seconds, throttled
 from bench.programs import Programs
+from tests.support.ports import free_port
 
 QUOTA_BYTES = 8 << 30
 SNAPSHOT_COUNT = 10_000
@@ -89,7 +89,7 @@ class Server:
 
     def start(self, cores: float | None = None) -> float:
         """Start it and return how many seconds it took until it answered. Raises ServerFailed."""
-        self.port, self.peer_port = free_ports(2)
+        self.port, self.peer_port = free_port(), free_port()
         self.begin()
         with nullcontext() if cores is None else throttled(self.pid, cores):
             return self.wait_healthy()
@@ -157,18 +157,6 @@ class Server:
             self.kill()
         self.stop()
         shutil.rmtree(self._directory, ignore_errors=True)
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports nobody listens on at the moment."""
-    sockets = [socket.socket() for _ in range(count)]
-    try:
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [int(one.getsockname()[1]) for one in sockets]
-    finally:
-        for one in sockets:
-            one.close()
 
 
 def is_healthy(port: int) -> bool:

@@ -14,8 +14,9 @@ from tempfile import TemporaryDirectory
 from bench.cluster import Cluster
 from bench.load import Sample, run
 from bench.programs import Programs
-from bench.servers import GO, QUOTA_BYTES, SNAPSHOT_COUNT, Server, free_ports
+from bench.servers import GO, QUOTA_BYTES, SNAPSHOT_COUNT, Server
 from tests.support.certificates import Authority
+from tests.support.ports import free_port
 
 NICE = 5  # a third of the usual share of a core
 SLOW_SYNC_MS = 128  # a bound of etcd's histogram
@@ -100,7 +101,7 @@ def certificates() -> Iterator[Path]:
 @contextmanager
 def started(kind: str, programs: Programs, size: int) -> Iterator[TlsCluster]:
     """A new cluster, running. Raises ServerFailed."""
-    ports = free_ports(3 * size)
+    ports = [free_port() for _ in range(3 * size)]
     with certificates() as tls:
         members = [TlsMember(kind, programs, tls, ports[number::size]) for number in range(size)]
         initial = ",".join(member.initial_cluster for member in members)

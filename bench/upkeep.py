@@ -23,8 +23,9 @@ from bench.process import peak_memory
 from bench.programs import Programs
 from bench.recovery import RECEIVED
 from bench.rounds import progress
-from bench.servers import ServerFailed, free_ports
+from bench.servers import ServerFailed
 from bench.tls_cluster import TlsCluster, TlsMember, certificates
+from tests.support.ports import free_port
 
 PODS = 150_000  # about so many of the objects, spread over the whole file, are those that the load uses
 POD_BYTES = 10_000
@@ -53,7 +54,7 @@ class Upkeep:
 
     @contextmanager
     def _member(self) -> Iterator[TlsMember]:
-        member = TlsMember(self._kind, self._programs, self._tls, free_ports(3))
+        member = TlsMember(self._kind, self._programs, self._tls, [free_port() for _ in range(3)])
         member.flags.append(f"--quota-backend-bytes={(2 * self._options.megabytes + 2048) * MIB}")
         with ExitStack() as stack:
             if self._options.memory_megabytes:

@@ -39,9 +39,10 @@ from bench.process import anonymous_bytes
 from bench.programs import BUILT, Programs
 from bench.recovery import RECEIVED
 from bench.rounds import progress
-from bench.servers import GO, ServerFailed, free_ports
+from bench.servers import GO, ServerFailed
 from pyetcd import connect
 from pyetcd._native import crc32c, write_back
+from tests.support.ports import free_port
 
 MIB = 1 << 20
 VALUES = {"large": (10_000, 10_300), "small": (500, 690)}  # bytes of a value, and of its share of the file
@@ -137,7 +138,7 @@ class Steps:
         return seconds
 
     def _new_member(self, kind: str, name: str, stack: ExitStack) -> Member:
-        client_port, peer_port = free_ports(2)
+        client_port, peer_port = free_port(), free_port()
         member = Member(kind, self._programs, name, (client_port, peer_port))
         member.initial_cluster = f"{name}={member.peer_url}"
         member.flags.append(f"--quota-backend-bytes={2 * self._size_bytes + 2048 * MIB}")
