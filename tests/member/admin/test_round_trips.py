@@ -51,6 +51,12 @@ def test_an_unfit_follower_is_a_witness_but_no_successor() -> None:
     assert better(surveys) == [3]
 
 
+def test_a_follower_that_reports_a_hanging_log_in_the_words_of_0_5_0_makes_no_quorum() -> None:
+    surveys = of_three(STARVED, NEAR)
+    surveys[2] = surveys[2]._replace(why_unfit="its log is waiting for its disk")  # sent between releases
+    assert better(surveys) == []
+
+
 def test_a_successor_must_reach_each_voter_that_the_leader_reaches() -> None:
     surveys = {
         2: Survey("", {LEADER: STARVED, 3: NEAR, 4: NEAR, 5: SILENT}),
