@@ -17,7 +17,7 @@ from tempfile import TemporaryFile
 from threading import Thread
 
 from bench import slow_syncs
-from bench.relays import HOST, RELAY_HOST, Relays
+from bench.relays import HOST, Relays
 
 ECHO, SYNC = b"e", b"s"
 SAMPLES = 15
@@ -33,7 +33,7 @@ def measure(round_trip_seconds: float, sync_seconds: float) -> dict[str, float]:
         stack.callback(server.kill)
         relays = stack.enter_context(closing(Relays([port], round_trip_seconds)))
         client = stack.enter_context(socket.create_connection((HOST, port)))
-        peer = stack.enter_context(socket.create_connection((RELAY_HOST, relays.ports[port])))
+        peer = stack.enter_context(socket.create_connection((HOST, relays.ports[port])))
         to_leader = [(client, ECHO), (peer, ECHO)]
         calls = {"put": [*to_leader, (peer, SYNC)], "get": [*to_leader, (peer, ECHO)], "renewal": to_leader}
         floors = {name: median(_time(exchanges) for _ in range(SAMPLES)) for name, exchanges in calls.items()}

@@ -25,7 +25,7 @@ from bench.pages import (
     write_rounds,
 )
 from bench.programs import Programs
-from bench.relays import RELAY_HOST, Relays
+from bench.relays import HOST, Relays
 from bench.rounds import progress
 from bench.tls_cluster import NICE
 
@@ -57,7 +57,7 @@ def distant_cluster(kind: str, programs: Programs, delays: Delays) -> Iterator[C
         directory = stack.enter_context(TemporaryDirectory(dir=slow_syncs.MEMORY))
         ports = [member.peer_port for member in cluster.members]
         relays = stack.enter_context(closing(Relays(ports, delays.round_trip_seconds)))
-        urls = {one.name: f"http://{RELAY_HOST}:{relays.ports[one.peer_port]}" for one in cluster.members}
+        urls = {one.name: f"http://{HOST}:{relays.ports[one.peer_port]}" for one in cluster.members}
         for member in cluster.members:
             stack.callback(member.discard, at_once=True)
             member.launcher = [*slow_syncs.launcher(delays.sync_seconds), "nice", f"-n{NICE}"]

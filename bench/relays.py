@@ -11,7 +11,6 @@ from select import select
 from threading import Thread
 
 HOST = "127.0.0.1"
-RELAY_HOST = "127.0.0.2"  # on HOST, a relay could take a port that is meant for a member
 IDLE_SECONDS = 0.1  # how soon idle relays notice that they are closed
 
 
@@ -24,7 +23,7 @@ class Relays:
 
     def __init__(self, targets: Iterable[int], round_trip_seconds: float) -> None:
         self._delay_seconds = round_trip_seconds / 2
-        self._targets = {socket.create_server((RELAY_HOST, 0)): target for target in targets}
+        self._targets = {socket.create_server((HOST, 0)): target for target in targets}
         self.ports = {target: listener.getsockname()[1] for listener, target in self._targets.items()}
         self._other_end: dict[socket.socket, socket.socket] = {}
         self._in_transit: deque[tuple[float, socket.socket, bytes]] = deque()  # arrival, receiver, data

@@ -20,7 +20,7 @@ from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster
 from bench.pages import figure, median_and_range, write_page, write_rounds
 from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
 from bench.programs import Programs, pyetcd_version
-from bench.relays import HOST, RELAY_HOST, Relays
+from bench.relays import HOST, Relays
 from bench.report import as_markdown, as_rounds
 from bench.results import Comparison
 from bench.servers import GO, PYETCD
@@ -229,7 +229,7 @@ def test_a_relay_passes_on_all_bytes_and_then_the_end_of_a_connection() -> None:
     with socket.create_server((HOST, 0)) as listener:
         port = listener.getsockname()[1]
         with closing(Relays([port], 0.01)) as relays:
-            with socket.create_connection((RELAY_HOST, relays.ports[port])) as near:
+            with socket.create_connection((HOST, relays.ports[port])) as near:
                 near.sendall(b"one, ")
                 near.sendall(b"two")
             with listener.accept()[0] as far:
