@@ -11,9 +11,10 @@ import grpc
 
 from pyetcd.proto.rpc_pb2 import HashKVResponse
 from tests.clusters.members import READY_SECONDS, Member
-from tests.clusters.programs import executable
+from tests.clusters.programs import GO, GO35, GO36, executable
 from tests.clusters.proxies import Network, State
 from tests.support import waiting
+from tests.support.deadlines import codes_at_deadline
 
 SETTLE_SECONDS = 20.0
 POLL_SECONDS = 0.02
@@ -230,12 +231,12 @@ class Cluster:
             member.wait_end()
         member.discard()
 
-    @staticmethod
-    def retried(change: Callable[[], object], seconds: float = SETTLE_SECONDS) -> None:
+    def retried(self, change: Callable[[], object], seconds: float = SETTLE_SECONDS) -> None:
         """Retry a membership change. Strict reconfiguration refuses one until members have been connected for
         five seconds, or while there is no leader. etcd also drops one silently while a new leader has not
         applied its whole log."""
         deadline = time.monotonic() + seconds
+        has_go_member = any(member.kind in (GO, GO36, GO35) for member in self.members)
         may_be_done = False
         while True:
             try:
@@ -244,9 +245,10 @@ class Cluster:
             except grpc.RpcError as error:
                 if may_be_done and error.details() in DONE_ALREADY:
                     return
-                may_be_done = may_be_done or error.code() == grpc.StatusCode.DEADLINE_EXCEEDED
-                retriable = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
-                if error.code() not in retriable or time.monotonic() > deadline:
+                is_late = error.code() in codes_at_deadline(is_go=has_go_member)
+                may_be_done = may_be_done or is_late
+                is_retriable = is_late or error.code() == grpc.StatusCode.UNAVAILABLE
+                if not is_retriable or time.monotonic() > deadline:
                     raise
             time.sleep(0.2)
 

@@ -39,8 +39,10 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
+from tests.clusters.programs import GO
 from tests.clusters.proxies import State
 from tests.clusters.rpc import OPTIONS
+from tests.support.deadlines import codes_at_deadline
 
 PATIENCE_SECONDS = 0.7
 SECONDS = 30.0
@@ -66,7 +68,7 @@ def give_up(member: Member, *requests: tuple[str, Message]) -> None:
     with connected(member) as channel:
         calls = [call(channel, path, request, PATIENCE_SECONDS) for path, request in requests]
         for (path, _), pending in zip(requests, calls, strict=True):
-            assert pending.code() == grpc.StatusCode.DEADLINE_EXCEEDED, (path, pending.details())
+            assert pending.code() in codes_at_deadline(is_go=member.kind == GO), (path, pending.details())
 
 
 def cut_off_a_follower(cluster: Cluster) -> Member:

@@ -148,7 +148,7 @@ def test_an_election_is_observed_by_the_same_callers(
     for place, server in enumerate((twins.ours, twins.theirs)):
         method = server.channel.unary_stream(ELECTION + "Observe")
         metadata = twins.metadata(caller, place)
-        call = method(LeaderRequest(name=name).SerializeToString(), metadata=metadata, timeout=3)
+        call = method(LeaderRequest(name=name).SerializeToString(), metadata=metadata, timeout=CALL_SECONDS)
         first = next(iter(call), None)
         if first is None:
             outcomes.append(outcome_of(call, ()))

@@ -36,6 +36,7 @@ from tests.interop.gateway_streams import Lines
 from tests.interop.gateway_twins import Asked, GatewayTwins
 from tests.interop.servers import Etcd, Server
 from tests.interop.twins import CALL_SECONDS, Pool, Twins, mask
+from tests.support.deadlines import codes_at_deadline
 from tests.support.real_time import TooLate, again_if_late, within
 from tests.support.waiting import until
 
@@ -227,10 +228,7 @@ def test_a_caller_that_gives_up_waiting_leaves_the_line(pool: Pool) -> None:
             hasty = begin(server, LockRequest(name=b"l", lease=2), seconds=0.5)
             until(lambda: hasty.done() or len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)
             assert not hasty.done(), "it is in the line before its deadline"
-        given_up = [grpc.StatusCode.DEADLINE_EXCEEDED]
-        if server is twins.theirs:  # which may be the first to see it, and then resets the stream
-            given_up.append(grpc.StatusCode.CANCELLED)
-        assert hasty.code() in given_up
+        assert hasty.code() in codes_at_deadline(is_go=server is twins.theirs)
         until(lambda: keys(server, b"l/") == [b"l/1"], seconds=WAIT_SECONDS)
         canceled = begin(server, CampaignRequest(name=b"l", lease=3, value=b"v"))
         until(lambda: len(keys(server, b"l/")) == 2, seconds=WAIT_SECONDS)

@@ -48,6 +48,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
 from tests.interop.twins import Metadata, mask
+from tests.support.deadlines import codes_at_deadline
 from tests.support.real_time import TooLate, again_if_late, within
 
 SECONDS = 20
@@ -456,14 +457,15 @@ def test_an_observer_hears_of_every_leader_and_proclamation(both: Both) -> None:
 
 
 def test_an_observer_of_a_name_without_candidates_hears_nothing(both: Both) -> None:
-    def wait(client: Client) -> tuple[str, str]:
+    def wait(client: Client) -> list[bytes]:
         stream = client.server.channel.unary_stream("/v3electionpb.Election/Observe")(
             LeaderRequest(name=b"none").SerializeToString(), timeout=1
         )
-        assert not list(_until_error(stream))
-        return stream.code().name, ""
+        heard = list(_until_error(stream))
+        assert stream.code() in codes_at_deadline(is_go=isinstance(client.server, GoEtcd))
+        return heard
 
-    assert both.same(wait) == ("DEADLINE_EXCEEDED", "")
+    assert both.same(wait) == []
 
 
 def _until_error(stream: Iterator[bytes]) -> Iterator[bytes]:
