@@ -8,8 +8,10 @@ them and gevent can patch them.
 from __future__ import annotations
 
 import atexit
+import os
 import queue
 import select
+import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -62,7 +64,7 @@ class _Reactor:
             if self._poller is not None:
                 return self._poller.calls
             poller = self._poller = _Poller()
-        spawn(lambda: self._deliver(poller), "pyetcd-streams")  # gevent switches here, so hold no lock
+        spawn(lambda: self._deliver(poller), "pyetcd-streams")
         return poller.calls
 
     def _deliver(self, poller: _Poller) -> None:
@@ -296,15 +298,25 @@ def _must_propagate(error: BaseException) -> bool:
 
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is not None and monkey.is_module_patched("threading"):
+        _spawn_greenlet(work, name)
+    else:
+        threading.Thread(target=work, name=name, daemon=True).start()
+
+
+def _spawn_greenlet(work: Callable[[], None], name: str) -> None:
+    """Run `work` in a greenlet that `threading` does not manage, and begin it only in this process.
+
+    A greenlet survives a fork, but `threading` forgets it, and prints a KeyError when it starts or ends.
+    """
+    pid = os.getpid()
 
     def run() -> None:
-        work()
-        # `threading` counts a greenlet that has survived a fork as ended, and prints a KeyError at its end.
-        while not thread.is_alive():
-            sleep(POLL_SECONDS_MAX)
+        if os.getpid() == pid:
+            work()
 
-    thread = threading.Thread(target=run, name=name, daemon=True)
-    thread.start()
+    sys.modules["gevent"].spawn(run).name = name
 
 
 def shielded(cleanup: Callable[[], None]) -> None:
