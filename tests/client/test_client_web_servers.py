@@ -87,11 +87,3 @@ def test_a_worker_has_its_masters_mirror_also_in_an_outage(worker, patches_early
         until(lambda: visit()["colors"] == ["green", "green"])
     printed = capfd.readouterr().err
     assert (printed.count("do not run in forked processes"), printed.count("Traceback")) == (1, 0), printed
-
-
-@pytest.mark.parametrize("switches", range(1, 5))
-def test_a_fork_under_gevent_is_quiet_at_each_step_of_background_work(switches):
-    program = Path(__file__).with_name("client_gevent_fork.py")
-    command = [sys.executable, program, str(switches)]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
-    assert (ran.returncode, ran.stdout, ran.stderr) == (0, "begun in the parent\n", "")

@@ -40,9 +40,14 @@ class _Poller:
         self.calls = Calls(self._wake)
         self._poll = select.poll()
         self._poll.register(self._wake.fileno(), select.POLLIN)
+        self._pid = os.getpid()
 
     def wait(self, seconds: float | None) -> bool:
+        """Return whether replies were signalled in time. A forked child leaves the signal to its parent."""
         if not self._poll.poll(None if seconds is None else min(seconds, POLL_SECONDS_MAX) * 1000):
+            return False
+        if os.getpid() != self._pid:  # a greenlet has survived the fork, and must not spin
+            sleep(POLL_SECONDS_MAX if seconds is None else min(seconds, POLL_SECONDS_MAX))
             return False
         self._wake.clear()
         return True
