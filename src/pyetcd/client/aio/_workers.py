@@ -85,7 +85,7 @@ class _Workers:
         self.wake_idle()
         if is_needed:
             try:
-                runtime.spawn(self._work, self._name)
+                runtime.spawn(self._work, self._name)  # gevent switches here, so hold no lock
             except RuntimeError as error:  # no thread can start; the next call tries again
                 with self._lock:
                     self._size -= 1

@@ -11,7 +11,6 @@ import atexit
 import os
 import queue
 import select
-import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -69,7 +68,7 @@ class _Reactor:
             if self._poller is not None:
                 return self._poller.calls
             poller = self._poller = _Poller()
-        spawn(lambda: self._deliver(poller), "pyetcd-streams")
+        spawn(lambda: self._deliver(poller), "pyetcd-streams")  # gevent switches here, so hold no lock
         return poller.calls
 
     def _deliver(self, poller: _Poller) -> None:
@@ -301,27 +300,28 @@ def _must_propagate(error: BaseException) -> bool:
     return False
 
 
+class _Thread(threading.Thread):
+    """A daemon thread that ends quietly in a forked child.
+
+    Under gevent it is a greenlet, which survives a fork. But `threading` forgets it, and raises a KeyError
+    when it starts or ends in the child. That happens outside `run`, so no public method can catch it.
+    """
+
+    def __init__(self, work: Callable[[], None], name: str) -> None:
+        super().__init__(target=work, name=name, daemon=True)
+        self._pid = os.getpid()
+
+    def _bootstrap(self) -> None:
+        try:
+            super()._bootstrap()  # type: ignore[misc]
+        except KeyError:
+            if os.getpid() == self._pid:
+                raise
+
+
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is not None and monkey.is_module_patched("threading"):
-        _spawn_greenlet(work, name)
-    else:
-        threading.Thread(target=work, name=name, daemon=True).start()
-
-
-def _spawn_greenlet(work: Callable[[], None], name: str) -> None:
-    """Run `work` in a greenlet that `threading` does not manage, and begin it only in this process.
-
-    A greenlet survives a fork, but `threading` forgets it, and prints a KeyError when it starts or ends.
-    """
-    pid = os.getpid()
-
-    def run() -> None:
-        if os.getpid() == pid:
-            work()
-
-    sys.modules["gevent"].spawn(run).name = name
+    _Thread(work, name).start()
 
 
 def shielded(cleanup: Callable[[], None]) -> None:
