@@ -83,7 +83,8 @@ def test_a_defragmentation_on_a_full_disk_leaves_nothing(cluster: Cluster) -> No
 
 
 def test_snapshots_for_a_follower_leave_nothing(tmp_path: Path) -> None:
-    flags = load.FLAGS | {"snapshot_count": 5, "snapshot_catchup_entries": 1}
+    # More entries than the preparation writes: a snapshot during it would hold the leader's log for 30 s.
+    flags = load.FLAGS | {"snapshot_count": 5, "snapshot_catchup_entries": 100}
     with without_collector(Cluster(tmp_path, [OURS] * 3, **flags)) as cluster:
         writer, _, behind = cluster.members
         behind.stop()
