@@ -177,6 +177,18 @@ def test_the_image_of_a_pin_is_a_database_of_just_that_state(tmp_path: Path) -> 
     database.close()
 
 
+def test_a_state_with_a_stored_freelist_can_be_read_as_an_image(tmp_path: Path) -> None:
+    """A new file has one until its first commit, and so may a file that Go has written."""
+    database = Database.open(OsFiles(), str(tmp_path / "db"), grow_bytes=GROW)
+    pin = database.pin()
+    (tmp_path / "copy").write_bytes(pin.read(0, pin.size))
+    copy = Database.open(OsFiles(), str(tmp_path / "copy"))
+    assert copy.state == database.state
+    copy.close()
+    pin.close()
+    database.close()
+
+
 @pytest.mark.parametrize("page_size", [1024, 16384, 65536])
 def test_the_page_size_is_that_of_the_file(page_size: int, tmp_path: Path) -> None:
     path = tmp_path / "db"

@@ -238,7 +238,7 @@ class Walk:
             raise self.corrupt(page_id, "the keys are not in ascending order")
 
     def _freelist(self, page_id: int) -> int:
-        """How many pages the stored freelist takes."""
+        """Visit the stored freelist, and return how many pages it takes."""
         if not 2 <= page_id < len(self.used):
             raise self.corrupt(page_id, "the freelist lies outside of the database")
         found, kind, _, overflow = page.header.unpack_from(self._map, page_id * self._size)
@@ -248,4 +248,5 @@ class Walk:
         if any(self.used[page_id : page_id + pages]):
             raise self.corrupt(page_id, "the freelist lies on pages that are in use")
         self.used[page_id : page_id + pages] = b"\1" * pages
+        self._verify_pages(page_id, self._map[page_id * self._size : (page_id + pages) * self._size])
         return pages
