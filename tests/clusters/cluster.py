@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from types import TracebackType
@@ -25,7 +24,6 @@ DONE_ALREADY = (
     "etcdserver: can only promote a learner member",
 )
 LEADER_CHANGED = "etcdserver: leader changed"
-TRANSFER_GIVEN_UP = "etcdserver: request timed out, leader transfer took too long"
 UNSYNCED_MEMBER = "etcdserver: can only promote a learner member which is in sync with leader"
 
 
@@ -164,21 +162,11 @@ class Cluster:
 
     def move_leader(self, target: Member) -> None:
         """Return once `target` leads, and all responsive members report its term."""
-        try:
-            self._ask_for_transfer(target)
-        except grpc.RpcError as error:
-            if error.details() != TRANSFER_GIVEN_UP:
-                raise
-            # Raft gives up after one election timeout, which a pause of the machine can outlast.
-            warnings.warn(f"asked twice for a transfer; the logs are in {self.directory}", stacklevel=2)
-            self._ask_for_transfer(target)
-        until(lambda: self.leader() is target, f"leadership at {target!r}")
-        self.term()
-
-    def _ask_for_transfer(self, target: Member) -> None:
         leader = self.leader()
         if leader is not target:
             leader.client.move_leader(self.id_of(target))
+            until(lambda: self.leader() is target, f"leadership at {target!r}")
+        self.term()
 
     # Changes of members
 
