@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.api.services.maintenance import Maintenance
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
 from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
+from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest, MoveLeaderRequest
 from pyetcd.raft import EntryType, MessageType
 from tests.member.driven_members import Log, bare, fed
 from tests.member.member_seams import UnsyncedFiles
@@ -89,6 +90,24 @@ def test_a_move_of_the_leadership_fails_as_soon_as_raft_gives_it_up(tmp_path: Pa
                 await asyncio.wait_for(
                     leader.transfer.move(voters.others(leader)[0].id), 2 * ELECTION_MS / 1000
                 )
+
+    run(work())
+
+
+def test_an_operators_move_waits_for_a_target_that_takes_over_late(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path) as voters:
+            leader, network, sent = await voters.led(), voters.network, []
+            target = voters.others(leader)[0]
+            network.lost, network.on_sent = {MessageType.MsgTimeoutNow}, sent.append
+            request = MoveLeaderRequest(targetID=target.id).SerializeToString()
+            moving = asyncio.ensure_future(Maintenance(leader, None, None).move_leader(1, request, None))
+            await asyncio.sleep(2 * ELECTION_MS / 1000)
+            assert not leader.consensus.node.transferee, "raft has given up"
+            network.lost = set()
+            network.deliver(next(each for each in sent if each.type == MessageType.MsgTimeoutNow))
+            await moving
+            assert await voters.led() is target
 
     run(work())
 

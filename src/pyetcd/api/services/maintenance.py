@@ -108,7 +108,7 @@ class Maintenance:
     async def move_leader(self, call: int, payload: bytes, meta: Meta) -> Body:
         """Transfer the leadership. As in etcd, the response is empty and has no header."""
         request = strict.parse(MoveLeaderRequest, payload)
-        await self._member.transfer.move(request.targetID)
+        await self._member.transfer.move(request.targetID, gives_up_early=False)
         return b""
 
     async def defragment(self, call: int, payload: bytes, meta: Meta) -> Body:

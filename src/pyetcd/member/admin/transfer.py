@@ -41,8 +41,12 @@ class Transfer:
         """Wake a waiting transfer. Call it when the leader changes, and periodically."""
         self._changed.set()
 
-    async def move(self, target: int) -> None:
-        """Return once `target` leads. Raises NOT_LEADER, BAD_LEADER_TRANSFEREE, or EtcdError on timeout."""
+    async def move(self, target: int, *, gives_up_early: bool = True) -> None:
+        """Return once `target` leads. Raises NOT_LEADER, BAD_LEADER_TRANSFEREE, or EtcdError on timeout.
+
+        With `gives_up_early`, it times out as soon as the target disconnects or raft gives up. The target may
+        still take over after that, because raft's message may be on its way.
+        """
         node, local_id = self._consensus.node, self._cluster.local_id
         if node.lead != local_id:
             raise errors.NOT_LEADER
@@ -64,8 +68,8 @@ class Transfer:
             async with asyncio.timeout(self._timeout_seconds):
                 while node.lead != target:
                     gone = self._connections.active_since(target) is None
-                    if gone or (node.is_leader and node.transferee != target):
-                        raise TimeoutError  # the target has disconnected, or raft has given up
+                    if gives_up_early and (gone or (node.is_leader and node.transferee != target)):
+                        raise TimeoutError
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
