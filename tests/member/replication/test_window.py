@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from pyetcd.member.replication.fair_queue import FairQueue, cost_of
-from pyetcd.member.replication.window import LOST_TICKS, WINDOW_BYTES, Window
+from pyetcd.member.replication.window import FULL_SECONDS_BETWEEN_PROBES, LOST_TICKS, WINDOW_BYTES, Window
 from pyetcd.raft import Config, ConfState, MemoryStorage, Node, Snapshot, SnapshotMetadata
 
 MIB = 1 << 20
@@ -97,7 +97,7 @@ def test_the_window_stays_within_its_share_of_memory(widest_bytes: int) -> None:
 
 def test_near_members_keep_the_first_size() -> None:
     pipeline = settled(NEAR_SECONDS, has_small=True)
-    assert pipeline.run(2, has_small=True) > 0.9 * pipeline.rate
+    assert pipeline.run(3 * FULL_SECONDS_BETWEEN_PROBES, has_small=True) > 0.9 * pipeline.rate
     assert pipeline.window.size_bytes == WINDOW_BYTES
 
 
@@ -123,6 +123,30 @@ def test_the_window_widens_once_small_writes_have_shown_that_the_disks_are_slow(
     pipeline.run(1, 0, has_small=True)
     pipeline.run(3, has_small=True)
     assert pipeline.run(2, has_small=True) > 0.9 * pipeline.rate
+
+
+@pytest.mark.parametrize("has_small", [False, True])
+def test_the_window_widens_if_the_round_trip_lengthens_during_large_writes(has_small: bool) -> None:
+    pipeline = settled(NEAR_SECONDS, has_small=has_small)
+    pipeline.delay_seconds = FAR_SECONDS
+    pipeline.run(2 * FULL_SECONDS_BETWEEN_PROBES + 2, has_small=has_small)
+    assert pipeline.run(4, has_small=has_small) > 0.9 * pipeline.rate
+
+
+def test_many_light_senders_do_not_pass_for_a_longer_round_trip() -> None:
+    pipeline, senders = settled(NEAR_SECONDS, has_small=True), count(3)
+    for _ in range(round(4 * FULL_SECONDS_BETWEEN_PROBES / 0.01)):
+        while pipeline.queue.size_bytes < WINDOW_BYTES:
+            pipeline.add(next(senders), 60_000)
+        pipeline.run(0.01, 0)
+        assert pipeline.window.size_bytes == WINDOW_BYTES
+
+
+def test_a_window_that_cannot_grow_loses_no_rate_to_probes() -> None:
+    pipeline = settled(FAR_SECONDS, widest_bytes=0)
+    for _ in range(round(2 * FULL_SECONDS_BETWEEN_PROBES / 0.01)):
+        pipeline.run(0.01)
+        assert pipeline.window.used_bytes >= WINDOW_BYTES
 
 
 @pytest.mark.parametrize("delay_seconds", [0.005, 0.03])

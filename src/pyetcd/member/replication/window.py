@@ -17,8 +17,9 @@ base. It then holds that many times the product of the base and the rate.
 * It starts at `WINDOW_BYTES`, and returns there with a new leader, and when no trip ends for `LOST_TICKS`.
 * It grows only as far as it is used. It never falls below `WINDOW_BYTES`: small writes would wait less, but
   batches would cost so much more that large writes on a busy machine time out.
-* A busy pipeline does not show that its base has changed. So a window that has grown *probes* now and then:
-  for two trips, heavy proposals go one by one. The first empties the pipeline, and the second is unhindered.
+* A busy pipeline does not show that its base has changed. So a window that is full or has grown *probes*
+  now and then: for two trips, heavy proposals go one by one. The first empties the pipeline, and the second
+  is unhindered.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ TRIP_FACTOR: Final = 2
 JITTER_SECONDS: Final = 0.002  # by which any trip may be longer
 SHRINK_FACTOR: Final = 0.75  # the most for one trip, which may have met a single pause
 TRIPS_BETWEEN_PROBES: Final = 32
+FULL_SECONDS_BETWEEN_PROBES: Final = 2  # at the smallest size, where trips may be very short
 BASE_TRIPS: Final = 3  # the base is their median; the quickest would take a disk's jitter for a queue
 LOST_TICKS: Final = 10
 MARK_BYTES: Final = 16  # the beginning of one of our proposals, which holds its request ID
@@ -50,17 +52,24 @@ class _Size:
         self._widest_bytes = widest_bytes
         self._unhindered: deque[float] = deque(maxlen=BASE_TRIPS)  # the last trips through an empty pipeline
         self._unprobed_trips = 0.0  # for which the size has relied on the base; a late one counts for more
+        self._full_seconds = 0.0  # for which it has done so while it was full at its smallest
+
+    @property
+    def _has_grown(self) -> bool:
+        return self.current_bytes != WINDOW_BYTES
 
     def reset(self) -> None:
         self.current_bytes = WINDOW_BYTES
         self.probing_trips = 0
-        self._unprobed_trips = 0.0
+        self._unprobed_trips = self._full_seconds = 0.0
 
     def add_trip(self, seconds: float, peak_bytes: int) -> None:
         """Adapt to a trip, during which the pipeline has held up to `peak_bytes`."""
-        if self.probing_trips == 1 or peak_bytes <= EMPTY_SHARE * WINDOW_BYTES or not self._unhindered:
+        # Light senders pass a probe. If they fill the smallest window, the trip says nothing of the base.
+        has_probed = self.probing_trips == 1 and (peak_bytes < WINDOW_BYTES or self._has_grown)
+        if has_probed or peak_bytes <= EMPTY_SHARE * WINDOW_BYTES or not self._unhindered:
             self._unhindered.append(seconds)
-            self._unprobed_trips = 0.0
+            self._unprobed_trips = self._full_seconds = 0.0
         if self.probing_trips:
             self.probing_trips -= 1
             return
@@ -69,10 +78,13 @@ class _Size:
         factor = max(wanted_seconds / max(seconds, JITTER_SECONDS), SHRINK_FACTOR)
         scaled_bytes = min(int(factor * self.current_bytes), TRIP_FACTOR * peak_bytes, self._widest_bytes)
         self.current_bytes = max(scaled_bytes, WINDOW_BYTES)
-        if self.current_bytes != WINDOW_BYTES:
+        if self._has_grown:
             self._unprobed_trips += max(seconds / wanted_seconds, 1.0)
-        if self._unprobed_trips > TRIPS_BETWEEN_PROBES:
+        elif peak_bytes >= WINDOW_BYTES and self._widest_bytes > WINDOW_BYTES:
+            self._full_seconds += seconds
+        if self._unprobed_trips > TRIPS_BETWEEN_PROBES or self._full_seconds > FULL_SECONDS_BETWEEN_PROBES:
             self.probing_trips = 2
+            self._full_seconds = 0.0
 
 
 class Window:
