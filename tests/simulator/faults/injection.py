@@ -144,7 +144,8 @@ class Faults:
     def switch_release(self, fault: Fault) -> None:
         """A member comes back without support for bound proposals and early elections, or with it again."""
         machine = self._victim(fault)
-        gates = (self._cluster.settings | machine.own_settings).get("features", FeatureGates())
+        settings = self._cluster.settings | self._cluster.first_settings | machine.own_settings
+        gates = settings.get("features", FeatureGates())
         is_on = not gates.enabled("SeamlessFailover")
         machine.own_settings["features"] = gates.with_text(f"SeamlessFailover={is_on}")
         self.kill(fault)
