@@ -172,11 +172,34 @@ def test_a_lost_revocation_is_proposed_again(capfd: pytest.CaptureFixture[str]) 
     log.world.loop.advance(10.2)
     log.lose()
     assert "failed to revoke lease" in capfd.readouterr().err
-    log.world.loop.advance(RETRY_SECONDS - 0.2)
+    log.world.loop.advance(RETRY_SECONDS - 0.3)
     assert not log.under_way
     log.world.loop.advance(0.4)
     log.apply()
     assert log.revoker.expired == 1
+
+
+def test_a_revocation_that_has_timed_out_is_proposed_again_at_once() -> None:
+    log = primary()
+    log.grant(1)
+    log.world.loop.advance(10.2 + RETRY_SECONDS)
+    log.lose()
+    log.world.loop.advance(0.2)
+    assert log.apply() == 1
+
+
+def test_forgotten_revocations_hold_back_neither_their_leases_nor_others() -> None:
+    log = primary()
+    log.grant(2 * WINDOW)
+    log.world.loop.advance(10.2)
+    log.world.lessor.demote()
+    log.under_way.clear()
+    log.revoker.forget()
+    log.world.promote(extend_seconds=1.0)
+    log.world.loop.advance(11.2)
+    while log.apply():
+        log.world.loop.advance(0.01)
+    assert log.revoker.expired == 2 * WINDOW
 
 
 def test_a_refused_revocation_is_proposed_again_soon_and_others_with_it() -> None:

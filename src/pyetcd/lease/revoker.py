@@ -14,7 +14,7 @@ Rules that hold here:
   each. Clients of such a machine wait for the disk anyway.
 * Revocations cause about `COMMIT_WINDOW` writes between two backend commits, one per key and one per lease.
   Then they ask for the next commit. That is far from filling the buffer, which would refuse clients.
-* A lost revocation is retried after `retry_seconds`. The lease stays expired meanwhile.
+* A lost revocation is retried `retry_seconds` after its proposal. The lease stays expired meanwhile.
 * `hurry` lets a lease skip the queue when a request is waiting for its end.
 """
 
@@ -68,6 +68,7 @@ class Revoker:
         self._retry_seconds = retry_seconds
         self._wake_up = WakeUp(loop, self._pump)
         self._under_way = 0  # the cost of the revocations in flight
+        self._proposed_at: dict[Lease, float] = {}  # the loop time of each of them
         self._batch = BATCH_MIN
         self._applied_at = 0.0  # loop time when the last batch was applied, or the first was proposed
         self._commits_seen = 0
@@ -81,6 +82,13 @@ class Revoker:
         lease = self._lessor.take(lease_id)
         if lease is not None:
             self._revoke(lease)
+
+    def forget(self) -> None:
+        """Stop waiting for the revocations in flight, which are lost. Do not call `done` for them."""
+        for lease in self._proposed_at:
+            lease.revoking = 0
+        self._proposed_at.clear()
+        self._under_way = 0
 
     def stop(self) -> None:
         self._stopped = True
@@ -121,29 +129,32 @@ class Revoker:
         self._wake_up.at(next_expiry)
 
     def _revoke(self, lease: Lease) -> None:
+        now = self._loop.time()
         try:
             self._propose(lease)
         except errors.EtcdError as error:
-            self._lost(lease, error, TICK_SECONDS)
+            self._lost(lease, error, now + TICK_SECONDS)
             return
         if not self._under_way:
-            self._applied_at = self._loop.time()
+            self._applied_at = now
         self._under_way += lease.revoking
+        self._proposed_at[lease] = now
 
     def done(self, lease: Lease, error: Exception | None) -> None:
         """Record that a revocation was applied, or failed with `error`."""
+        proposed_at = self._proposed_at.pop(lease)
         self._under_way -= lease.revoking
         if error is None:
             self.expired += 1
             self._uncommitted += lease.revoking
         else:
-            self._lost(lease, error, self._retry_seconds)
+            self._lost(lease, error, max(proposed_at + self._retry_seconds, self._loop.time()))
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._applied)
 
-    def _lost(self, lease: Lease, error: Exception, retry_seconds: float) -> None:
+    def _lost(self, lease: Lease, error: Exception, retry_at: float) -> None:
         if self._stopped:
             return
         _log.warn("failed to revoke lease", {"lease-id": f"{lease.id:016x}", "error": str(error)})
-        self._lessor.not_revoked(lease, self._loop.time() + retry_seconds)
+        self._lessor.not_revoked(lease, retry_at)

@@ -47,6 +47,12 @@ ONCE_THERE = (
         schedule="a_lost_revocation_is_repeated_in_an_idle_cluster",
     ),
     defect(
+        "a leader waits for a revocation of its earlier term",
+        ("member/leasing/leases.py", "self.revoker.forget()", "pass"),
+        ("member/leasing/leases.py", "        if term == self._term:\n", "        if term:\n"),
+        schedule="a_lease_ends_on_time_when_its_leader_returns",
+    ),
+    defect(
         "a leader that is cut off denies a lease that its successor has granted",
         ("member/leasing/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
         schedule="lease_at_a_cut_off_leader",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
@@ -19,10 +20,11 @@ from tests.simulator.schedules.guarantees import leased_key
 from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.stage import KV, Schedule, Stage
 from tests.simulator.world import limits
-from tests.simulator.world.client import Stream
+from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.machine import Machine
 
 LOCK = "/v3lockpb.Lock/Lock"
+MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 TTL = 2
 
 
@@ -35,9 +37,23 @@ async def a_put_without_a_lease_frees_its_key(stage: Stage) -> None:
 
 
 async def a_lost_revocation_is_repeated_in_an_idle_cluster(stage: Stage) -> None:
-    """It times out when its member leads again. It has filled the revoker's window, which no commit of the
+    """It is dropped during a transfer that fails. It has filled the revoker's window, which no commit of the
     database empties any more."""
     limits.apply(limits.tiny("lease.revoker.COMMIT_WINDOW"))
+    leader = await stage.leader()
+    absent, _ = stage.others(leader)
+    await leased_key(stage, leader, TTL)
+    stage.cut_off(absent)
+    await asyncio.sleep(TTL - 0.2)
+    with suppress(CallFailed):
+        await stage.ask(leader, MOVE_LEADER, MoveLeaderRequest(targetID=absent.member.id), MoveLeaderResponse)
+    await asyncio.sleep(leader.member.config.request_timeout_seconds)
+    assert has_said(stage, leader, "failed to revoke lease")
+    assert not await stage.get(leader, b"leased"), "the lease does not end"
+
+
+async def a_lease_ends_on_time_when_its_leader_returns(stage: Stage) -> None:
+    """The revocation of the leader's earlier term is lost, and times out only later."""
     leader = await stage.leader()
     await leased_key(stage, leader, TTL)
     await asyncio.sleep(TTL - 0.2)
@@ -45,12 +61,11 @@ async def a_lost_revocation_is_repeated_in_an_idle_cluster(stage: Stage) -> None
     successor = await stage.leader(*stage.others(leader))
     stage.heal(leader, links)
     await asyncio.sleep(0.5)
-    back = MoveLeaderRequest(targetID=leader.member.id)
-    await stage.ask(successor, "/etcdserverpb.Maintenance/MoveLeader", back, MoveLeaderResponse)
-    await stage.put(leader, b"other")  # its commit is the last
-    await asyncio.sleep(3 * leader.member.config.request_timeout_seconds)
-    assert has_said(stage, leader, "failed to revoke lease")
-    assert not await stage.get(leader, b"leased"), "the lease does not end"
+    await stage.ask(successor, MOVE_LEADER, MoveLeaderRequest(targetID=leader.member.id), MoveLeaderResponse)
+    await asyncio.sleep(TTL + stage.cluster.election_seconds + 0.5)
+    assert not await stage.get(leader, b"leased"), "the lease ends late"
+    await asyncio.sleep(leader.member.config.request_timeout_seconds)
+    assert not has_said(stage, leader, "failed to revoke lease")
 
 
 async def queued(stage: Stage, machine: Machine, lease: int) -> tuple[Stream, bytes]:
@@ -112,6 +127,7 @@ async def a_place_stays_if_a_retry_overtakes_its_release(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_put_without_a_lease_frees_its_key, size=1),
     Schedule(a_lost_revocation_is_repeated_in_an_idle_cluster),
+    Schedule(a_lease_ends_on_time_when_its_leader_returns),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

@@ -144,7 +144,7 @@ class Leases:
             config.request_timeout_seconds,
             backend.commit_soon,
         )
-        self._on_revoked: Done[Lease] = self._revoked
+        self._on_revoked: Done[tuple[int, Lease]] = self._revoked
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
@@ -162,6 +162,7 @@ class Leases:
         if self.lessor.is_primary and term == self._term:
             return
         self._term = term
+        self.revoker.forget()  # a revocation of an earlier term has been applied by now, or never will be
         self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
         self._until_primary.release(0)
 
@@ -250,11 +251,13 @@ class Leases:
         request = LeaseRevokeRequest(ID=lease.id)
         payload = request.SerializeToString()
         # Tied to our term: if we were suspended, a new leader may have renewed the lease without our knowing.
-        self._propose(self._term, REVOKE, payload, request, self._on_revoked, lease)
+        self._propose(self._term, REVOKE, payload, request, self._on_revoked, (self._term, lease))
         self._flush_soon()
 
-    def _revoked(self, lease: Lease, answer: Answer | None, error: Exception | None) -> None:
-        self.revoker.done(lease, error)
+    def _revoked(self, asked: tuple[int, Lease], answer: Answer | None, error: Exception | None) -> None:
+        term, lease = asked
+        if term == self._term:
+            self.revoker.done(lease, error)
 
     def _checkpoint(self, request: LeaseCheckpointRequest, done: CheckpointDone) -> None:
         payload = request.SerializeToString()
