@@ -49,8 +49,13 @@ ONCE_THERE = (
     defect(
         "a leader waits for a revocation of its earlier term",
         ("member/leasing/leases.py", "self.revoker.forget()", "pass"),
-        ("member/leasing/leases.py", "        if term == self._term:\n", "        if term:\n"),
+        ("member/leasing/leases.py", "if term != self._term:", "if not term:"),
         schedule="a_lease_ends_on_time_when_its_leader_returns",
+    ),
+    defect(
+        "a revocation that is still in the log is repeated",
+        ("member/leasing/leases.py", "(self._last_index(), lease, error)", "(0, lease, error)"),
+        schedule="a_revocation_that_times_out_spares_the_next_lease_of_its_id",
     ),
     defect(
         "a leader that is cut off denies a lease that its successor has granted",

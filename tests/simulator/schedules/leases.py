@@ -23,6 +23,7 @@ from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.machine import Machine
 
+GRANT = "/etcdserverpb.Lease/LeaseGrant"
 LOCK = "/v3lockpb.Lock/Lock"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 TTL = 2
@@ -68,10 +69,27 @@ async def a_lease_ends_on_time_when_its_leader_returns(stage: Stage) -> None:
     assert not has_said(stage, leader, "failed to revoke lease")
 
 
+async def a_revocation_that_times_out_spares_the_next_lease_of_its_id(stage: Stage) -> None:
+    """The revocation waits in the log for a hung disk, with a new grant behind it."""
+    machine = await stage.leader()
+    timeout_seconds = machine.member.config.request_timeout_seconds
+    await stage.ask(machine, GRANT, LeaseGrantRequest(ID=7, TTL=TTL), LeaseGrantResponse)
+    await asyncio.sleep(TTL - 0.2)
+    machine.disk.hangs = True
+    await asyncio.sleep(timeout_seconds - 2)
+    again = LeaseGrantRequest(ID=7, TTL=600)
+    granting = asyncio.ensure_future(stage.ask(machine, GRANT, again, LeaseGrantResponse))
+    await asyncio.sleep(4)
+    machine.disk.hangs = False
+    await granting
+    await asyncio.sleep(timeout_seconds)
+    assert machine.member.state.lessor.exists(7), "the new lease has ended"
+
+
 async def queued(stage: Stage, machine: Machine, lease: int) -> tuple[Stream, bytes]:
     """Ask for the lock with a new lease of this ID. Return the open call and the key of its place."""
     grant = LeaseGrantRequest(ID=lease, TTL=600)
-    await stage.ask(machine, "/etcdserverpb.Lease/LeaseGrant", grant, LeaseGrantResponse)
+    await stage.ask(machine, GRANT, grant, LeaseGrantResponse)
     call = Stream(stage.around, machine.client_address, LOCK, (), LockRequest(name=b"lock", lease=lease))
     await asyncio.sleep(0.1)
     return call, b"lock/%x" % lease
@@ -128,6 +146,7 @@ SCHEDULES = (
     Schedule(a_put_without_a_lease_frees_its_key, size=1),
     Schedule(a_lost_revocation_is_repeated_in_an_idle_cluster),
     Schedule(a_lease_ends_on_time_when_its_leader_returns),
+    Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

@@ -387,6 +387,7 @@ class Parts:
             propose=self.writes.propose_as_leader,
             flush_soon=turn.soon,
             background=self.background.start_job,
+            last_index=lambda: opened.node.last_index,
         )
         self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"))
         self.leader_leases = LeaderLeases(

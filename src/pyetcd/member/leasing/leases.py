@@ -126,10 +126,12 @@ class Leases:
         propose: Propose,
         flush_soon: Run,
         background: Callable[[Job[None]], object],
+        last_index: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`flush_soon` schedules a turn, which sends out the proposals."""
+        """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log."""
         self._config = config
         self._log = log
+        self._last_index = last_index
         self._loop = loop
         self._propose = propose
         self._term = 0  # in which this member is, or was last, primary
@@ -145,6 +147,7 @@ class Leases:
             backend.commit_soon,
         )
         self._on_revoked: Done[tuple[int, Lease]] = self._revoked
+        self._failed: deque[tuple[int, Lease, Exception]] = deque()  # revocations, each with the log's end
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
@@ -163,6 +166,7 @@ class Leases:
             return
         self._term = term
         self.revoker.forget()  # a revocation of an earlier term has been applied by now, or never will be
+        self._failed.clear()
         self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
         self._until_primary.release(0)
 
@@ -176,6 +180,8 @@ class Leases:
         """Wake the requests whose entries have now been applied."""
         if self._until_applied:
             self._until_applied.release(self._log.applied_index)
+        if self._failed:
+            self._report_failed()
 
     def tick(self, now: float) -> None:
         for parked in self._all_parked():
@@ -256,7 +262,22 @@ class Leases:
 
     def _revoked(self, asked: tuple[int, Lease], answer: Answer | None, error: Exception | None) -> None:
         term, lease = asked
-        if term == self._term:
+        if term != self._term:
+            return
+        if error is None:
+            self.revoker.done(lease, None)
+        else:
+            self._failed.append((self._last_index(), lease, error))
+            self._report_failed()
+
+    def _report_failed(self) -> None:
+        """Tell the revoker of the failed revocations that can no longer be applied.
+
+        One that has timed out may still be in the log. A second one behind it could end a new lease that has
+        been granted between them, with the same ID.
+        """
+        while self._failed and self._failed[0][0] <= self._log.applied_index:
+            _, lease, error = self._failed.popleft()
             self.revoker.done(lease, error)
 
     def _checkpoint(self, request: LeaseCheckpointRequest, done: CheckpointDone) -> None:
