@@ -53,6 +53,11 @@ ONCE_THERE = (
         schedule="a_lease_ends_on_time_when_its_leader_returns",
     ),
     defect(
+        "a leader reports a failed revocation that it has forgotten",
+        ("member/leasing/leases.py", "self._failed.clear()", "pass"),
+        schedule="a_leader_returns_after_its_revocation_has_timed_out",
+    ),
+    defect(
         "a revocation that is still in the log is repeated",
         ("member/leasing/leases.py", "(self._last_index(), lease, error)", "(0, lease, error)"),
         schedule="a_revocation_that_times_out_spares_the_next_lease_of_its_id",

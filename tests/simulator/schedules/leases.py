@@ -69,6 +69,24 @@ async def a_lease_ends_on_time_when_its_leader_returns(stage: Stage) -> None:
     assert not has_said(stage, leader, "failed to revoke lease")
 
 
+async def a_leader_returns_after_its_revocation_has_timed_out(stage: Stage) -> None:
+    """Its log was longer at that time than it is when it leads again."""
+    leader = await stage.leader()
+    await leased_key(stage, leader, TTL)
+    await asyncio.sleep(TTL - 0.2)
+    links = stage.cut_off(leader)
+    await asyncio.gather(*(stage.put(leader, b"lost", seconds=0.1) for _ in range(5)), return_exceptions=True)
+    await asyncio.sleep(0.5)
+    successor = await stage.leader(*stage.others(leader))
+    await asyncio.sleep(leader.member.config.request_timeout_seconds)
+    stage.heal(leader, links)
+    await asyncio.sleep(0.5)
+    await stage.ask(successor, MOVE_LEADER, MoveLeaderRequest(targetID=leader.member.id), MoveLeaderResponse)
+    for _ in range(10):
+        await stage.put(leader, b"other")
+    assert not await stage.get(leader, b"leased"), "the lease does not end"
+
+
 async def a_revocation_that_times_out_spares_the_next_lease_of_its_id(stage: Stage) -> None:
     """The revocation waits in the log for a hung disk, with a new grant behind it."""
     machine = await stage.leader()
@@ -146,6 +164,7 @@ SCHEDULES = (
     Schedule(a_put_without_a_lease_frees_its_key, size=1),
     Schedule(a_lost_revocation_is_repeated_in_an_idle_cluster),
     Schedule(a_lease_ends_on_time_when_its_leader_returns),
+    Schedule(a_leader_returns_after_its_revocation_has_timed_out),
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
