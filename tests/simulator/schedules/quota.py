@@ -12,7 +12,7 @@ from tests.simulator.schedules.healing import PILOTED, is_alarmed
 from tests.simulator.schedules.stage import KV, Schedule, Stage, failure_of
 
 QUOTA_BYTES = 8 << 20
-SMALL, MEDIUM = bytes(200), bytes(5000)
+SMALL, MEDIUM, LARGE = bytes(200), bytes(5000), bytes(50_000)
 COMMIT_SECONDS = 0.3
 UPKEEP_SECONDS = 3.0  # for a compaction or a defragmentation to make room
 REFUSED, THROTTLED = errors.NO_SPACE.message, errors.TOO_MANY_REQUESTS.message
@@ -73,7 +73,10 @@ async def a_prefix_that_has_stopped_growing_is_not_blamed(stage: Stage) -> None:
     await fill(stage, keys_under(b"/registry/pods/", b"/registry/events/", b"/registry/secrets/"))
     assert await refusal(stage, b"/registry/jobs/a", SMALL) == REFUSED
     assert not await refusal(stage, b"/registry/leases/a", SMALL)
-    await fill(stage, keys_under(b"/other/"), until=level(stage) + 0.045)
+    # Seven of these leave room for one older key among the newest 5%. The latest survey may miss the eighth.
+    for number in range(8):
+        assert not await refusal(stage, b"/other/%04d" % number, LARGE)
+        await asyncio.sleep(COMMIT_SECONDS)
     await asyncio.sleep(UPKEEP_SECONDS)
     assert not await refusal(stage, b"/registry/jobs/a", SMALL)
 
