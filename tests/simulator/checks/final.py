@@ -89,7 +89,7 @@ class Settling:
             trouble = run.reconfiguring.trouble
             raise Violation(f"a change of the membership does not end though all is sound: {trouble}")
         if not self._until(cluster.is_calm, SERVING_SECONDS):
-            down = {m.name: repr(m.failure) for m in cluster.machines if not m.is_ready}
+            down = {m.name: repr(m.failure) for m in cluster.machines if not m.is_sound}
             raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
         if run.modelled is not None:
             self._ask(run.modelled.finish, "a last look at the model's keys", CATCH_UP_SECONDS)

@@ -316,11 +316,15 @@ class Machine:
             self.around.files.dead = True
             self.world.after(0.0, self.lose_power)
 
+    def forget_member(self) -> None:
+        """Forget a member that has ended, and the faults that were planted in it."""
+        self.member = self._stalled = None
+        self.is_ready = self._is_intercepted = False
+
     def _gone(self) -> Surroundings | None:
         around, self.around = self.around, None
-        self._end = self.member = self._stalled = None
-        self._is_intercepted = False
-        self.is_ready = False
+        self._end = None
+        self.forget_member()
         if around is not None:
             self.uptime = around.loop.time()
             around.kill()

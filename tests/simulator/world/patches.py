@@ -141,8 +141,7 @@ def _open_member(*arguments: Any, **options: Any) -> Opened:
 
 async def _run_once(*arguments: Any, real: Any = run._run_once) -> int:
     """Forget the member of an earlier start in this process, which the autopilot has ended."""
-    machine = current().machine
-    machine.member, machine.is_ready = None, False
+    current().machine.forget_member()
     return await real(*arguments)
 
 
