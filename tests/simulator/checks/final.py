@@ -22,7 +22,6 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.clusters.history import Violation, check, merge
 from tests.simulator.checks import archive_history
 from tests.simulator.checks.journal import OF_DISKS
-from tests.simulator.faults.injection import SLOW_TURN_SECONDS
 from tests.simulator.loads import leases
 from tests.simulator.loads.keys import PREFIX, Operation
 from tests.simulator.world.client import CallFailed, unary
@@ -35,7 +34,6 @@ LEADER_SECONDS = 5.0
 STOP_SECONDS = 10.0  # a leader tries for 7 s to hand over
 JOINING_SECONDS = 30.0  # if the quorum needs a new member, its question about a downgrade times out
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
-BACKLOG_SECONDS = 15.0  # with tiny slices, a slow machine applies only about 30 entries in a second
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
 PRIORITY_SECONDS = 150.0  # twice the longest probation, because slow syncs of the past may fail the first
@@ -90,7 +88,9 @@ class Settling:
         if not self._until(lambda: run.reconfiguring.has_ended, SETTLE_SECONDS):
             trouble = run.reconfiguring.trouble
             raise Violation(f"a change of the membership does not end though all is sound: {trouble}")
-        self._check_serving()
+        if not self._until(cluster.is_calm, SERVING_SECONDS):
+            down = {m.name: repr(m.failure) for m in cluster.machines if not m.is_sound}
+            raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
         if run.modelled is not None:
             self._ask(run.modelled.finish, "a last look at the model's keys", CATCH_UP_SECONDS)
         if cluster.is_piloted:
@@ -181,17 +181,6 @@ class Settling:
                 raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
             if not self._until(lambda: self._has_leader() or self._awaits_voter(), LEADER_SECONDS):
                 raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
-
-    def _check_serving(self) -> None:
-        """Check that all members soon serve. Only a slow machine with entries to apply gets more time."""
-        cluster = self.cluster
-        if self._until(cluster.is_calm, SERVING_SECONDS):
-            return
-        late = [machine for machine in cluster.machines if not machine.is_sound]
-        if late and all(map(_is_slow_and_behind, late)) and self._until(cluster.is_calm, BACKLOG_SECONDS):
-            return
-        down = {machine.name: repr(machine.failure) for machine in late}
-        raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
 
     def _check_priorities(self) -> None:
         """Check that the leadership comes to a voter of the highest priority."""
@@ -328,12 +317,6 @@ class Settling:
             return answer.hash
 
         return self._ask(ask, f"the hash of {machine.name}")
-
-
-def _is_slow_and_behind(machine: Machine) -> bool:
-    member = machine.member
-    is_behind = member is not None and member.applied_index < member.committed_index
-    return is_behind and machine.turn_seconds >= SLOW_TURN_SECONDS
 
 
 def _priority(machine: Machine | None) -> int:

@@ -215,8 +215,7 @@ class Faults:
 
         def hold() -> None:
             if cluster.world.now > end:
-                machine.stutters = False
-                machine.starve(0.0)
+                machine.end_stutter()
                 return
             if machine.around is not None:
                 machine.around.suspend()

@@ -238,18 +238,30 @@ class Machine:
     def heal(self) -> None:
         """End all faults of this machine. A member that is down stays down."""
         disk = self.disk
-        disk.is_full = disk.is_broken = disk.hangs = disk.spares_database = self.stutters = False
+        disk.is_full = disk.is_broken = disk.hangs = disk.spares_database = False
         disk.cut_after = -1
         disk.size_bytes = PLENTY_BYTES
         disk.be_quick()
         self.disk_fails_until = min(self.disk_fails_until, self.world.now)
-        self.starve(0.0)
+        self.end_stutter()
         self.apply_again()
         self.intercept(None)
         if self.around is None:
             self.power_back()
         elif self.around.loop.suspended:
             self.around.resume()
+
+    def end_stutter(self) -> None:
+        """End a stutter or a starvation.
+
+        A slow machine that has stuttered gets the usual speed. It barely keeps up with the load, so its
+        backlog would make the fault last.
+        """
+        if self.stutters:
+            self.stutters, self.turn_seconds = False, TURN_SECONDS
+            if self.around is not None:
+                self.around.loop.turn_seconds = TURN_SECONDS
+        self.starve(0.0)
 
     def starve(self, step_seconds: float) -> None:
         """Let each step of its loop take this much longer, also after a restart. 0 ends that."""
