@@ -87,6 +87,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(numbers::joined_numbers, module)?)?;
     module.add_function(wrap_pyfunction!(numbers::split_numbers, module)?)?;
     module.add_function(wrap_pyfunction!(pem::plain_pem, module)?)?;
+    module.add_function(wrap_pyfunction!(x509::authority_certificates, module)?)?;
     module.add_function(wrap_pyfunction!(pages::find_many, module)?)?;
     module.add_function(wrap_pyfunction!(pages::is_plain_leaf, module)?)?;
     module.add_function(wrap_pyfunction!(pages::branch_items, module)?)?;

@@ -1,11 +1,14 @@
 //! Loads trusted certificate authorities from a file, or from the system locations that Go searches.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use pyo3::prelude::*;
+
 use super::certificate::Certificate;
-use crate::pem::certificates;
+use crate::pem::{blocks, certificates};
 
 /// The CA bundles of the distributions. The first readable one is used.
 const FILES: [&str; 6] = [
@@ -22,11 +25,34 @@ const DIRECTORIES: &str = "/etc/ssl/certs:/etc/pki/tls/certs";
 /// The authorities of a PEM file, or the system's without one.
 pub fn authorities(file: Option<&[u8]>) -> Result<Vec<Certificate>, String> {
     let Some(file) = file else { return Ok(of_the_system()) };
-    let found = certificates(file).iter().map(|der| Certificate::parse(der)).collect::<Result<Vec<_>, _>>()?;
-    if found.is_empty() {
-        return Err("no certificate was found".to_owned());
+    let found: Result<Vec<_>, _> = authority_certificates(file).iter().map(|der| Certificate::parse(der)).collect();
+    if found.as_ref().is_ok_and(Vec::is_empty) {
+        let cause = match blocks(file).iter().any(|block| has_trust_attributes(&block.der)) {
+            true => "no certificate without OpenSSL's trust attributes was found",
+            false => "no certificate was found",
+        };
+        return Err(cause.to_owned());
     }
-    Ok(found)
+    found
+}
+
+/// The certificates of a CA file, in DER.
+///
+/// As in etcd, a certificate counts under any label. Other blocks, such as keys, are skipped. One that is labelled
+/// CERTIFICATE always counts, so that its damage is reported.
+#[pyfunction]
+pub fn authority_certificates(file: &[u8]) -> Vec<Cow<'static, [u8]>> {
+    blocks(file)
+        .into_iter()
+        .filter(|block| block.kind == "CERTIFICATE" || Certificate::parse(&block.der).is_ok())
+        .map(|block| block.der.into())
+        .collect()
+}
+
+/// Whether something follows a certificate in its block. OpenSSL lists the trusted and the rejected uses there. We do
+/// not apply them, so such a block must not count.
+fn has_trust_attributes(der: &[u8]) -> bool {
+    asn1::strip_tlv(der).is_ok_and(|(first, rest)| !rest.is_empty() && Certificate::parse(first.full_data()).is_ok())
 }
 
 /// `SSL_CERT_FILE` overrides `FILES`, and the colon-separated `SSL_CERT_DIR` overrides `DIRECTORIES`. Unreadable files

@@ -16,7 +16,7 @@ mod signatures;
 mod time;
 
 pub use allowed::Allowed;
-pub use authorities::authorities;
+pub use authorities::{authorities, authority_certificates};
 pub use certificate::Certificate;
 pub(crate) use chains::handshake_checks;
 pub use chains::{certificate_words, check_handshake, Trusted, Usage};
