@@ -52,8 +52,11 @@ class Scene:
 
 
 @contextmanager
-def under_load(directory: Path, members: Sequence[Member]) -> Iterator[Scene]:
-    """Check that no read is stale, that watches show all objects, and that no cache is filled again."""
+def under_load(directory: Path, members: Sequence[Member], *, may_refill: bool = False) -> Iterator[Scene]:
+    """Check that no read is stale, that watches show all objects, and that no cache is filled again.
+
+    `may_refill` is for a member that loses its leader. It ends Kubernetes' watches, as etcd does.
+    """
     ending = threading.Event()
     with CurrentApiServer(directory / "apiserver", [each.client_url for each in members]) as server:
         server.define(KINDS)
@@ -68,7 +71,8 @@ def under_load(directory: Path, members: Sequence[Member]) -> Iterator[Scene]:
             finally:
                 ending.set()
         until(lambda: all(each.created <= each.informer.names for each in controllers), "events", SECONDS)
-        assert server.count(FILLINGS) == fillings >= len(KINDS)
+        assert fillings >= len(KINDS)
+        assert may_refill or server.count(FILLINGS) == fillings
 
 
 def test_lists_are_streamed_and_consistent_gets_come_from_the_cache(
@@ -121,7 +125,7 @@ def test_no_request_fails_once_a_cut_off_member_is_stranded(
     mixture: str, start: Start, tmp_path: Path, leads: bool
 ) -> None:
     cluster = start(mixture, 3, proxied=True)
-    with under_load(tmp_path, cluster.members) as scene:
+    with under_load(tmp_path, cluster.members, may_refill=True) as scene:
         victim = cluster.leader() if leads else cluster.follower()
         scene.begin("the first seconds")
         cluster.isolate(victim, State.STALLED)

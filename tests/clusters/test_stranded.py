@@ -155,8 +155,7 @@ def earlier(scene: Scene) -> Earlier:
 
 
 def next_event(watch: subprocess.Popen[bytes]) -> bytes:
-    lines = (line for line in watch.stdout if not line.startswith(b"progress notify"))
-    return b"".join(islice(lines, 3))
+    return b"".join(islice(watch.stdout, 3))
 
 
 @pytest.mark.parametrize("release", ["35", "36", "37"])

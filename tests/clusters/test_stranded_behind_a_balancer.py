@@ -1,8 +1,7 @@
 """Go programs whose one address is a balancer leave a member that is cut off, or that cannot send.
 
 Like a Kubernetes Service, the balancer chooses only for new connections. It goes on choosing the stranded
-member for a while, so the clients come back to that before they can leave it. A watch that requires a leader
-would end meanwhile, so it has a balancer that drops the member at once.
+member for a while, so the clients come back to that before they can leave it.
 """
 
 from __future__ import annotations
@@ -47,15 +46,13 @@ class Scene:
     """The clients begin at the first member, which is then stranded."""
 
     def __init__(self, directory: Path, fault: str, stack: ExitStack) -> None:
-        self._stack = stack
+        self.fault, self._stack = fault, stack
         cluster = stack.enter_context(Cluster(directory, [OURS] * 3, proxied=True, unsafe_no_fsync=True))
         victim, leader, _ = cluster.members
         cluster.move_leader(leader)
         self.healthy = stack.enter_context(pyetcd.connect(leader.client_url, timeout=SECONDS))
         self._balancer = balancer = stack.enter_context(closing(Balancer(victim.port)))
-        self._prompt = stack.enter_context(closing(Balancer(victim.port)))
         self._start_clients(directory, leader.client_url)
-        self._prompt.target_port = leader.port
         if fault == "cut off":
             cluster.isolate(victim, State.STALLED)
         else:
@@ -71,8 +68,8 @@ class Scene:
         flags = f"--endpoints={self._balancer.address}", f"--data-dir={directory / 'proxy'}"
         of_go = self._stack.enter_context(proxy("grpc-proxy", directory, *flags, program=go_program("etcd")))
         self.watches = [
-            self.etcdctl("watch", "watched", "--rev=1", address=address)
-            for address in (self._prompt.address, of_go.address)
+            self.etcdctl("watch", "watched", "--rev=1", address=address, errors=subprocess.PIPE)
+            for address in (self._balancer.address, of_go.address)
         ]
         self.lock = self.etcdctl("lock", "lock", "--ttl=3600", "echo", "held")
         self.candidate = self.etcdctl("elect", "election", "candidate")
@@ -81,7 +78,7 @@ class Scene:
         until(lambda: healthy.count("lock/") == healthy.count("election/") == 2, "the waiters", SECONDS)
         until(lambda: healthy.get("copy/old"), "the mirror", SECONDS)
 
-    def etcdctl(self, *args: str, address: str = "") -> subprocess.Popen[bytes]:
+    def etcdctl(self, *args: str, address: str = "", errors: int | None = None) -> subprocess.Popen[bytes]:
         patience = f"--dial-timeout={SECONDS}s", f"--command-timeout={SECONDS}s"
         command = [
             go_program("etcdctl"),
@@ -89,7 +86,7 @@ class Scene:
             *patience,
             *args,
         ]
-        process = self._stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+        process = self._stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors))
         self._stack.callback(process.kill)
         return process
 
@@ -102,13 +99,15 @@ def scene(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 def next_value(watch: subprocess.Popen[bytes]) -> bytes:
     """Return the value of the next event that `etcdctl watch` prints."""
-    while (line := watch.stdout.readline()).startswith(b"progress notify"):
-        pass
-    assert (line, watch.stdout.readline()) == (b"PUT\n", b"watched\n")
+    assert (watch.stdout.readline(), watch.stdout.readline()) == (b"PUT\n", b"watched\n")
     return watch.stdout.readline().rstrip()
 
 
-def test_a_watch_goes_on_also_behind_the_proxy_of_go(scene: Scene) -> None:
+def test_a_watch_that_requires_a_leader_goes_on_or_is_told_also_behind_the_proxy_of_go(scene: Scene) -> None:
+    if scene.fault == "cut off":
+        for watch in scene.watches:
+            assert b"etcdserver: no leader" in watch.communicate(timeout=SECONDS)[1]
+        return
     scene.healthy.put("watched", "after")
     assert [next_value(watch) for watch in scene.watches] == [b"after"] * 2
 

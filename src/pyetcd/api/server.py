@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 
 from pyetcd import logs
 from pyetcd._native import Limits, Meta, Server, Wake, usable_cores
+from pyetcd.api._stranded.new_calls import NewCalls
+from pyetcd.api._stranded.open_calls import OpenCalls
 from pyetcd.api.dispatch import (
     Dispatcher,
     Outbox,
@@ -21,8 +23,6 @@ from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.api.interceptors._leader_waits import LeaderWaits
-from pyetcd.api.interceptors._moving import Moving
-from pyetcd.api.interceptors._turning_away import TurningAway
 from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.api.interceptors.permissions import PermissionInterceptor
 from pyetcd.api.leadership import Leadership
@@ -169,8 +169,8 @@ class ClientServer:
         readers = SlowReaders(member, outbox)
         watches = Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room, readers)
         leases = Leases(member, outbox, leadership)
-        self._moving = Moving(member, self._server, self._health, watches, leases.open_streams, loop)
-        self._turning_away = TurningAway(member, outbox, self._moving.ask_to_reconnect, loop)
+        self._open_calls = OpenCalls(member, self._server, watches, leases, places._connections)
+        self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [
             KV(member, outbox),
             watches,
@@ -209,7 +209,7 @@ class ClientServer:
                 *rates, member.identity, outbox, self._loop.time, member.flow_reasons.refusals
             )
         for intercept in (  # innermost first
-            self._turning_away.streams,
+            self._new_calls.streams,
             limits and limits.streams,
             audit and audit.inside,
             LeaderInterceptor(self._leadership, outbox).guarded,
@@ -235,7 +235,7 @@ class ClientServer:
             admission=admission,
             on_ended=self._calls_ended,
             deferring=self._leader_waits.deferring,
-            diverting=self._turning_away.diverting,
+            diverting=self._new_calls.diverting,
         )
 
     def _calls_ended(self, calls: Collection[int]) -> None:
@@ -336,12 +336,15 @@ class ClientServer:
         """Act on whether the member can serve. It calls this at each tick, and when it finds a leader."""
         if self._serving:
             self._leader_waits.release()
-            self._moving.tick()
-            self._turning_away.tick()
+            cause = self._member.stranding.cause
+            self._health.set_stranded(f"this member is stranded: {cause.value}" if cause else "")
+            self._open_calls.tick(self._loop.time())
+            self._new_calls.tick()
             self._check_leadership()
 
     def _check_leadership(self) -> None:
-        """Count election timeouts from the loss of the leader, so that `Moving` gets to a stream first."""
+        """Count whole election timeouts from the loss of the leader. A dead one is given up sooner than in
+        etcd, and streams must not end sooner for that."""
         self._leaderless_ticks = 0 if self._member.leader else self._leaderless_ticks + 1
         if self._leaderless_ticks % self._member.config.election_ticks == 0:
             self._leadership.check()
@@ -368,7 +371,7 @@ class ClientServer:
         """Stop accepting, cancel the open calls, and shut the wire down."""
         self._server.stop_accepting()
         self._serving = False
-        self._turning_away.close()
+        self._new_calls.close()
         self._refusals.close()
         self._connections.close()
         self.hub.stop()

@@ -11,7 +11,7 @@ election timeouts, and either has no leader or sees that the others go on. A rea
 So slowness alone strands nobody, or all members of an overloaded cluster would refuse together. Time is
 counted in ticks, so a pause of the process does not count.
 
-A stranded member sends its clients on (`api/interceptors/_turning_away.py`), unless it knows that no other
+A stranded member sends its clients on (`api/_stranded/table.py`), unless it knows that no other
 member can serve. A call or a watch could then land on a silent member, and fare worse than here.
 """
 

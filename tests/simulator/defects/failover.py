@@ -59,13 +59,32 @@ DEFECTS = (
         schedule="a_held_write_whose_cancellation_is_cut_off_overwrites_nothing",
     ),
     defect(
-        "failover: a watch is moved without a progress notice",
-        ("api/interceptors/_moving.py", " and self._watches.confirm_progress(watch):", ":"),
+        "failover: a watch is moved although it would get an event again",
+        ("mvcc/watch/_resuming.py", "skips_repeats or _has_no_event(history, watcher.shape, told)", "True"),
         schedule="a_moved_watch_misses_and_repeats_no_event",
     ),
     defect(
+        "failover: a moved watcher gets a notice for which it has not asked",
+        (
+            "mvcc/watch/progress.py",
+            "revision\n        for watcher in stream.progress:",
+            "revision\n        for watcher in watchers:",
+        ),
+        schedule="only_a_watcher_that_has_asked_gets_a_notice",
+    ),
+    defect(
+        "failover: a watch that requires a leader is moved from a member that has none",
+        ("api/_stranded/table.py", "(EVERYONE, WATCHES, True, LEADERLESS, Action.REFUSE),", ""),
+        schedule="a_watch_that_requires_a_leader_moves_only_if_the_others_go_on",
+    ),
+    defect(
+        "failover: a waiter's connection moves without its wait",
+        ("api/_stranded/open_calls.py", " and meta.connection not in self._tied", ""),
+        schedule="renewals_stay_with_a_compacted_wait_for_a_lock",
+    ),
+    defect(
         "failover: a watch with a token is moved although the quorum may be lost",
-        ("api/interceptors/_moving.py", "self._stranding.sees_others_go_on and ", ""),
+        ("api/_stranded/table.py", "False, Quorum.LIVES, Action.MOVE", "False, ALWAYS, Action.MOVE"),
         schedule="a_watch_with_a_token_moves_only_if_a_quorum_lives",
     ),
     defect(

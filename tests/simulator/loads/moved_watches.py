@@ -21,7 +21,8 @@ PAUSE_SECONDS = 0.3
 class GoWatch:
     """Watches all keys from now on, and resumes at the next endpoint whenever it is turned away.
 
-    Like Go's client, it resumes at the revision of its creation, inclusive, until it has got a response.
+    Like Go's client, it resumes at the revision of its creation, inclusive, until it has got an event.
+    It has asked for no progress notices, so a response without events is a violation too.
     """
 
     def __init__(self, around: Surroundings, endpoints: Sequence[Machine], metadata: Headers = ()) -> None:
@@ -68,17 +69,16 @@ class GoWatch:
                 self.reached = self._resume_at = response.header.revision
             return
         revisions = list(dict.fromkeys(event.kv.mod_revision for event in response.events))
-        last = revisions[-1] if revisions else response.header.revision
-        if revisions != list(range(self.reached + 1, last + 1)) or last < self.reached:
-            raise Violation(f"a watch at revision {self.reached} gets {revisions or last} from {self.member}")
-        self.reached, self._resume_at = last, last + 1
+        if not revisions or revisions != list(range(self.reached + 1, revisions[-1] + 1)):
+            raise Violation(f"a watch at revision {self.reached} gets {revisions} from {self.member}")
+        self.reached, self._resume_at = revisions[-1], revisions[-1] + 1
 
     def close(self) -> None:
         self._stream.close()
 
 
 class MovedWatches:
-    """Begins one watch after another at each member, so that a fault meets some before their first event."""
+    """Begins short watches at each member, so that a fault meets some before an event, and some after one."""
 
     def __init__(self, around: Surroundings, machines: Sequence[Machine]) -> None:
         self._around = around
@@ -92,7 +92,8 @@ class MovedWatches:
         while not self.is_stopped:
             watch = GoWatch(self._around, [*self._machines[place:], *self._machines[:place]])
             try:
-                await watch.next_events()
+                if await watch.next_events():
+                    await watch.next_events()
             except CallFailed:
                 pass
             finally:

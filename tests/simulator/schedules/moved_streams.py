@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd.proto import errors
+from pyetcd.proto.lock_pb2 import LockRequest
 from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveRequest,
@@ -24,7 +25,6 @@ from tests.simulator.schedules.stranded_members import (
     KV,
     LEASE,
     STRANDED_SECONDS,
-    WAITS_FOR_ITS_DISK,
     follower_of_go_clients,
 )
 from tests.simulator.world.client import GO_CLIENT, OWN_TIMEOUT, REQUIRE_LEADER, Stream
@@ -48,9 +48,9 @@ async def _end_of(stream: Stream, seconds: float = 0.1) -> str:
     return failure
 
 
-async def _hang_disk(stage: Stage, follower: Machine) -> None:
-    follower.disk.hangs = True
-    await stage.put(await stage.leader(), KEY)
+async def _mute(follower: Machine) -> None:
+    """Strand a member that still hears its leader."""
+    follower.intercept(lambda message, send: None)
     await asyncio.sleep(STRANDED_SECONDS)
 
 
@@ -58,18 +58,92 @@ def _goodbyes(machine: Machine) -> int:
     return sum(server.goodbyes for server in machine.around.servers)
 
 
+async def _after_an_event(stage: Stage, endpoints: list[Machine], metadata: Headers = ()) -> GoWatch:
+    watch = GoWatch(stage.around, endpoints, metadata)
+    await asyncio.sleep(0.1)
+    await stage.put(endpoints[0], KEY)
+    assert await watch.next_events()
+    return watch
+
+
 async def a_moved_watch_misses_and_repeats_no_event(stage: Stage) -> None:
+    """One that would get the event before its creation stays."""
     follower, leader = await follower_of_go_clients(stage), await stage.leader()
-    for metadata in ((), REQUIRE_LEADER):
-        await stage.put(follower, KEY)
-        watch = GoWatch(stage.around, [follower, follower, leader], metadata)
-        await asyncio.sleep(0.1)
-        links = stage.cut_off(follower)
-        revision = await stage.put(leader, KEY)
-        assert await watch.next_events(STRANDED_SECONDS)
-        assert (watch.reached, watch.member) == (revision, leader)
-        stage.heal(follower, links)
-        await asyncio.sleep(1.0)
+    moving = await _after_an_event(stage, [follower, follower, leader])
+    staying = GoWatch(stage.around, [follower, leader])
+    await asyncio.sleep(0.1)
+    links = stage.cut_off(follower)
+    revision = await stage.put(leader, KEY)
+    assert await moving.next_events(STRANDED_SECONDS)
+    assert (moving.reached, moving.member) == (revision, leader)
+    stage.heal(follower, links)
+    assert await staying.next_events()
+    assert (staying.reached, staying.member) == (revision, follower)
+
+
+async def only_a_watcher_that_has_asked_gets_a_notice(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    plain, asking = [await _created(stage, follower, progress_notify=each) for each in (False, True)]
+    revision = await stage.put(follower, KEY)
+    stage.cut_off(follower)
+    assert await failure_of(plain.receive(STRANDED_SECONDS)) == TURNED_AWAY
+    assert WatchResponse.FromString(await asking.receive(0.1)).header.revision == revision
+    assert await failure_of(asking.receive(0.1)) == TURNED_AWAY
+
+
+async def a_watch_that_requires_a_leader_moves_only_if_the_others_go_on(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    watch = await _created(stage, follower, REQUIRE_LEADER)
+    links = stage.cut_off(follower)
+    assert await failure_of(watch.receive(5.2)) == errors.NO_LEADER.message
+    assert _goodbyes(follower) == 0
+    assert await failure_of(_created(stage, follower, REQUIRE_LEADER)) == errors.NO_LEADER.message
+    assert _goodbyes(follower) == 1, "or a client with one address would never get elsewhere"
+    stage.heal(follower, links)
+    await asyncio.sleep(1.0)
+    await stage.put(follower, KEY)
+    watch = await _created(stage, follower, REQUIRE_LEADER)
+    await _mute(follower)
+    assert await failure_of(watch.receive(0.1)) == TURNED_AWAY
+
+
+async def _check_that_renewals_stay(stage: Stage, follower: Machine) -> None:
+    stage.cut_off(follower)
+    await asyncio.sleep(STRANDED_SECONDS)
+    renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive", timeout_seconds=5.0)
+    renewal.send(LeaseKeepAliveRequest(ID=7))
+    assert await failure_of(renewal.receive(4.0)) == OWN_TIMEOUT
+    assert await failure_of(stage.put(follower, KEY)) == TURNED_AWAY
+    assert _goodbyes(follower) == 0
+
+
+async def renewals_stay_with_a_compacted_wait_for_a_lock(stage: Stage) -> None:
+    follower, place = await follower_of_go_clients(stage), b"lock/7"
+    await stage.ask(follower, KV + "Put", PutRequest(key=place, lease=7), PutResponse)
+    await stage.put(follower, KEY)
+    waiting = await _created(stage, follower, key=place)
+    await stage.compact(follower, await stage.put(follower, KEY))
+    await _check_that_renewals_stay(stage, follower)
+    assert await _end_of(waiting) == OWN_TIMEOUT
+
+
+async def renewals_stay_with_a_call_of_the_lock_service(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    await stage.put(follower, b"lock/holder")
+    Stream(
+        stage.around, follower.client_address, "/v3lockpb.Lock/Lock", (), LockRequest(name=b"lock", lease=7)
+    )
+    await asyncio.sleep(0.5)
+    await _check_that_renewals_stay(stage, follower)
+
+
+async def an_unknown_client_keeps_its_connection(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    await _mute(follower)
+    for agent, goodbyes in (("tonic/0.12.3", 0), ("grpc-python/1.76.0 grpc-c/51.0.0", 1)):
+        stage.around.agent = [("user-agent", agent)]
+        assert await failure_of(stage.put(follower, KEY, seconds=0.5)) == OWN_TIMEOUT
+        assert _goodbyes(follower) == goodbyes
 
 
 async def without_a_quorum_only_watches_that_require_a_leader_end(stage: Stage) -> None:
@@ -90,7 +164,7 @@ async def without_a_quorum_only_watches_that_require_a_leader_end(stage: Stage) 
 async def new_watches_do_not_look_like_one_that_returns(stage: Stage) -> None:
     """Go's mutex opens a stream for each wait."""
     follower = await follower_of_go_clients(stage)
-    await _hang_disk(stage, follower)
+    await _mute(follower)
     for revision in range(1, 40):
         stream = Stream(stage.around, follower.client_address, WATCH)
         stream.send(WatchRequest(create_request=WatchCreateRequest(key=KEY, start_revision=revision)))
@@ -104,11 +178,12 @@ async def a_watch_with_a_token_moves_only_if_a_quorum_lives(stage: Stage) -> Non
     plain = await _created(stage, follower)
     demanding = await _created(stage, follower, [*stage.around.metadata, *REQUIRE_LEADER])
     links = stage.cut_off(follower)
-    assert await _end_of(demanding, STRANDED_SECONDS) == TURNED_AWAY
+    assert await _end_of(demanding, 5.2) == errors.NO_LEADER.message
     assert await _end_of(plain, 30.0) == OWN_TIMEOUT
     stage.heal(follower, links)
+    await asyncio.sleep(1.0)
     await stage.put(follower, KEY)
-    await _hang_disk(stage, follower)
+    await _mute(follower)
     assert await _end_of(plain) == TURNED_AWAY
 
 
@@ -116,6 +191,7 @@ async def a_wait_for_a_lock_moves_despite_its_token(stage: Stage) -> None:
     follower, place = await follower_of_go_clients(stage), b"lock/7"
     await stage.enable_users(KEY)
     await stage.ask(follower, KV + "Put", PutRequest(key=place, lease=7), PutResponse)
+    await stage.put(follower, KEY)
     waiting = await _created(stage, follower, key=place)
     stage.cut_off(follower)
     assert await _end_of(waiting, STRANDED_SECONDS) == TURNED_AWAY
@@ -124,7 +200,7 @@ async def a_wait_for_a_lock_moves_despite_its_token(stage: Stage) -> None:
 async def a_watch_with_the_latest_event_is_moved_without_a_notice(stage: Stage) -> None:
     """Go's client of 3.5.0 would get that event again."""
     follower = await follower_of_go_clients(stage)
-    stream = await _created(stage, follower, key=KEY)
+    stream = await _created(stage, follower, key=KEY, progress_notify=True)
     await stage.put(follower, KEY)
     assert WatchResponse.FromString(await stream.receive(0.1)).events
     stage.cut_off(follower)
@@ -140,7 +216,7 @@ async def only_watches_that_would_be_resumed_are_moved(stage: Stage) -> None:
     for agent in ("grpc-java-netty/1.76.0", "grpc-pyetcd/0.3.0"):
         stage.around.agent = [("user-agent", agent), GO_CLIENT[1]]
         staying.append(await _created(stage, follower, REQUIRE_LEADER))
-    await _hang_disk(stage, follower)
+    await _mute(follower)
     assert await _end_of(of_the_proxy) == TURNED_AWAY
     assert [await _end_of(stream) for stream in staying] == [OWN_TIMEOUT] * 3
 
@@ -148,8 +224,7 @@ async def only_watches_that_would_be_resumed_are_moved(stage: Stage) -> None:
 async def a_renewal_that_waits_is_moved(stage: Stage) -> None:
     follower, leader = await follower_of_go_clients(stage), await stage.leader()
     renewal = Stream(stage.around, follower.client_address, LEASE + "LeaseKeepAlive", REQUIRE_LEADER)
-    follower.intercept(lambda message, send: None)
-    await asyncio.sleep(STRANDED_SECONDS)
+    await _mute(follower)
     renewal.send(LeaseKeepAliveRequest(ID=7))
     assert LeaseKeepAliveResponse.FromString(await renewal.receive(0.1)).TTL == 60, "forwarding still works"
     stage.cluster.network.cut([(follower.name, leader.name)])
@@ -214,12 +289,17 @@ async def a_client_that_is_served_keeps_its_connection(stage: Stage) -> None:
 
 SCHEDULES = (
     Schedule(a_moved_watch_misses_and_repeats_no_event),
+    Schedule(only_a_watcher_that_has_asked_gets_a_notice),
+    Schedule(a_watch_that_requires_a_leader_moves_only_if_the_others_go_on),
+    Schedule(renewals_stay_with_a_compacted_wait_for_a_lock),
+    Schedule(renewals_stay_with_a_call_of_the_lock_service),
+    Schedule(an_unknown_client_keeps_its_connection),
     Schedule(without_a_quorum_only_watches_that_require_a_leader_end),
-    Schedule(new_watches_do_not_look_like_one_that_returns, settings=WAITS_FOR_ITS_DISK),
-    Schedule(a_watch_with_a_token_moves_only_if_a_quorum_lives, settings=WAITS_FOR_ITS_DISK),
+    Schedule(new_watches_do_not_look_like_one_that_returns),
+    Schedule(a_watch_with_a_token_moves_only_if_a_quorum_lives),
     Schedule(a_wait_for_a_lock_moves_despite_its_token),
     Schedule(a_watch_with_the_latest_event_is_moved_without_a_notice),
-    Schedule(only_watches_that_would_be_resumed_are_moved, settings=WAITS_FOR_ITS_DISK),
+    Schedule(only_watches_that_would_be_resumed_are_moved),
     Schedule(a_renewal_that_waits_is_moved),
     Schedule(connections_stay_if_the_other_members_are_gone),
     Schedule(nothing_moves_if_a_second_member_falls_silent),

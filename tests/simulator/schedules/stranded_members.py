@@ -216,12 +216,12 @@ async def a_read_that_requires_a_leader_is_refused_at_once(stage: Stage) -> None
     assert await failure_of(read.receive(0.01)) == errors.NO_LEADER.message
 
 
-async def a_streamed_list_is_unimplemented_instead_of_timing_out(stage: Stage) -> None:
+async def only_kubernetes_is_told_that_a_streamed_list_is_unimplemented(stage: Stage) -> None:
     follower = await follower_of_go_clients(stage)
 
-    def begin_list(seconds: float) -> Stream:
+    def begin_list(seconds: float, key: bytes = b"/registry/pods/") -> Stream:
         stream = Stream(stage.around, follower.client_address, KV + "RangeStream", timeout_seconds=seconds)
-        stream.send(RangeRequest(key=KEY))
+        stream.send(RangeRequest(key=key))
         stream.call.half_close()
         return stream
 
@@ -229,6 +229,7 @@ async def a_streamed_list_is_unimplemented_instead_of_timing_out(stage: Stage) -
     for seconds in (60.0, 2.0):
         failure = await failure_of(begin_list(seconds).receive(seconds))
         assert failure.startswith("RangeStream is not served while this member is stranded: it has no leader")
+    assert await failure_of(begin_list(60.0, KEY).receive(60.0)) == errors.TIMEOUT.message
     in_time = begin_list(60.0)
     await asyncio.sleep(3.0)
     stage.heal(follower, links)
@@ -409,7 +410,7 @@ SCHEDULES = (
     Schedule(a_write_outlasts_a_short_silence),
     Schedule(a_held_write_whose_cancellation_is_cut_off_overwrites_nothing),
     Schedule(a_read_that_requires_a_leader_is_refused_at_once),
-    Schedule(a_streamed_list_is_unimplemented_instead_of_timing_out),
+    Schedule(only_kubernetes_is_told_that_a_streamed_list_is_unimplemented),
     Schedule(a_read_of_another_client_loses_one_attempt),
     Schedule(a_login_without_a_deadline_does_not_time_out, settings=WAITS_FOR_ITS_DISK),
     Schedule(disks_that_are_all_slow_strand_nobody),

@@ -59,6 +59,11 @@ class Places:
 
     def __init__(self) -> None:
         self._places: dict[bytes, _Place] = {}  # by key
+        self._callers: set[_Wish] = set()
+
+    def _connections(self) -> set[int]:
+        """Return the connections that have a call here."""
+        return {meta.connection for wish in self._callers if (meta := wish.client._meta) is not None}
 
     async def turn(
         self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None
@@ -87,9 +92,11 @@ class Places:
             place.release.cancel()
             place.release = None
         place.calls += 1
+        self._callers.add(wish)
         return place
 
     def _leave(self, wish: _Wish, place: _Place) -> None:
+        self._callers.remove(wish)
         place.calls -= 1
         if place.calls:
             return

@@ -20,7 +20,7 @@ from pyetcd.api.dispatch import AsyncUnary, Body
 from pyetcd.auth.access import ROOT
 from pyetcd.auth.passwords import Passwords, check_length
 from pyetcd.auth.store import NO_PASSWORD_USER
-from pyetcd.member.client_requests._clients import moves_on, turned_away
+from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import UNKNOWN, EtcdError
@@ -160,7 +160,8 @@ class Auth:
         try:
             await self._member.read_barrier(call, meta)
         except errors.TIMEOUT:
-            if self._member.stranding.cause and meta.timeout_seconds is None and moves_on(call, meta):
+            is_repeated = meta.timeout_seconds is None and classify(meta, call) in REPEATING
+            if self._member.stranding.cause and is_repeated:
                 raise turned_away() from None
             raise
 

@@ -63,6 +63,8 @@ class Health:
 
     def set_stranded(self, reason: str) -> None:
         """Report LINEARIZABLE as NOT_SERVING, until this is called with an empty reason."""
+        if reason == self._stranded_reason:
+            return
         self._stranded_reason = reason
         serving = self._serving[""] and not reason
         _log_status(LINEARIZABLE, serving, reason)

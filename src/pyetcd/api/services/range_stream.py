@@ -1,7 +1,8 @@
 """KV.RangeStream: one range in many messages, no faster than the client reads.
 
-Go's client never repeats such a call, so a stranded member cannot turn it away. When the call is about to
-time out there, it ends with Unimplemented instead. kube-apiserver then lists with Range, which does move on.
+Go's client never repeats such a call, so a stranded member cannot turn it away. When a list of Kubernetes'
+keys is about to time out there, it ends with Unimplemented instead. Kubernetes' storage library then lists
+with Range, which does move on. Other programs would see that error, so their calls time out as in etcd.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
 from pyetcd.auth.caller import NOBODY, Caller
-from pyetcd.member.client_requests._clients import is_written_in_go, moves_on
+from pyetcd.member.client_requests._clients import Client, classify
 from pyetcd.member.jobs import Job, JobHandle
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
@@ -26,6 +27,7 @@ from pyetcd.proto.splice import varint
 
 BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which reading waits for the client
 AHEAD_BYTES = 4 << 20  # the same while memory is plentiful; etcd is two messages ahead
+_KUBERNETES_PREFIX = b"/registry/"
 FALLBACK_SECONDS = 0.5  # of the call's time, left for its client to use Range
 _RANGE_RESPONSE = b"\x0a"  # field 1 of RangeStreamResponse
 
@@ -54,11 +56,11 @@ class RangeStream(OneRequest[RangeRequest]):
         if request.serializable:
             self._read_from_store(request)
         else:
-            self._start_timer()
+            self._start_timer(request.key)
             self._member.when_current(lambda: self._read_from_store(request), self._fail)
 
-    def _start_timer(self) -> None:
-        if moves_on(self._call, self._meta) and is_written_in_go(self._meta):
+    def _start_timer(self, key: bytes) -> None:
+        if key.startswith(_KUBERNETES_PREFIX) and classify(self._meta, self._call) is Client.GO:
             seconds = self._member.config.request_timeout_seconds
             if self._meta.timeout_seconds is not None:
                 seconds = min(seconds, self._meta.timeout_seconds)

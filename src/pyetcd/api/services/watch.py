@@ -81,9 +81,9 @@ class Watch:
     def open_streams(self) -> list[WatchCall]:
         return list(self._open.values())
 
-    def confirm_progress(self, stream: WatchCall) -> bool:
+    def confirm_progress(self, stream: WatchCall, skips_repeats: bool = False) -> bool:
         """See `WatchHub.confirm_progress`."""
-        return self._hub.confirm_progress(stream.watchers)
+        return self._hub.confirm_progress(stream.watchers, skips_repeats)
 
     def end(self, call: int, code: int, message: str) -> None:
         """Finish a stream from our side."""

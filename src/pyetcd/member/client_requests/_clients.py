@@ -1,46 +1,44 @@
-"""Tells by a call's headers whether its client repeats a call that is turned away."""
+"""Tells by a call's headers which client has sent it, and so what that client can cope with."""
 
 from __future__ import annotations
 
+from enum import Flag, auto
 from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.proto.errors import UNAVAILABLE, EtcdError
 from pyetcd.proto.retries import TURNED_AWAY
 
-OWN_AGENT: Final = "grpc-pyetcd/"
-AGENTS_WITHOUT_FAILOVER: Final = (OWN_AGENT + "0.1.", OWN_AGENT + "0.2.", OWN_AGENT + "0.3.")
-AGENTS_THAT_REPEAT_READS: Final = ("grpc-java-", "grpc-node-js/")  # of jetcd, and of Node's etcd3
+OWN_AGENTS_WITHOUT_FAILOVER: Final = ("grpc-pyetcd/0.1.", "grpc-pyetcd/0.2.", "grpc-pyetcd/0.3.")
+
+
+class Client(Flag):
+    GO = auto()  # etcd's clientv3
+    OURS = auto()
+    GO_STUB = auto()  # grpc-go without clientv3
+    GO_PROXY = auto()  # etcd's gRPC proxy; only its watchers tell it from a stub
+    REREADING = auto()  # jetcd and Node's etcd3, which repeat a read a few times
+    C_CORE = auto()  # gRPC for Python, C++, Ruby and PHP
+    UNKNOWN = auto()
+
+
+REPEATING: Final = Client.GO | Client.OURS  # they repeat even a write that is turned away
 
 
 def turned_away() -> EtcdError:
     return EtcdError(UNAVAILABLE, TURNED_AWAY)
 
 
-def moves_on(call: int, meta: Meta) -> bool:
-    """Return whether the caller repeats a call that is turned away. Those of the JSON gateway do not."""
-    return call >= 0 and knows_turned_away(meta)
-
-
-def knows_turned_away(meta: Meta) -> bool:
-    """Return whether the caller is etcd's Go client, or a release of ours that knows TURNED_AWAY."""
-    if meta.header("client-api-version") is None:  # a bare gRPC stub, or etcd's gRPC proxy
-        return False
-    return is_written_in_go(meta) or (is_ours(meta) and not _agent(meta).startswith(AGENTS_WITHOUT_FAILOVER))
-
-
-def repeats_reads(call: int, meta: Meta) -> bool:
-    """Return whether the caller is another client that repeats a read a few times."""
-    return call >= 0 and any(agent in _agent(meta) for agent in AGENTS_THAT_REPEAT_READS)
-
-
-def is_written_in_go(meta: Meta) -> bool:
-    return "grpc-go/" in _agent(meta)
-
-
-def is_ours(meta: Meta) -> bool:
-    return _agent(meta).startswith(OWN_AGENT)
-
-
-def _agent(meta: Meta) -> str:
-    return meta.header("user-agent") or ""
+def classify(meta: Meta, call: int = 0) -> Client:
+    """Return the client of a call. Calls of the JSON gateway have negative numbers."""
+    agent = meta.header("user-agent") or ""
+    is_etcd_client = meta.header("client-api-version") is not None
+    if call < 0 or agent.startswith(OWN_AGENTS_WITHOUT_FAILOVER):
+        return Client.UNKNOWN
+    if "grpc-go/" in agent:
+        return Client.GO if is_etcd_client else Client.GO_STUB
+    if agent.startswith("grpc-pyetcd/") and is_etcd_client:
+        return Client.OURS
+    if "grpc-java-" in agent or "grpc-node-js/" in agent:
+        return Client.REREADING
+    return Client.C_CORE if "grpc-c/" in agent else Client.UNKNOWN

@@ -29,7 +29,7 @@ from pyetcd.member.admin.reconfigure import connected_since
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
-from pyetcd.member.client_requests._clients import moves_on, turned_away
+from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
@@ -190,7 +190,7 @@ class Writes:
     def _can_go_elsewhere(self, token: object, meta: Meta | None) -> bool:
         if not self._may_hold or self._is_full():  # only the queue refuses a sender's surplus
             return False
-        return isinstance(token, int) and meta is not None and moves_on(token, meta)
+        return isinstance(token, int) and meta is not None and classify(meta, token) in REPEATING
 
     def note_cut_off(self) -> None:
         """Note that a fault may be hiding the cancellations of the held writes."""

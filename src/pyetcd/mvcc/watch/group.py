@@ -80,6 +80,7 @@ class Watcher:
     """
 
     __slots__ = (
+        "_told_revision",
         "compacted",
         "group",
         "heard",
@@ -105,6 +106,7 @@ class Watcher:
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.heard_revision = 0  # of that event
+        self._told_revision = 0  # of its creation if it began then, or of its stream's last notice
         self.joined = 0  # the last flush before it joined its group
         self.waits_since = 0  # the flush that first stalled it at `next_revision`
 

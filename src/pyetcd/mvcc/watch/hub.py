@@ -236,6 +236,7 @@ class WatchHub:
         self._control(stream, current, field_varint(2, watch_id) + _CREATED)
         if start_revision == 0:
             watcher.next_revision = current + 1
+            watcher._told_revision = current
         elif start_revision < watcher.compacted:
             self._compacted(watcher)
             return
@@ -263,11 +264,10 @@ class WatchHub:
         self._progress.answer(stream)
         self._schedule_flush()
 
-    def confirm_progress(self, stream: WatchStream) -> bool:
-        """Send each live watcher a progress notice, after which its client can resume it elsewhere. Return
-        False, and send none, if a watcher is behind."""
+    def confirm_progress(self, stream: WatchStream, skips_repeats: bool = False) -> bool:
+        """Prepare a stream for being resumed elsewhere. See `ProgressNotices.confirm_each`."""
         self.flush()
-        is_confirmed = self._progress.confirm_each(stream)
+        is_confirmed = self._progress.confirm_each(stream, skips_repeats)
         self.flush()
         return is_confirmed
 

@@ -1,8 +1,9 @@
 """Sends progress notices: messages without events that confirm delivery up to a revision.
 
 There are two kinds, as in etcd. A watcher can ask for a notice after each interval in which it got no events.
-A client can also request one notice for all watchers of its stream. Beyond etcd, a watcher that lacks an
-event of the current revision gets one before its stream is moved to another member.
+A client can also request one notice for all watchers of its stream. A watcher that has asked for notices
+also gets one before its stream is moved to another member. No other ever does, because programs that have not
+asked take the first event of each response.
 
 A notice promises that no event up to its revision will follow, and Kubernetes builds its caches on that
 promise. So a notice is sent only after a flush, and only for live watchers on a stream that is not full.
@@ -15,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pyetcd.mvcc.watch._resuming import resumes_exactly
 from pyetcd.mvcc.watch.group import Watcher, WatchStream
 from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, LIVE, QUEUED, STALLED
 from pyetcd.mvcc.watch.seams import Chance, History, Loop, Timer
@@ -95,18 +97,24 @@ class ProgressNotices:
         revision = self._history.revision
         if all(_has_all(watcher, revision) for watcher in watchers):
             self._sender.control(stream.call, revision, _ALL)
+            for watcher in watchers:
+                watcher._told_revision = revision
 
-    def confirm_each(self, stream: WatchStream) -> bool:
-        """Send each live watcher a notice, unless any is behind. The caller has just flushed.
+    def confirm_each(self, stream: WatchStream, skips_repeats: bool = False) -> bool:
+        """Return whether the client would resume each watcher exactly. If so, send a notice to those that
+        have asked for notices. The caller has just flushed. `resumes_exactly` explains `skips_repeats`.
 
         One that has an event of the current revision needs none. Early Go clients of 3.5 resume at the
         revision of a notice, so they would get that event again.
         """
-        watchers = stream.watchers.values()
+        watchers = [watcher for watcher in stream.watchers.values() if watcher.place != COMPACTED]
         if stream.call in self._sender.full or any(each.place in _BEHIND for each in watchers):
             return False
-        revision = self._history.revision
         for watcher in watchers:
+            if watcher not in stream.progress and not resumes_exactly(watcher, self._history, skips_repeats):
+                return False
+        revision = self._history.revision
+        for watcher in stream.progress:
             if _has_all(watcher, revision) and watcher.last_revision() < revision:
                 self._sender.control(stream.call, revision, field_varint(2, watcher.id))
         return True

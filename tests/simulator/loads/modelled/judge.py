@@ -38,7 +38,6 @@ from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
 from tests.simulator.world.wire import Headers
 
-STRANDED = "RangeStream is not served while this member is stranded"  # instead of a timeout
 METHODS: dict[type[Request], tuple[str, type[Response]]] = {
     RangeRequest: ("Range", RangeResponse),
     PutRequest: ("Put", PutResponse),
@@ -143,8 +142,7 @@ class Judge:
                 is_overtaken = error.message == errors.COMPACTED.message and request.revision <= 0
                 if is_overtaken and call.before.revision < call.look().compact_revision:
                     raise
-                times_out = not request.serializable and error.message.startswith(STRANDED)
-                if not times_out and not is_circumstantial(error):
+                if not is_circumstantial(error):
                     self._refused(asked, error)
                 raise
         finally:

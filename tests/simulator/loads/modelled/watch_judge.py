@@ -57,7 +57,6 @@ class WatchJudge:
         self._progress_requests = 0
         self._next_id = 0
         self._fragments: WatchResponse | None = None
-        self._confirmed: set[int] = set()  # watchers that have got the notice before their stream is moved
         self._needed = 0  # the revision that the last response's check waits for
 
     def sent(self, request: WatchRequest) -> None:
@@ -98,8 +97,6 @@ class WatchJudge:
     def _check(self, response: WatchResponse, size: int, moment: Moment) -> None:
         if self._fragments is not None and not response.events:
             self._fail("a fragment is not continued", response)
-        if self._confirmed and response != WatchResponse(header=response.header, watch_id=response.watch_id):
-            self._fail("the stream goes on after progress that nobody has asked for", response)
         if response.created:
             self._created(response)
         elif response.compact_revision:
@@ -182,7 +179,7 @@ class WatchJudge:
             is_wanted = self._progress_requests >= 0 and bool(watchers)
         else:
             watchers = [self._running(response)]
-            is_wanted = watchers[0].create.progress_notify or self._may_confirm(response.watch_id)
+            is_wanted = watchers[0].create.progress_notify
         if not is_wanted:
             self._fail("nobody has asked for progress", response)
         for watcher in watchers:
@@ -191,12 +188,6 @@ class WatchJudge:
             if events := self._left(self._due(watcher, revision), (), self._call.look().compact_revision):
                 self._fail(f"progress is told before {text(events)}", response)
             watcher.next_revision, watcher.is_up_to_date = revision + 1, True
-
-    def _may_confirm(self, id: int) -> bool:
-        """Return whether this can be the one notice that a stranded member sends before it ends a stream."""
-        is_first = id not in self._confirmed
-        self._confirmed.add(id)
-        return is_first
 
     def _events(self, response: WatchResponse, size: int, moment: Moment) -> None:
         watcher = self._running(response)
