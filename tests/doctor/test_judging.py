@@ -368,6 +368,43 @@ def test_a_member_that_serves_ahead_of_a_hanging_disk_does_not_count_towards_the
     assert not problems(*three()[:2], member(3, "pyetcd_log_stall_seconds 0.6"))
 
 
+def test_a_hanging_database_is_judged_by_the_limit_of_its_member() -> None:
+    stall = "pyetcd_database_stall_seconds 3\npyetcd_disk_stall_limit_seconds "
+    finding = only(*three()[:2], member(3, stall + "10"))
+    assert finding.evidence == ("m3 cannot write its database, because its disk hangs",)
+    assert only(member(1, stall + "10")).summary == "The disk of m1 hangs."
+    assert not problems(*three()[:2], member(3, stall + "60"))
+
+
+def without_reads(id: int, metrics: str = "", *, links: int = 2) -> Seen:
+    peers = [peer for peer in (1, 2, 3) if peer != id]
+    lines = [f'etcd_network_known_peers{{Remote="{peer}"}} 1' for peer in (1, 2, 3)]
+    lines += [f'etcd_network_active_peers{{Remote="{peer}"}} 1' for peer in peers[:links]]
+    seen = member(id, "\n".join([*lines, metrics]))
+    sample = replace(seen.last, read_seconds=None, error="timed out")
+    return replace(seen, first=sample, last=sample)
+
+
+def test_hanging_disks_are_named_although_no_login_succeeds() -> None:
+    hung = [without_reads(id, "pyetcd_log_stall_seconds 9") for id in (2, 3)]
+    cure = problems(without_reads(1), *hung, is_listed=False)["quorum"].cure
+    assert cure == ("# Mend the disk that hangs at m2.", "# Mend the disk that hangs at m3.")
+    assert "hanging disk" in problems(without_reads(1), is_listed=False)["quorum"].cure[0]
+    assert "missing members" in problems(without_reads(1, links=0), is_listed=False)["quorum"].cure[0]
+
+
+@pytest.mark.parametrize(("links", "words"), [(2, "starved CPU"), (1, "Mend the links")])
+def test_the_links_are_blamed_only_if_one_is_down(links: int, words: str) -> None:
+    [advice] = problems(without_reads(1, links=links), *three()[1:])["quorum"].cure
+    assert words in advice
+
+
+def test_no_command_removes_the_learner_that_replaces_a_voter() -> None:
+    found = problems(*three()[:2], Seen(Member(4, "", [], [], True)))
+    assert found.keys() == {"quorum", "learners"}
+    assert all(line.startswith("#") for each in found.values() for line in each.cure)
+
+
 def test_a_check_that_failed_once_does_not_keep_the_ui_degraded() -> None:
     context = Context(None, None, False, thorough=Observed(NOW, three(), failed=("No hashes: too large.",)))
     assert report_on(context, Observed(NOW, three()))["state"] == "warning"

@@ -12,6 +12,7 @@ from playwright.sync_api import Browser, expect
 from pyetcd import Client, Compacted, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
+from tests.clusters.conditions import hang_disk, preload
 from tests.clusters.programs import GO, OURS
 from tests.ui.browser import Tab
 from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Ui, pod
@@ -129,6 +130,22 @@ def test_a_stranded_member_is_shown_with_the_cause(browser: Browser, tmp_path: P
         with Ui(f"--endpoints={survivor.client_url}") as ui, Tab(browser, ui) as tab:
             tab.sees("m1 sends its clients elsewhere, because it knows no leader.")
             tab.sees("0 of 2 members up, 1 running but not serving")
+
+
+def test_a_member_whose_disk_hangs_is_marked_and_not_offered_as_the_leader(
+    browser: Browser, tmp_path: Path
+) -> None:
+    cluster = Cluster(tmp_path, [OURS] * 3, unsafe_no_fsync=True)
+    hung, leader, _ = cluster.members
+    preload(hung, "hanging_syncs")
+    with cluster, Ui(f"--endpoints={leader.client_url}", "--write") as ui, Tab(browser, ui) as tab:
+        cluster.move_leader(leader)
+        expect(tab.row(hung.client_url)).to_contain_text("Make leader")
+        hang_disk(hung)
+        leader.client.put(b"key", b"value")
+        expect(tab.row(hung.client_url)).to_contain_text("disk hangs")
+        expect(tab.row(hung.client_url)).not_to_contain_text("Make leader")
+        tab.sees("2 of 3 members up, 1 with a hanging disk, 0 alarms")
 
 
 def test_keys_shows_a_tree_and_a_list_and_searches(tab: Tab, root: Client) -> None:

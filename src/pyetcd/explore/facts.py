@@ -19,9 +19,11 @@ from pyetcd.proto.errors import DOES_NOT_VOTE
 
 CROWDED_SHARE = 0.8  # of the quota
 PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
+_REPORTED_STALL_SHARE = 0.2  # of a member's limit, so that the operator hears of it before the probes fail
 _STRANDED_BECAUSE = {  # by the label `cause`
     "no-leader": "it knows no leader",
     "hung-log": "its disk hangs",
+    "hung-database": "the disk of its database hangs",
     "unanswered": "its leader does not answer it",
     "no-entries": "it gets no entries from its leader",
 }
@@ -109,8 +111,26 @@ class Seen:
     @property
     def has_hung_log(self) -> bool:
         """Whether it acknowledges nothing, although it may well serve."""
-        is_stalled = self.metrics.whole("pyetcd_log_stall_seconds") >= PROMPT_SECONDS
-        return is_stalled or bool(self.metrics.whole("pyetcd_stranded", cause="hung-log"))
+        return self._hangs("log")
+
+    @property
+    def _hang(self) -> str:
+        """Which of its disks hangs, as a sentence without its subject, or ""."""
+        if self.has_hung_log:
+            return "acknowledges no entries, because its disk hangs"
+        return "cannot write its database, because its disk hangs" if self._hangs("database") else ""
+
+    def _hangs(self, part: str) -> bool:
+        limit = self.metrics.value("pyetcd_disk_stall_limit_seconds")  # 0.5.0 has none
+        seconds = self.metrics.value(f"pyetcd_{part}_stall_seconds") or 0.0
+        is_stalled = seconds >= (_REPORTED_STALL_SHARE * limit if limit else PROMPT_SECONDS)
+        return is_stalled or bool(self.metrics.whole("pyetcd_stranded", cause=f"hung-{part}"))
+
+    @property
+    def _has_all_links(self) -> bool:
+        """Whether its metrics show a connection to each other member. It counts itself as a known peer."""
+        known, active = (self.metrics.series(f"etcd_network_{each}_peers") for each in ("known", "active"))
+        return sum(value for _, value in active) + 1 == sum(value for _, value in known)
 
     @property
     def abstains(self) -> bool:
@@ -257,9 +277,9 @@ class Observed:
         """A voter that responds must serve. One that is out of reach must be connected to the leader."""
         if seen.status:
             works = seen.knows_leader if seen.status.is_learner else seen.serves
-            # If too many logs hang, the check of the commits reports that instead.
-            writing = sum(not each.has_hung_log for each in self.voters)
-            is_left_behind = seen.has_hung_log and writing >= quorum_of(len(self.voters))
+            # If too many disks hang, the checks of the commits and the disks report that instead.
+            writing = sum(not each._hang for each in self.voters)
+            is_left_behind = seen._hang and writing >= quorum_of(len(self.voters))
             return works and not seen.abstains and not seen.stranding and not is_left_behind
         witnesses = [each for each in self.members if each.serves and each.metrics.families]
         return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)

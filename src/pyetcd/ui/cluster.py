@@ -46,8 +46,9 @@ def overview(context: Context) -> object:
     members = [
         fields(member)
         | {
-            "problem": (seen.stranding or None) if seen.status else cause_of(member.error),
+            "problem": (seen.stranding or seen._hang or None) if seen.status else cause_of(member.error),
             "takes_part": observed.takes_part(seen),
+            "disk_hangs": bool(seen._hang),
         }
         for member, seen in zip(found.members, observed.members, strict=True)
     ]

@@ -42,5 +42,5 @@ def trouble_of(overview: explore.Overview) -> dict[str, str] | None:
     if not overview.leader:
         advice = "If this lasts for more than a few seconds, they cannot reach each other."
         return {"state": "No leader", "text": f"The members run, but have no leader. {advice}"}
-    advice = "It is overloaded, or its members cannot reach each other."
+    advice = "It is overloaded, its disks hang, or its members cannot reach each other."
     return {"state": "Stalled", "text": f"The cluster takes more than a second to confirm a read. {advice}"}

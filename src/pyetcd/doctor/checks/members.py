@@ -46,8 +46,7 @@ def quorum(observed: Observed) -> Iterator[Finding]:
         yield Finding("quorum", "critical", summary="No member responds.", evidence=evidence, cure=cure)
     elif not any(seen.serves or (seen.member.is_learner and seen.knows_leader) for seen in observed.members):
         summary = "The cluster has no quorum, so it serves no writes."
-        all_run = observed.is_listed and all(seen.status and not seen.abstains for seen in voters)
-        cure = tuple(map(_advice_for_running, voters)) if all_run else _RESTORE_QUORUM
+        cure = _cure_for_lost_quorum(observed)
         yield Finding("quorum", "critical", summary=summary, evidence=evidence, cure=cure)
     elif not observed.is_listed or margin < 0 or sees_too_few:
         # A read has proved the quorum, or only learners respond.
@@ -69,9 +68,11 @@ def quorum(observed: Observed) -> Iterator[Finding]:
     elif not margin:
         severity = "note" if len(voters) == 1 else "warning"
         summary = f"A cluster of {counted(len(voters), 'voter')} survives no failure."
-        yield Finding(
-            "quorum", severity, summary=summary, evidence=(f"voters: {names(voters)}",), cure=_ADD_MEMBERS
+        joining = [seen for seen in observed.members if seen.member.is_learner and not seen.is_shadow]
+        cure = (
+            (f"# Let the learner {names(joining)} catch up and become a voter.",) if joining else _ADD_MEMBERS
         )
+        yield Finding("quorum", severity, summary, (f"voters: {names(voters)}",), cure)
 
 
 def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str, ...]:
@@ -88,9 +89,23 @@ def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str
     return (*cure, *_warnings_about_copies(lost), *replacing(observed, lost))
 
 
+def _cure_for_lost_quorum(observed: Observed) -> tuple[str, ...]:
+    """Return how to get a quorum. A login needs a commit, so the metrics may be all that is known."""
+    voters = observed.voters
+    hung = [seen for seen in voters if seen._hang]
+    knows_all = observed.is_listed or any(seen._has_all_links for seen in voters)
+    if knows_all and all(seen.status and not seen.abstains for seen in voters):
+        return tuple(map(_advice_for_running, hung or voters))
+    return (*map(_advice_for_running, hung), *_RESTORE_QUORUM)
+
+
 def _advice_for_running(seen: Seen) -> str:
-    if seen.has_hung_log:
+    if seen._hang:
         return f"# Mend the disk that hangs at {seen.name}."
+    if seen._has_all_links:
+        return (
+            f"# {seen.name} runs, and is connected. Look for a starved CPU, a hanging disk or lost packets."
+        )
     return f"# {seen.name} runs. Mend the links to its peers, or look for another cause in its log."
 
 
@@ -164,6 +179,11 @@ def learners(observed: Observed) -> Iterator[Finding]:
         if not observed.takes_part(seen) and observed.presence(seen) != "unknown":
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
             choice = ("# Start it, or:", removal(seen))
+            if len(observed.voters) % 2 == 0:  # as during `member replace`, which a removal would undo
+                choice = (
+                    "# The cluster lacks a voter. Start this learner, and have it promoted.",
+                    f"# Only if it is not wanted: etcdctl member remove {seen.hex_id}",
+                )
             yield Finding("learners", "warning", summary=summary, evidence=(absence(seen),), cure=choice)
         elif seen.status and 0 < seen.quota <= seen.status.db_size:
             yield Finding(

@@ -58,8 +58,8 @@ def absence(seen: Seen) -> str:
         return f"{seen.name} does not vote, because its log has lost entries; stop it, and replace it"
     if seen.stranding:
         return f"{seen.name} {seen.stranding}"
-    if seen.has_hung_log:
-        return f"{seen.name} acknowledges no entries, because its disk hangs"
+    if seen._hang:
+        return f"{seen.name} {seen._hang}"
     if seen.status.is_learner and seen.knows_leader:
         return f"{seen.name} is a learner"
     if not seen.status.leader:

@@ -92,6 +92,12 @@ def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
     ]
 
 
+def test_a_member_whose_disk_hangs_is_marked_in_its_row() -> None:
+    hung = replace(CLUSTER[1], last=sample(12.0, TWO, 700, "pyetcd_log_stall_seconds 4"))
+    [row] = [line for line in texts(view_of([CLUSTER[0], hung], None, "")) if "follower, disk hangs" in line]
+    assert row.startswith("two ")
+
+
 def test_what_is_not_known_yet_is_a_dash() -> None:
     once = replace(sample(1.0, ONE, 5, ""), read_seconds=None)
     only = [Seen(MEMBERS[ONE]._replace(name=""), "one:2379", once, once)]

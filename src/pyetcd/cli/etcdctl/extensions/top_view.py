@@ -132,7 +132,8 @@ class ClusterView:
                     style, why = PLAIN, "up, but out of reach from here"
                 lines.append((style, GAP.join([_aligned(cells, known), _escaped(why)])))
             else:
-                lines.append((STRONG if each.role == "leader" else PLAIN, _aligned(cells, widths)))
+                style = STRONG if each.role == "leader" else PLAIN
+                lines.append((BAD if each._hang else style, _aligned(cells, widths)))
         return lines
 
     def _cells(self, each: Seen) -> Cells:
@@ -143,7 +144,7 @@ class ClusterView:
             return who
         own = [left for of, left in _certificates_left(each).items() if of.endswith("-file")]
         return who | {
-            "ROLE": each.role,
+            "ROLE": f"{each.role}, disk hangs" if each._hang else each.role,
             "READ": _milliseconds(each.last.read_seconds),
             "PUTS/S": _rate(each.rate(PUTS)),
             "READS/S": _rate(each.reads_per_second),

@@ -40,7 +40,7 @@ const COLUMNS = [
   ["Database", database],
   ["Raft lag", (member) => number(member.raft_lag), ".number"],
   ["Read", (member) => milliseconds(member.read_seconds), ".number"],
-  ["Fsync", (member) => milliseconds(member.fsync_seconds), ".number"],
+  ["Fsync", (member) => (member.disk_hangs ? badge("disk hangs", "bad") : milliseconds(member.fsync_seconds)), ".number"],
   ["", (member) => isInReach(member) && memberActions(member)],
 ];
 
@@ -77,9 +77,11 @@ export function clusterView(_, signal) {
 function overview(samples, isBlind) {
   const { cluster_id, leader, term, revision, alarms, members, report } = samples.at(-1);
   const unseen = members.filter((each) => each.presence === "unknown").length;
-  const idle = members.filter((each) => isUp(each) && !works(each)).length;
+  const hung = members.filter((each) => each.disk_hangs).length;
+  const idle = members.filter((each) => isUp(each) && !works(each) && !each.disk_hangs).length;
   const counts = [
     `${members.filter(works).length} of ${plural(members.length, "member")} up`,
+    hung > 0 && `${hung} with a hanging disk`,
     idle > 0 && `${idle} running but not serving`,
     unseen > 0 && `${unseen} unknown`,
     plural(alarms.length, "alarm"),
@@ -90,10 +92,10 @@ function overview(samples, isBlind) {
   const status = (detail) => ["Status", h(`span.health.${tone}`, state), detail];
   const raised = report.findings.filter((each) => each.check === "alarms");
   const down = members.filter((each) => each.presence === "down");
-  const stranded = members.filter((each) => isInReach(each) && each.problem);
+  const troubled = members.filter((each) => isInReach(each) && each.problem);
   const absences = [
     ...down.map((each) => `${nameOf(each)} does not respond: ${each.error}`),
-    ...stranded.map((each) => `${nameOf(each)} ${each.problem}.`),
+    ...troubled.map((each) => `${nameOf(each)} ${each.problem}.`),
   ];
   const unknown = ({ id, name, endpoint }) => ({ id, name, endpoint, role: "unknown" });
 
@@ -157,6 +159,8 @@ function chart(title, samples) {
   );
 }
 
+const canLead = (member) => member.role === "follower" && works(member) && !member.disk_hangs;
+
 // Only the leader can hand over its role.
 const reachesLeader = () => pulse.samples.at(-1).members.some((each) => each.role === "leader");
 
@@ -165,8 +169,8 @@ const memberActions = (member) =>
   h(
     "div.row.end",
     { "data-member": `${member.id} ${member.role}` },
-    member.role === "follower" && reachesLeader() && writeButton("Make leader", () => moveLeader(member)),
-    writeButton("Defragment", () => defragment(member)),
+    canLead(member) && reachesLeader() && writeButton("Make leader", () => moveLeader(member)),
+    !member.disk_hangs && writeButton("Defragment", () => defragment(member)),
   );
 
 const moveLeader = (member) =>
