@@ -64,7 +64,7 @@ def test_no_write_is_lost_or_applied_twice_when_members_crash_ahead_of_their_log
 
 @pytest.mark.timeout(BUILD_SECONDS)
 def test_the_operator_learns_of_a_hanging_disk_and_can_still_save_a_snapshot(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, [OURS] * 3, unsafe_no_fsync=True)
+    cluster = Cluster(tmp_path, [OURS] * 3, unsafe_no_fsync=True, disk_stall_limit="1h")
     victim, leader, _ = cluster.members
     preload(victim, "hanging_syncs")
     with cluster, pyetcd.connect(victim.client_url) as client:

@@ -204,6 +204,7 @@ def test_the_file_takes_durations_as_the_flag_does() -> None:
         ("archive-retention", "1w", "7d"),
         ("archive-interval", "10", "30s"),
         ("password-cache-ttl", "-1s", "0s for no cache"),
+        ("disk-stall-limit", "0s", "at least 1s"),
         ("autopilot", "yes", "true or false"),
         ("auto-defrag-free-percent", "30%", "without a unit"),
         ("max-requests-per-user", "100/s", "without a unit"),

@@ -78,6 +78,9 @@ def validate(config: ServerConfig) -> None:
     _check_paths(config)
     if config.audit.path:
         _check_audit_rotation(config.audit.rotation_json)
+    if config.disk_stall_limit_seconds < 1:
+        given = logs.duration(config.disk_stall_limit_seconds)
+        raise ConfigError(f"--disk-stall-limit must be at least 1s (set to {given})")
     if config.password_cache_ttl_seconds < 0:
         raise ConfigError("--password-cache-ttl must be a duration such as 5m, or 0s for no cache")
     if (budget := config.effective_memory_budget_bytes) < MEMORY_BUDGET_BYTES_MIN:

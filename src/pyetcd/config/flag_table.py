@@ -453,6 +453,15 @@ _CLUSTERING_FLAGS: Final = (
         help="Hold a pre-vote before an election, so that a returning member does not depose the leader.",
     ),
     Flag(
+        "disk-stall-limit",
+        ValueKind.DURATION,
+        field="disk_stall_limit_seconds",
+        shown="10s",
+        help="Time for which a member serves while its log or database makes no progress. /readyz and "
+        "/health wait after half of it. Not in etcd.",
+        is_ours=True,
+    ),
+    Flag(
         "leader-priority",
         ValueKind.UINT32,
         field="leader_priority",

@@ -226,6 +226,7 @@ class ServerConfig:
     explicit: frozenset[str] = frozenset()
     shadow: bool = False
     leader_priority: int = 0
+    disk_stall_limit_seconds: float = 10.0
 
     @property
     def member_dir(self) -> str:

@@ -8,7 +8,10 @@ election timeouts, and either has no leader or sees that the others go on. A rea
 2. The member applies its log up to that index. Any work on entries or on a snapshot is progress. The index
    itself shows that the others have committed more.
 
-So slowness alone strands nobody, or all members of an overloaded cluster would refuse together. Time is
+A member that its disk has halted completes no read at all (`_stall_guard.py`). But a disk strands its member
+only if the others have a quorum without it.
+
+Slowness alone strands nobody, or all members of an overloaded cluster would refuse together. Time is
 counted in ticks, so a pause of the process does not count.
 
 A stranded member sends its clients on (`api/_stranded/table.py`), unless it knows that no other
@@ -23,6 +26,9 @@ from typing import Final, Protocol
 
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
+from pyetcd.member._stall_guard import StallGuard
+from pyetcd.member._stalls import Stalls
+from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.raft import NONE, ReadState
@@ -47,6 +53,7 @@ class Cause(Enum):
     HUNG_LOG = "its log waits for the disk, while the other members commit"
     UNANSWERED = "it hears its leader, but gets no answer"
     NO_ENTRIES = "it hears its leader, but gets no entries"
+    HUNG_DATABASE = "its database waits for the disk, while the other members commit"
 
 
 class Stranding:
@@ -61,6 +68,9 @@ class Stranding:
         peers: Links,
         incoming: Incoming,
         next_id: Callable[[], int],
+        stalls: Stalls,
+        guard: StallGuard,
+        peer_disks: PeerDisks,
         is_enabled: bool,
     ) -> None:
         self.cause: Cause | None = None
@@ -71,14 +81,18 @@ class Stranding:
         self._peers = peers
         self._incoming = incoming
         self._next_id = next_id
+        self._stalls = stalls
+        self._guard = guard
+        self._peer_disks = peer_disks
         self._is_enabled = is_enabled
         self._stalled_ticks = STALLED_TIMEOUTS * consensus.node.election_ticks
         self._led_term = 0  # in which a leader was last known; 0 while the member is only starting
         self._leaderless_ticks = 0
-        self._unanswered_ticks = 0  # in step 1
-        self._unapplied_ticks = 0  # in step 2
+        self._led_ticks = 0  # since the present leader became known
+        self._unanswered_ticks = 0  # since a read index last arrived
+        self._unapplied_ticks = 0  # for which the member has been behind, and has not come closer
         self._read_index = 0  # the latest
-        self._progress = (0, 0, 0)  # in step 2, as of the last tick
+        self._progress = (0, 0, 0)  # the last tick's applied index, oldest write and chunks of snapshots
         self._unreachable: list[int] = []  # as last logged
         self._has_no_quorum = False  # as known when the leader was given up
         self._absent_ticks: dict[int, int] = {}  # for which a voter was unreachable while a leader was heard
@@ -118,15 +132,25 @@ class Stranding:
         """Note the response to a request for a read index, whoever has made it."""
         self._unanswered_ticks = 0
         self._read_index = state.index
+        if self.cause is Cause.NO_LEADER:
+            self._decide()
 
     def leader_changed(self) -> None:
-        if self._node.lead != NONE:
-            self._led_term = self._node.term
-            self._leaderless_ticks = self._unanswered_ticks = 0
+        """Give the leader of a new term time to answer. One that is merely heard again gets none, or a link
+        that passes a message now and then would keep this member from being stranded."""
+        node = self._node
+        if node.lead != NONE:
+            if node.term != self._led_term:
+                self._unanswered_ticks = 0
+            elif self._is_enabled:
+                self._ask_for_read_index()
+            self._led_term = node.term
+            self._leaderless_ticks = self._led_ticks = 0
         self._decide()
 
     def tick(self) -> None:
         self._leaderless_ticks = self._leaderless_ticks + 1 if self._node.lead == NONE else 0
+        self._led_ticks += 1
         if self._is_enabled:
             self._follow_read_index()
             self._follow_applying()
@@ -142,7 +166,10 @@ class Stranding:
         elif not self._consensus.is_saving_snapshot and not self._may_delay_first_commit():
             self._unanswered_ticks += 1
             if node.lead != NONE and self._unanswered_ticks % (node.election_ticks // 2) == 0:
-                node.read_index(PROBE + self._next_id().to_bytes(8, "big"))
+                self._ask_for_read_index()
+
+    def _ask_for_read_index(self) -> None:
+        self._node.read_index(PROBE + self._next_id().to_bytes(8, "big"))
 
     def _may_delay_first_commit(self) -> bool:
         """Return whether a new leader, which answers no read before it has committed, may be waiting for
@@ -192,14 +219,26 @@ class Stranding:
 
     def _find_cause(self) -> Cause | None:
         node = self._node
-        is_stalled = max(self._unanswered_ticks, self._unapplied_ticks) >= self._stalled_ticks
-        if not is_stalled or not self._led_term or is_sole_voter(node):
+        halted_ticks = self._stalls.disk.ticks if self._guard.is_halted else 0
+        is_stalled = max(self._unanswered_ticks, self._unapplied_ticks, halted_ticks) >= self._stalled_ticks
+        if not is_stalled or not self._is_enabled or not self._led_term or is_sole_voter(node):
             return None
         if node.lead == NONE or self._contact.silent_ticks >= node.election_ticks:
             return Cause.NO_LEADER
         if not self.reaches_leader:
-            return Cause.UNANSWERED
-        return Cause.HUNG_LOG if self._consensus.oldest_write else Cause.NO_ENTRIES
+            return Cause.UNANSWERED if self._led_ticks >= node.election_ticks else Cause.NO_LEADER
+        if self._stalls.log.hangs:
+            is_passed = max(self._read_index, node.committed_index) > self._guard.synced_index
+            return Cause.HUNG_LOG if is_passed and self._have_others_sound_disks() else None
+        if self._stalls.database.hangs:
+            return Cause.HUNG_DATABASE if self._have_others_sound_disks() else None
+        return Cause.NO_ENTRIES
+
+    def _have_others_sound_disks(self) -> bool:
+        """Return whether a quorum of the other voters is known neither to have ended, nor to stall too."""
+        running = [id for id in self._other_voters() if not self._peers.is_gone(id)]
+        sound = [id for id in running if not self._peer_disks.stalls_too(id)]
+        return len(sound) >= quorum_of(len(self._node.config.voters.ids()))
 
     def _are_too_many_down(self) -> bool:
         """Return whether so many voters are down that the rest cannot serve without this member. A voter
@@ -208,6 +247,8 @@ class Stranding:
         return len(left) < quorum_of(len(self._node.config.voters.ids()))
 
     def _is_down(self, id: int) -> bool:
+        if self._peer_disks.stalls_too(id):
+            return True
         was_absent = self._absent_ticks.get(id, 0) >= self._node.election_ticks
         return self._peers.is_gone(id) or (was_absent and self._peers.active_since(id) is None)
 

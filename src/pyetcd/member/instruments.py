@@ -44,7 +44,6 @@ class Instruments:
         self._log = log
         self._clock = clock
         self._unix = unix
-        self._uncommitted = (0, 0.0)  # the oldest such entry's index, and when a scrape first met it
         config = member.config
         metrics.identify(member.id, member.cluster_version, config.feature)
         self._bind_server()
@@ -76,8 +75,10 @@ class Instruments:
                 "etcd_server_proposals_failed_total": lambda: member.failed_proposals,
                 "etcd_server_proposals_pending": lambda: member.pending_proposals,
                 "etcd_server_quota_backend_bytes": lambda: quota,
-                "pyetcd_commit_stall_seconds": self._stall_seconds,
-                "pyetcd_log_stall_seconds": lambda: member.log_stall_seconds,
+                "pyetcd_commit_stall_seconds": lambda: member.stalls.commits.seconds,
+                "pyetcd_log_stall_seconds": lambda: member.stalls.log.seconds,
+                "pyetcd_database_stall_seconds": lambda: member.stalls.database.seconds,
+                "pyetcd_disk_stall_limit_seconds": lambda: member.config.disk_stall_limit_seconds,
                 "pyetcd_proposals_repeated_total": lambda: member.lost_writes.repeated,
                 "pyetcd_database_damaged": lambda: int(member.damage() is not None),
                 "pyetcd_defrag_missing_bytes": lambda: member.upkeep.disk.missing_bytes,
@@ -91,13 +92,6 @@ class Instruments:
                 "etcd_disk_defrag_inflight": lambda: int(member.upkeep.defragmentation.under_way),
             }
         )
-
-    def _stall_seconds(self) -> float:
-        node, now = self._member.consensus.node, self._clock()
-        index = node.committed_index + 1 if node.last_index > node.committed_index else 0
-        if not index or index != self._uncommitted[0]:
-            self._uncommitted = (index, now)
-        return now - self._uncommitted[1]
 
     def _add_trial(self) -> None:
         trial, registry = self._member.trial, self._metrics.registry

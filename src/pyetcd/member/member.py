@@ -68,8 +68,13 @@ class Member(ReactingParts):
 
     @property
     def log_stall_seconds(self) -> float:
-        """For how long the oldest unfinished write to the log has been waiting for the disk."""
-        return self.consensus.writing_ticks * self.config.heartbeat_interval_ms / 1000
+        """For how long the pending writes to the log have not advanced."""
+        return self.stalls.log.seconds
+
+    @property
+    def reported_index(self) -> int:
+        """The commit index, but no more than a stalled log has synced."""
+        return self._stall_guard.reported_index
 
     @property
     def log_bytes_written(self) -> int:
@@ -118,8 +123,11 @@ class Member(ReactingParts):
         self.writes.refuse_queued(applies, error)
 
     async def linearizable_read(self) -> None:
-        """Make the linearizable read of a health check. Raises EtcdError."""
+        """Make the linearizable read of a health check, which also waits out a long stall of the disks or of
+        the commits. Raises EtcdError."""
+        deadline = self._loop.time() + self.config.request_timeout_seconds
         await health_read(self.store, self.jobs, self.times, self.read_barrier)
+        await self._stall_guard.until_healthy(deadline)
 
     async def serializable_read(self) -> None:
         """Make the serializable read of a health check."""

@@ -7,10 +7,19 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member.abandoned_places import release_here
-from pyetcd.member.admin._round_trips import LOG_WAITS
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
-from pyetcd.peer.calls import DATABASE_BYTES, TOKEN_HASH, PeerHash, Survey, Versions, token_hash
+from pyetcd.peer.calls import (
+    DATABASE_BYTES,
+    DATABASE_STALL,
+    LOG_STALL,
+    LOG_WAITS,
+    TOKEN_HASH,
+    PeerHash,
+    Survey,
+    Versions,
+    token_hash,
+)
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
@@ -22,7 +31,6 @@ from pyetcd.runtime.version import SERVER_VERSION
 
 _SLOW_SYNC_SECONDS = 0.1  # from here on, the autopilot may move the leadership away again
 _RECENT_SECONDS = 30.0
-_LOG_STALL_SECONDS = "X-Pyetcd-Log-Stall-Seconds"  # the chart's steward does not count on such a member
 
 
 class PeerService:
@@ -40,14 +48,16 @@ class PeerService:
         return self._member.cluster.list()
 
     def about(self) -> Sequence[tuple[str, str]]:
-        """The headers by which a member without data can tell whether this is its cluster, and its size."""
+        """The headers by which a member without data can tell whether this is its cluster, and its size.
+        Peers and the chart's steward read the stalls."""
         member = self._member
         token = member.config.initial_cluster_token
         return (
             *member.incarnation_guard.headers(),
             (TOKEN_HASH, token_hash(token)),
             (DATABASE_BYTES, str(member.backend.size_bytes)),
-            (_LOG_STALL_SECONDS, f"{member.log_stall_seconds:.1f}"),
+            (LOG_STALL, f"{member.stalls.log.seconds:.1f}"),
+            (DATABASE_STALL, f"{member.stalls.database.seconds:.1f}"),
         )
 
     def versions(self) -> Versions:
@@ -126,9 +136,9 @@ class PeerService:
         member = self._member
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
-        if member.log_stall_seconds >= 2 * _SLOW_SYNC_SECONDS:  # it is counted in ticks
+        if member.stalls.log.is_noticeable:
             return LOG_WAITS
-        if member.backend.full:
+        if member.backend.full or member.stalls.database.hangs:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)
         if sync_seconds >= _SLOW_SYNC_SECONDS:
@@ -144,8 +154,9 @@ class PeerService:
         return [id for id in member.cluster.members if member.transport.active_since(id) is not None]
 
     async def survey(self) -> Survey:
+        log_hangs = self._member.stalls.log.is_noticeable
         # A read barrier would measure the sick leader.
-        return await self._member.sick_leader.survey(lambda: self._why_unfit(self.catch_up))
+        return await self._member.sick_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)
 
 
 class _Renewal:

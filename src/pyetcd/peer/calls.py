@@ -70,6 +70,8 @@ INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
 DATABASE_BYTES: Final = "X-Pyetcd-Database-Bytes"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
+LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"
+DATABASE_STALL: Final = "X-Pyetcd-Database-Stall-Seconds"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
 SHORT_ANSWER_BYTES_MAX: Final = 64 << 10
@@ -79,6 +81,7 @@ MISMATCH: Final = "cluster ID mismatch"
 LEASE_BEHIND: Final = "waiting for node to catch up its applied index has timed out"
 ID_NOT_FOUND: Final = "membership: ID not found"
 NOT_A_LEARNER: Final = "membership: can only promote a learner member"
+LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey.log_hangs`
 
 _RANGE_ANSWER_BYTES_MAX: Final = 100 << 20
 _JSON: Final = ("Content-Type", "application/json")
@@ -216,11 +219,26 @@ class PeerHash(NamedTuple):
     hash_revision: int
 
 
-class Survey(NamedTuple):
+class PeerStalls(NamedTuple):
+    """For how long a member's log and database have not advanced. What it does not tell is 0."""
+
+    log_seconds: float
+    database_seconds: float
+
+    @property
+    def seconds(self) -> float:
+        return max(self.log_seconds, self.database_seconds)
+
+
+@dataclass(frozen=True, eq=False)
+class Survey(FormerTuple):
     """What a follower tells a leader that may be sick."""
+
+    _fields = ("why_unfit", "round_trips")
 
     why_unfit: str  # to lead; empty if it is fit
     round_trips: Mapping[int, Sequence[float]]  # in seconds, by the other voters' IDs
+    log_hangs: bool = False  # so it neither votes nor acknowledges
 
 
 class Calls:
@@ -540,7 +558,20 @@ class Calls:
         if response.status != 200:
             raise CallFailed(f"it makes no survey: {_shown(response.body).strip()}")
         found = _fields(_json(response.body, SHORT_ANSWER_BYTES_MAX))
-        return Survey(_text(found, "unfit"), _round_trips(found.get("seconds")))
+        why_unfit = _text(found, "unfit")
+        log_hangs = found.get("log_hangs", why_unfit == LOG_WAITS)
+        if not isinstance(log_hangs, bool):
+            raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
+        return Survey(why_unfit, _round_trips(found.get("seconds")), log_hangs)
+
+    async def stalls(self, member: Member, timeout_seconds: float) -> PeerStalls:
+        """Ask a member for the stalls of its disks. Raises CallFailed."""
+
+        async def ask(url: Url) -> Response:
+            return await self._ask(url, "GET", MEMBERS, timeout_seconds=timeout_seconds)
+
+        response = await self._anywhere(member, MEMBERS, ask)
+        return PeerStalls(_seconds(response, LOG_STALL), _seconds(response, DATABASE_STALL))
 
     async def answers_probe(self, member: Member, timeout_seconds: float) -> bool:
         """Send etcd's probe to a member's best URL, and return whether it is answered."""
@@ -710,6 +741,12 @@ def _database_bytes(response: Response) -> int:
         return int(header(response.headers, DATABASE_BYTES.lower()))
     except ValueError:
         return 0
+
+
+def _seconds(response: Response, name: str) -> float:
+    """Read a header such as "2.5". Return 0 if it is absent or malformed."""
+    text = header(response.headers, name.lower())
+    return float(text) if text.replace(".", "", 1).isdecimal() else 0.0
 
 
 def _cluster_id(response: Response) -> int:

@@ -240,9 +240,10 @@ class PeerHandlers:
     async def survey(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
             return _not_allowed("POST")
-        why_unfit, round_trips = await self._serving.survey()
-        seconds = {f"{id:x}": [round(each, 4) for each in times] for id, times in round_trips.items()}
-        return 200, (_JSON,), json.dumps({"unfit": why_unfit, "seconds": seconds}).encode()
+        survey = await self._serving.survey()
+        seconds = {f"{id:x}": [round(each, 4) for each in times] for id, times in survey.round_trips.items()}
+        fields = {"unfit": survey.why_unfit, "seconds": seconds, "log_hangs": survey.log_hangs}
+        return 200, (_JSON,), json.dumps(fields).encode()
 
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":

@@ -51,6 +51,7 @@ class Node:
     storage."""
 
     def __init__(self, config: Config) -> None:
+        self.drops_appends = False  # set it while there is no room for entries; the leader repeats them
         self._raft = start.restart(config)
         self._async = config.async_storage
         self._applies_unstable = not config.async_storage
@@ -80,10 +81,10 @@ class Node:
             step(self._raft, message)
 
     def _piles_up(self, message: Message) -> bool:
-        """Return whether this is an append whose response would wait behind a disk that hangs. The leader
-        repeats one after each heartbeat."""
+        """Return whether this is an append that would wait behind a disk that hangs, or whose response
+        would. The leader repeats one after each heartbeat."""
         is_hung = len(self._appending) >= UNSTABLE_READYS_MAX and not self._applies_unstable
-        return is_hung and message.type is MessageType.MsgApp
+        return (is_hung or self.drops_appends) and message.type is MessageType.MsgApp
 
     def propose(self, payloads: list[bytes]) -> None:
         """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.

@@ -11,7 +11,7 @@ A commit starts 100 ms after the first write, or after 10,000 writes or 16 MiB. 
 
 Rules that hold here:
 
-* Every method is called on the loop. The executor runs only `Database.write` and `Database.make_durable`.
+* Every method is called on the loop. The executor runs only `Database.write` and `Database.durable_steps`.
 * No commit starts between `pause_commits` and `resume_commits`, so the writes in between share a transaction.
 * Back-pressure bounds the buffer: while it is `full`, callers await `drained()` before they take new work.
   While commits are paused the bound is `paused_bytes_max`, if that is larger, because nobody can wait then.
@@ -31,6 +31,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -94,7 +95,7 @@ class Backend:
     ) -> None:
         self.before_commit: Callable[[], None] = lambda: None  # `ReplicatedState` saves its position
         # Returns a function that tells whether the log has synced all that is applied at this moment.
-        self.watch_log: Callable[[], Callable[[], bool]] = lambda: lambda: True
+        self.watch_log: Callable[[], Callable[[], bool]] = _watch_no_log
         self.on_commit: Callable[[CommitTimes], None] = lambda times: None  # for the metrics
         self.on_failure: Callable[[BaseException], None] = lambda error: None
         self.on_committed: Callable[[WriteBuffer], None] | None = None  # `defrag` gets each durable buffer
@@ -127,6 +128,8 @@ class Backend:
         self._timer: asyncio.TimerHandle | None = None
         self._resumed: asyncio.Future[None] | None = None
         self._closing = False
+        self._disk_step = 1  # the number of the present or next call to the disk
+        self._waits_for_disk = False
 
     @classmethod
     def open(
@@ -310,14 +313,15 @@ class Backend:
             for buffer in buffers:
                 if self.paging is not None:
                     await self._have_pages(self.paging, buffer)
-            steps = _steps(image.commit, buffers)
-            while self.commits == commits:
-                if next(steps, True):
-                    image.complete()
-                    unless_complete.pop_all()
-                    return image
+            if self.commits != commits:
+                return None
+            for _ in _steps(image.commit, buffers):
                 await asyncio.sleep(0)
-        return None
+                if self.commits != commits:
+                    return None
+            image.complete()
+            unless_complete.pop_all()
+            return image
 
     # Commits
 
@@ -342,6 +346,14 @@ class Backend:
     def is_held(self) -> bool:
         """Whether commits are paused."""
         return self._pauses > 0
+
+    @property
+    def awaited_step(self) -> int:
+        """A number for what the buffered writes are waiting for, which changes as they advance, or 0.
+
+        A wait for the log does not count. A pause of the commits does once it has filled the buffer.
+        """
+        return self._disk_step if self._waits_for_disk or (self.full and self.is_held) else 0
 
     async def commit(self) -> None:
         """Wait until all writes so far are on disk. Raises BackendFailed."""
@@ -471,16 +483,18 @@ class Backend:
         stored: list[Rows] = []
         generation = self._freeze()
         if self._frozen is not None:
-            started, is_logged = loop.time(), self.watch_log()
+            started = loop.time()
+            log_synced = partial(_wait_until, self.watch_log(), math.inf)  # the frozen entries, no later ones
             if self.paging is not None:
                 await self._have_pages(self.paging, self._frozen)
             commit = self._database.begin()
             rebalance, spill, written = await self._build(commit, self._frozen)
             built = loop.time()
-            await _wait_until(is_logged, math.inf)
+            await log_synced()
             ready = loop.time()
             started += ready - built  # the log's disk is measured apart
-            await loop.run_in_executor(self._executor, self._database.make_durable, commit)
+            for step in self._database.durable_steps():
+                await self._on_disk(partial(step, commit))
             self._database.install(commit)
             ended = loop.time()
             if self.on_committed is not None:
@@ -496,6 +510,15 @@ class Backend:
         while stored:
             for _ in stored.pop().drop():
                 await asyncio.sleep(0)
+
+    async def _on_disk(self, step: Callable[[], None]) -> None:
+        """Run one step of a commit in the executor."""
+        self._waits_for_disk = True
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._executor, step)
+        finally:
+            self._waits_for_disk = False
+            self._disk_step += 1
 
     async def _have_pages(self, paging: Paging, frozen: WriteBuffer) -> None:
         """Page in everything that the commit will rewrite."""
@@ -538,7 +561,7 @@ class Backend:
                     continue
                 spent[deletes] += now - begun
                 if commit.unwritten_bytes >= WRITE_BEHIND_BYTES:
-                    await loop.run_in_executor(self._executor, self._database.write, commit.take())
+                    await self._on_disk(partial(self._database.write, commit.take()))
                     written += loop.time() - now
                 else:
                     await asyncio.sleep(0)
@@ -591,6 +614,11 @@ class Backend:
                 each.set_result(None)
 
 
+def _watch_no_log() -> Callable[[], bool]:
+    """Stand in for `watch_log` where there is no log to wait for."""
+    return lambda: True
+
+
 async def _wait_until(holds: Callable[[], bool], seconds: float) -> bool:
     """Poll until a condition holds. Return False if that takes longer than `seconds`."""
     pause, longest = _LOG_POLL_SECONDS
@@ -620,11 +648,11 @@ def _work(
     yield False, commit.finish()
 
 
-def _steps(commit: Commit, buffers: Sequence[WriteBuffer]) -> Generator[bool, None, None]:
-    """Build a commit, and yield False after each short step."""
+def _steps(commit: Commit, buffers: Sequence[WriteBuffer]) -> Generator[None, None, None]:
+    """Build a commit, and yield after each short step."""
     for _, steps in _work(commit, buffers):
-        for _ in chain(steps, [None]):
-            yield False
+        yield from steps
+        yield  # a small portion has no steps of its own
 
 
 def _appended(frozen: WriteBuffer) -> Generator[tuple[list[bytes], Mapping[bytes, bytes | None]], None, None]:

@@ -312,6 +312,8 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
     assert extra <= {
         "pyetcd_commit_stall_seconds",
         "pyetcd_log_stall_seconds",
+        "pyetcd_database_stall_seconds",
+        "pyetcd_disk_stall_limit_seconds",
         "pyetcd_database_damaged",
         "pyetcd_defrag_missing_bytes",
         "pyetcd_disk_free_bytes",

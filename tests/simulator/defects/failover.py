@@ -94,7 +94,7 @@ DEFECTS = (
     ),
     defect(
         "disks: the database does not wait for the log",
-        ("storage/backend.py", "await _wait_until(is_logged, math.inf)", "pass"),
+        ("storage/backend.py", "await log_synced()", "pass"),
         schedule="a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut",
     ),
     defect(

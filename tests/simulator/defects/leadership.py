@@ -7,8 +7,8 @@ ONCE_THERE = (
         "a leader whose disk hangs goes on leading",
         (
             "member/replication/slow_disks.py",
-            "elif self._node.is_leader and not self._node.transferee:",
-            "elif False:",
+            "if self._node.is_leader and not self._node.transferee:",
+            "if False:",
         ),
         schedule="leader_whose_disk_hangs",
     ),
@@ -57,7 +57,7 @@ IMAGINED = (
     ),
     defect(
         "a load that stalls each leader drives the leadership around",
-        ("member/admin/_sick_leader.py", "if now < self._rests_until or await", "if await"),
+        ("member/admin/_sick_leader.py", "if now < self._rests_until:", "if False:"),
         schedule="a_load_that_stalls_each_leader_moves_the_leadership_once",
     ),
     defect(

@@ -34,8 +34,8 @@ IMAGINED = (
         "the database's new root is written before its pages are on disk",
         (
             "storage/bolt/database.py",
-            "            if self.sync:\n                self._files.fdatasync(self._fd)\n            new =",
-            "            new =",
+            "free and unwritten\n            if self.sync:",
+            "free and unwritten\n            if False:",
         ),
         schedule="power_cuts_in_a_write",
     ),

@@ -72,10 +72,26 @@ class Monitor:
         path = "/etcdserverpb.Maintenance/Status"
         while not self.is_stopped:
             await asyncio.sleep(4 * self._random.random())
-            address = self._random.choice(self._cluster.machines).client_address
+            machine = self._random.choice(self._cluster.machines)
+            address, member = machine.client_address, machine.member
+            synced = (
+                0
+                if member is None
+                else min(
+                    member.applied_index, member._stall_guard.synced_index, member.consensus.node.stable_index
+                )
+            )
             try:
                 status = await unary(self._around, address, path, StatusRequest(), StatusResponse, 3.0)
             except CallFailed:
                 continue
-            if status.raftAppliedIndex > status.raftIndex or status.dbSizeInUse > status.dbSize:
+            if member is None or machine.member is not member:
+                continue
+            # `raftIndex` stays with a stalled log, so the applied index may exceed it.
+            highest = max(status.raftIndex, status.raftAppliedIndex)
+            if (
+                status.raftIndex < synced
+                or highest > member.committed_index
+                or status.dbSizeInUse > status.dbSize
+            ):
                 raise Violation(f"the status of {address} is impossible: {' '.join(str(status).split())}")

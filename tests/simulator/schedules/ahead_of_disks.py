@@ -233,7 +233,7 @@ async def without_the_gate_a_member_waits_for_its_disk(stage: Stage) -> None:
 
 
 SCHEDULES = (
-    Schedule(a_member_serves_while_its_disk_hangs),
+    Schedule(a_member_serves_while_its_disk_hangs, settings={"disk_stall_limit_seconds": 60.0}),
     Schedule(a_member_whose_disk_hangs_serves_after_a_broken_stream),
     Schedule(a_deposed_leader_whose_disk_hangs_drops_its_own_entries),
     Schedule(a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut),

@@ -50,7 +50,7 @@ class HealthSource(Protocol):
         """`3.7.0`, empty while not known."""
 
     async def linearizable_read(self) -> None:
-        """Read one key through the quorum. Raise EtcdError on failure or timeout."""
+        """Read one key through the quorum, and wait out a long stall. Raise EtcdError on failure."""
 
     async def serializable_read(self) -> None:
         """Read one key from the local store. Raise EtcdError on failure."""

@@ -15,6 +15,8 @@ from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member._stall_guard import StallGuard
+from pyetcd.member._stalls import Stalls
 from pyetcd.member._stranding import Stranding
 from pyetcd.member.admin._key_pages import KeyPages
 from pyetcd.member.admin._leader_priority import LeaderPriority
@@ -49,6 +51,7 @@ from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._early_election import EarlyElection
+from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication._succession import Succession
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
@@ -56,6 +59,7 @@ from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.pause_guard import PauseGuard
 from pyetcd.member.replication.peers import Peers
 from pyetcd.member.replication.retention import Retention
+from pyetcd.member.replication.slow_disks import SlowDisks
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.requests import RequestIds, Waiters
@@ -281,12 +285,7 @@ class Parts:
             clock=loop.time,
         )
         shares = MemoryShares(config.effective_memory_budget_bytes)
-        self._ahead = Ahead(
-            node=opened.node,
-            backend=self.backend,
-            unsynced_bytes_max=shares.unsynced_log,
-            takes_receipts=lambda id: self.transport.announcement(id).takes_receipts,
-        )
+        self._build_view_of_disks(config, opened, shares)
         self.consensus = Consensus(
             opened.node,
             opened.storage,
@@ -307,7 +306,7 @@ class Parts:
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
             lost_writes=self.lost_writes,
-            choose_successor=self.succession.choose,
+            disks=SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks),
             ahead=self._ahead,
             window_bytes_max=shares.window,
         )
@@ -326,6 +325,37 @@ class Parts:
             spawn=self.background.spawn,
             in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
             on_failure=on_failure,
+        )
+
+    def _build_view_of_disks(self, config: ServerConfig, opened: Opened, shares: MemoryShares) -> None:
+        """Build the parts that know the stalls of disks, and bound how far the member runs ahead of them."""
+        self.stalls: Stalls = Stalls(
+            opened.node, config.heartbeat_interval_ms, config.disk_stall_limit_seconds
+        )
+        self._ahead: Ahead = Ahead(
+            node=opened.node,
+            backend=self.backend,
+            unsynced_bytes_max=shares.unsynced_log,
+            takes_receipts=lambda id: self.transport.announcement(id).takes_receipts,
+        )
+        self._stall_guard = StallGuard(
+            stalls=self.stalls,
+            node=opened.node,
+            log_cache=opened.storage,
+            backend=self.backend,
+            installer=self.installer,
+            ahead=self._ahead,
+            reads=self._immediate_reads,
+            backlog_bytes_max=shares.log_for_snapshot,
+        )
+        self._peer_disks: PeerDisks = PeerDisks(
+            node=opened.node,
+            stalls=self.stalls,
+            cluster=self.cluster,
+            transport=self.transport,
+            calls=self.calls,
+            spawn=self.background.spawn,
+            clock=self._loop.time,
         )
 
     def _build_requests(self, config: ServerConfig, opened: Opened) -> None:
@@ -353,6 +383,9 @@ class Parts:
             peers=self.transport,
             incoming=self.incoming,
             next_id=self._request_ids.next,
+            stalls=self.stalls,
+            guard=self._stall_guard,
+            peer_disks=self._peer_disks,
             is_enabled=config.feature("TurnAwayWhenStranded"),
         )
         self.token_waits = TokenWaits(
@@ -442,6 +475,7 @@ class Parts:
             propose=self._propose_change,
             when_applied=self._until_applied,
             timed_out=self.writes.timed_out,
+            hung_voters=self._peer_disks.hung_voters,
         )
         self.versions = VersionKeeper(
             cluster=self.cluster,

@@ -34,6 +34,8 @@ class ReactingParts(Parts):
         self.succession.tick()
         self._ahead.follow_leader()
         self.consensus.tick()
+        self._stall_guard.tick()
+        self._peer_disks.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
             self.retention.tick()
         self.leases.tick(now)

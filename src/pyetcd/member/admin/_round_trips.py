@@ -21,7 +21,6 @@ LATE_PROBES = 3  # fewer may be a single pause
 STALLING_SHARE = 0.25  # of the time
 SMOOTH_SHARE = 0.1
 SOONER_FACTOR = 4
-LOG_WAITS = "its log is waiting for its disk"  # a `why_unfit`; that follower neither votes nor acknowledges
 
 
 async def time_round_trips(calls: Calls, member: Member) -> list[float]:
@@ -55,16 +54,16 @@ def better_leaders(
     witnesses = {id: each for id, each in surveys.items() if stalls(each.round_trips.get(leader, ()))}
     if len(witnesses) < quorum:
         return []
-    hanging = {id for id, each in surveys.items() if each.why_unfit == LOG_WAITS}
+    hanging = {id for id, each in surveys.items() if each.log_hangs}
     ranked = []
-    for id, (why_unfit, round_trips) in witnesses.items():
-        others = {peer: times for peer, times in round_trips.items() if times and peer != leader}
+    for id, survey in witnesses.items():
+        others = {peer: times for peer, times in survey.round_trips.items() if times and peer != leader}
         reached = {peer for peer, times in others.items() if min(times) < LOST_SECONDS}
         waits = sorted(_usual_wait(others[peer]) for peer in reached - hanging if _is_smooth(others[peer]))
-        if why_unfit or not set(connected) <= {id, leader, *reached} or 1 + len(waits) < quorum:
+        if survey.why_unfit or not set(connected) <= {id, leader, *reached} or 1 + len(waits) < quorum:
             continue
         for_quorum = max(waits[: quorum - 1], default=0.0)
-        if SOONER_FACTOR * for_quorum <= _usual_wait(round_trips[leader]):
+        if SOONER_FACTOR * for_quorum <= _usual_wait(survey.round_trips[leader]):
             ranked.append((for_quorum, id))
     return [id for _, id in sorted(ranked)]
 

@@ -70,7 +70,8 @@ class SickLeader:
         self._clock = clock
         self._heartbeat_seconds = max(heartbeat_seconds, HEARTBEAT_SECONDS_MIN)
         self._is_enabled = is_enabled
-        self._answered = (0, 0)  # the term, and the last round of heartbeats that a quorum has answered
+        self._term = 0  # in which this member last led
+        self._answered_round = 0  # the last round of that term's heartbeats that a quorum has answered
         self._answered_at = 0.0
         self._lapses: deque[float] = deque(maxlen=LAPSES)  # when each ended
         self._surveys = 0  # since the lapses began
@@ -83,21 +84,21 @@ class SickLeader:
         node = self._node
         if not node.is_leader or not self._is_enabled:
             return
-        now, answered = self._clock(), (node.term, node.answered_round())
-        if answered[0] != self._answered[0]:
+        now, answered_round = self._clock(), node.answered_round()
+        if node.term != self._term:
             self._lapses.clear()
-        elif answered == self._answered:
+        elif answered_round == self._answered_round:
             return
         elif now - self._answered_at > LAPSE_HEARTBEATS * self._heartbeat_seconds:
             self._lapses.append(now)
-        self._answered, self._answered_at = answered, now
+        self._term, self._answered_round, self._answered_at = node.term, answered_round, now
         if len(self._lapses) < LAPSES or now - self._lapses[0] > WINDOW_HEARTBEATS * self._heartbeat_seconds:
             self._surveys = 0
         elif now >= self._next_survey_at:
             self._next_survey_at = math.inf
             self._spawn(self._examine())
 
-    async def survey(self, why_unfit: Callable[[], Awaitable[str]]) -> Survey:
+    async def survey(self, why_unfit: Callable[[], Awaitable[str]], log_hangs: bool = False) -> Survey:
         """Time the round trips to the other voters. Meanwhile, `why_unfit` says whether this one may lead."""
 
         async def in_time() -> str:
@@ -113,7 +114,7 @@ class SickLeader:
         if stalls(round_trips.get(leader, ())):
             self._stalled.add(leader)
             self._rests_until = self._clock() + REST_SECONDS
-        return Survey(reason, round_trips)
+        return Survey(reason, round_trips, log_hangs)
 
     async def why_still_sick(self, voter: Member) -> str:
         """Probe a voter that has stalled as leader. Return an empty string if it is well, or never did."""
@@ -130,7 +131,11 @@ class SickLeader:
             is_busy = time.thread_time() - worked >= BUSY_SHARE * (now - began)
             if not candidates or is_busy:
                 return
-            if now < self._rests_until or await self._hand_over(self._choose(candidates), term):
+            if now < self._rests_until:
+                self._rests_until = now + REST_SECONDS
+                return
+            has_handed_over = await self._hand_over(self._choose(candidates), term)
+            if has_handed_over:
                 self._rests_until = now + REST_SECONDS
         finally:
             self._next_survey_at = self._clock() + PAUSES_SECONDS[min(self._surveys, len(PAUSES_SECONDS) - 1)]

@@ -3,7 +3,7 @@
 A change is checked twice. This module uses the member's current view: whether a quorum is started and
 connected before and after the change, and whether a learner has caught up. The second check runs at apply,
 identically on every member (`cluster.changes.validate`). `--strict-reconfig-check=false` skips the health
-checks.
+checks. A member stays connected while its disk hangs, so a removal also asks the voters about their disks.
 
 Only the leader knows a learner's progress, so other members forward promotions to it.
 
@@ -13,7 +13,7 @@ Texts and rules follow etcd's server/etcdserver/server.go.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from typing import Protocol
 
 from pyetcd import logs
@@ -62,9 +62,10 @@ class Reconfiguration:
         propose: Callable[[AnyConfChange], None],
         when_applied: Callable[[], Awaitable[None]],
         timed_out: Callable[[float], Exception],
+        hung_voters: Callable[[], Awaitable[Set[int]]] | None = None,
     ) -> None:
         """`propose` may raise ProposalDropped. `timed_out(since)` returns the error for a proposal that was
-        not applied in time."""
+        not applied in time. `hung_voters` finds the voters whose disks hang."""
         self._config = config
         self._cluster = cluster
         self._node = node
@@ -74,6 +75,7 @@ class Reconfiguration:
         self._propose = propose
         self._when_applied = when_applied
         self._timed_out = timed_out
+        self._hung_voters = hung_voters
         self._waiting: dict[int, asyncio.Future[Sequence[Member]]] = {}
         self.promotions = 0
         self.failed_promotions: dict[str, int] = {}  # by reason
@@ -97,7 +99,7 @@ class Reconfiguration:
         return await self._change(changes.add(self._next_id(), member, self._config.max_learners))
 
     async def remove(self, id: int) -> Sequence[Member]:
-        self._check_remove(id)
+        await self._check_remove(id)
         return await self._change(changes.remove(self._next_id(), id))
 
     async def update(self, id: int, peer_urls: Sequence[str]) -> Sequence[Member]:
@@ -216,12 +218,11 @@ class Reconfiguration:
             )
             raise _rejected(why, fields, errors.UNHEALTHY)
 
-    def _check_remove(self, id: int) -> None:
+    async def _check_remove(self, id: int) -> None:
         cluster = self._cluster
         found = cluster.members.get(id)
         if not self._config.strict_reconfig_check or (found is not None and found.is_learner):
             return
-        voters = cluster.voters()
         local = f"{cluster.local_id:x}"
         if not cluster.can_remove_voter(id):
             why = "rejecting member remove request; not enough healthy members"
@@ -229,13 +230,17 @@ class Reconfiguration:
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
         if id != cluster.local_id and self._connections.active_since(id) is None:
             return  # it is disconnected, so the current quorum does not depend on it
-        active = self._connected(voters)
+        hung = set() if self._hung_voters is None else await self._hung_voters()
+        voters = cluster.voters()
+        active = self._connected([voter for voter in voters if voter.id == id or voter.id not in hung])
         if active - 1 < quorum_of(len(voters) - 1):
             why = (
                 "rejecting member remove request; local member has not been connected to all peers, "
                 "reconfigure breaks active quorum"
             )
             fields = {"local-member-id": local, "requested-member-remove": f"{id:x}"}
+            if hung:
+                fields["members-with-hanging-disks"] = ",".join(f"{each:x}" for each in sorted(hung))
             raise _rejected(why, {**fields, "active-peers": active}, errors.UNHEALTHY)
 
     async def _check_promote(self, id: int) -> None:

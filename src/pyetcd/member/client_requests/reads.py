@@ -18,6 +18,7 @@ Rules that hold here:
   commit, because the leader may have dropped it until then.
 * When the leader changes, the unconfirmed rounds ask the new one. Without the gate SeamlessFailover, the
   oldest fails with "leader changed", as etcd's only round does (server/etcdserver/read).
+* While a stalled disk holds the reads, none runs, even if its index is applied.
 * A read fails at its own deadline with "request timed out", and ends with its call. Its round continues.
 """
 
@@ -98,6 +99,7 @@ class Reads:
         slow_requests: SlowRequests,
     ) -> None:
         self.are_current = False  # reads need not wait at all
+        self.are_held = False
         self.slow = 0  # rounds that timed out, or were answered too late
         self.failed = 0
         self._clock = clock
@@ -195,7 +197,7 @@ class Reads:
 
     def applied(self) -> None:
         """Run the reads whose index has now been applied."""
-        while self._confirmed and self._confirmed[0].index <= self._applied():
+        while self._confirmed and self._confirmed[0].index <= self._applied() and not self.are_held:
             round = self._confirmed.popleft()
             for read in round.reads:
                 read.run()
@@ -329,7 +331,7 @@ class ImmediateReads:
         """Decide anew: the leader or the term has changed, or a membership change is proposed or applied."""
         node, state = self._node, self._state
         is_alone = is_sole_voter(node) and not node.config.learners
-        may_be = node.is_leader and state.position.term == node.term and is_alone
+        may_be = node.is_leader and state.position.term == node.term and is_alone and not self._reads.are_held
         needed = node.pending_change_index
         if not self._reads.are_current:
             needed = max(needed, node.committed_index)
@@ -340,6 +342,12 @@ class ImmediateReads:
     def applied(self) -> None:
         if self._current_once_applied:
             self.decide()
+
+    def hold(self, are_held: bool) -> None:
+        """Make all linearizable reads wait, or let them go on."""
+        self._reads.are_held = are_held
+        self.decide()
+        self._reads.applied()
 
 
 def _take_of_calls(reads: list[WaitingRead], calls: Collection[int]) -> list[WaitingRead]:

@@ -274,12 +274,8 @@ class Writes:
         return self._backend.full and self._waits_for_backend
 
     def must_wait(self) -> bool:
-        """Return whether the queued proposals must wait for the database, or for another leader.
-
-        Behind a hung log, a full database holds nothing back: the proposal must strand this member.
-        """
-        stall_ms = self._consensus.writing_ticks * self._config.heartbeat_interval_ms
-        return (self.waits_for_backend and stall_ms < 1000) or self._follows_removed_leader()
+        """Return whether the queued proposals must wait for the database, or for another leader."""
+        return self.waits_for_backend or self._follows_removed_leader()
 
     def _follows_removed_leader(self) -> bool:
         """Return whether raft still follows a removed member, so that a proposal would reach nobody."""

@@ -1,7 +1,8 @@
 """Lets a member apply committed entries that its own log has not synced yet, within a bound.
 
 ARCHITECTURE.md has the argument why that is safe. It rests on the database waiting for the log, which
-`Backend.watch_log` does. Beyond the bound, the member waits for its disk again, and sends no more receipts.
+`Backend.watch_log` does. Beyond the bound, or while `StallGuard` has halted it, the member waits for its disk
+again, and sends no more receipts.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ class Ahead:
         self, node: Node, backend: Backend, unsynced_bytes_max: int, takes_receipts: Callable[[int], bool]
     ) -> None:
         self.is_allowed = False  # until the member has published itself
+        self.is_halted = False
+        self.is_at_bound = False  # of the unsynced log, or of the database's buffer
         self._node = node
         self._backend = backend
         self._unsynced_bytes_max = unsynced_bytes_max
@@ -35,5 +38,6 @@ class Ahead:
     def decide(self, unsynced_bytes: int, unfinished_writes: int) -> None:
         """Tell raft whether it may be ahead of the disk. Every turn calls this."""
         has_room = unsynced_bytes + WRITE_BYTES * unfinished_writes < self._unsynced_bytes_max
-        is_ahead = self.is_allowed and has_room and not self._backend.full
+        self.is_at_bound = not has_room or self._backend.full
+        is_ahead = self.is_allowed and not self.is_at_bound and not self.is_halted
         self._node.run_ahead(is_ahead, self._receipt_term if is_ahead else 0)

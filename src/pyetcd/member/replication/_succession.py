@@ -3,7 +3,7 @@
 | occasion | module | candidates, in its own order |
 | --- | --- | --- |
 | the leader stops | `admin/transfer.py` | the voters that have been connected longest |
-| its disk hangs | `replication/slow_disks.py` | the active voters with the longest logs |
+| disks hold it up | `replication/slow_disks.py` | the active voters with the longest logs |
 | its disk is slow | `autopilot/leadership.py` | the voters that were most often much faster |
 | it is starved, or loses packets | `admin/_sick_leader.py` | those that reach a quorum soonest |
 | it cannot heal a member | `autopilot/replacing.py` | the follower that was asked, then others that can |

@@ -122,7 +122,7 @@ class Consensus:
 
     `is_full` tells whether proposals must wait for the database, and `is_paused` whether they must after a
     pause of the process. `is_behind` tells whether the database commits more slowly than it is written to.
-    Without `lost_writes`, no proposal is bound to a term.
+    Without `lost_writes`, no proposal is bound to a term. `disks` takes the place of `choose_successor`.
     """
 
     def __init__(
@@ -150,6 +150,7 @@ class Consensus:
         ahead: Ahead | None = None,
         window_bytes_max: int = 0,
         is_paused: Callable[[], bool] = lambda: False,
+        disks: SlowDisks | None = None,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -172,7 +173,7 @@ class Consensus:
         self._pacing = pacing
         self._loop = loop
         self.contact = Contact(node)
-        self._disks = SlowDisks(node, choose_successor)
+        self._disks = disks or SlowDisks(node, choose_successor)
         self._proposals = Proposals(node)
         self._queue = self._proposals.queue
         self._window = Window(node, loop.time, window_bytes_max)
@@ -231,7 +232,7 @@ class Consensus:
 
     @property
     def writing_ticks(self) -> int:
-        """For how long the oldest unfinished write has been under way."""
+        """The log's stall."""
         return self._disks.writing_ticks
 
     def watch_log(self) -> Callable[[], bool]:
@@ -409,7 +410,7 @@ class Consensus:
         try:
             self.after_fsync()
             self.contact.tick()
-            self._disks.tick(self.oldest_write, self._is_full())
+            self._disks.tick(self._awaited_write(), self._is_full())
             if not node.is_leader and self._appending:
                 pass
             elif node.lead or not is_sole_voter(self.node):
@@ -420,6 +421,13 @@ class Consensus:
         self._window.tick()
         self.flush()
         self._write_held()
+
+    def _awaited_write(self) -> int:
+        """Return the sequence number of the log's next write if an append or a marker waits for it, or 0."""
+        last_append = self._appending[-1].sequence if self._appending else 0
+        last = max(last_append, self._markers[-1].sequence if self._markers else 0)
+        done = self._wal.completed() if last else 0
+        return done + 1 if done < last else 0
 
     def resume(self) -> None:
         """Continue applying, now that the entry or snapshot that took several turns is done."""

@@ -1,23 +1,24 @@
-"""Notices a disk that hangs, and makes such a leader give up the leadership.
+"""Makes a leader give up the leadership if disks hold it up, and another member would do better.
 
-In etcd one loop writes the log and sends heartbeats, so a stuck write leads to an election. Here heartbeats
-continue during a write, so this module tracks the age of the oldest one.
+In etcd one loop writes the log and handles heartbeats, so a stuck write leads to an election. Here heartbeats
+continue during a write, so the leader hands over by itself:
 
-* If the write takes longer than an election timeout, and a quorum of the others has committed past it, the
-  leader hands over.
-* If the others have not, their disks may be just as slow, and an election needs them. The leader then waits
-  longer, but not indefinitely, because only it can do things such as sending a snapshot.
-* It waits equally long for a database that accepts no more writes, which blocks the proposals of all members.
-* If nobody takes over within an election timeout, the leader steps down. A sole voter keeps leading.
+* Its log hangs, and a quorum of the others has committed past it.
+* Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
+* Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
+  a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
 
-Time is counted in ticks, not seconds, so that a paused machine does not mistake its disk for slow.
+If nobody takes over within an election timeout, it steps down. If nobody could, it keeps leading, so that
+reads work on, and writes resume with the disks.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, Protocol
 
 from pyetcd import logs
+from pyetcd.member._stalls import Stalls
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
 
@@ -26,80 +27,84 @@ PATIENCE_TIMEOUTS: Final = 5  # election timeouts; less than a request's timeout
 _log = logs.get("member")
 
 
-class SlowDisks:
-    """Tracks how long the log and the database have been waiting for their disks."""
+class _Rivals(Protocol):
+    """The part of `PeerDisks` that tells whether a voter would do better than this leader."""
 
-    def __init__(self, node: Node, choose: Choose = without_priorities) -> None:
+    def could_lead(self, id: int) -> bool: ...
+    def could_commit(self, id: int) -> bool: ...
+
+
+class SlowDisks:
+    """Decides at each tick whether to hand over. Without `rivals`, all other voters count as sound."""
+
+    def __init__(
+        self,
+        node: Node,
+        choose: Choose = without_priorities,
+        stalls: Stalls | None = None,
+        rivals: _Rivals | None = None,
+    ) -> None:
         self._node = node
         self._choose = choose
-        self._write = 0  # sequence number of the oldest unfinished log write
-        self.writing_ticks = 0  # the age of that write
-        self._full_ticks = 0  # how long the database has accepted no writes
-        self._has_handed_over = False  # a transfer was attempted during this stall
+        self._stalls = stalls or Stalls(node)
+        self._rivals = rivals
+        self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
+
+    @property
+    def writing_ticks(self) -> int:
+        return self._stalls.log.ticks
 
     def tick(self, write: int, is_full: bool) -> None:
         """Count one tick. `write` is the sequence number of the oldest unfinished log write, or 0. `is_full`
         means that the database accepts no more writes."""
-        if write and write == self._write:
-            self._set_writing_ticks(self.writing_ticks + 1)
-        else:
-            self._set_writing_ticks(0)
-        self._write = write
-        if is_full:
-            self._full_ticks += 1
-        else:
-            self._full_ticks = 0
-        reason = self._reason_to_resign()
-        if not reason:
-            self._has_handed_over = False
-        elif self._node.is_leader and not self._node.transferee:
-            self._resign(reason)
+        self._stalls.log.tick(write)
+        self._stalls.proposals.tick(int(is_full))
+        if self._node.is_leader and not self._node.transferee:
+            self._resign_if_due()
 
-    def _set_writing_ticks(self, ticks: int) -> None:
-        """Log a write that has taken an election timeout, because clients may not notice it."""
-        timeout, fields = self._node.election_ticks, {"local-member-id": f"{self._node.id:x}"}
-        if ticks == timeout:
-            _log.warn("the log is waiting for its disk; this member acknowledges nothing meanwhile", fields)
-        elif ticks < timeout <= self.writing_ticks:
-            _log.info("the log is no longer waiting for its disk", fields)
-        self.writing_ticks = ticks
+    def _resign_if_due(self) -> None:
+        stalls = self._stalls
+        patience = PATIENCE_TIMEOUTS * self._node.election_ticks
+        has_waited = max(stalls.disk.ticks, stalls.proposals.ticks) >= patience or stalls.disk.is_over_limit
+        if stalls.log.hangs and self._is_left_behind():
+            reason = "the log is waiting for its disk, and the other members are ahead"
+            self._resign(reason, self._best_transferee(lambda id: True))
+        elif has_waited:
+            reason = f"the {'log' if stalls.log.hangs else 'database'} is waiting for its disk"
+            self._resign(reason, self._best_transferee(self._could_lead))
+        elif stalls.commits.hangs and self._rivals is not None:
+            reason = "it reaches too few working disks to commit"
+            self._resign(reason, self._best_transferee(self._rivals.could_commit))
+        else:
+            self._handed_over_in = 0
 
-    def _reason_to_resign(self) -> str:
-        """Why this member should not lead; empty if it may."""
-        timeout = self._node.election_ticks
-        if self.writing_ticks >= timeout and self._is_left_behind():
-            return "the log is waiting for its disk, and the other members are ahead"
-        if self.writing_ticks >= PATIENCE_TIMEOUTS * timeout:
-            return "the log is waiting for its disk"
-        if self._full_ticks >= PATIENCE_TIMEOUTS * timeout:
-            return "the database is waiting for its disk"
-        return ""
+    def _could_lead(self, id: int) -> bool:
+        return self._rivals is None or self._rivals.could_lead(id)
 
     def _is_left_behind(self) -> bool:
         """Whether the others, by a quorum of their own, have committed more than is on disk here."""
         own = self._node.progress().get(self._node.id)
         return own is not None and own.match < self._node.committed_index
 
-    def _best_transferee(self) -> int:
-        """Return another voter, or NONE. Among equals, an active one with the longest log wins."""
+    def _best_transferee(self, is_able: Callable[[int], bool]) -> int:
+        """Return another able voter, or NONE. Among equals, an active one with the longest log wins."""
         candidates = [
             (progress.recent_active, progress.match, id)
             for id, progress in self._node.progress().items()
-            if not progress.is_learner and id != self._node.id
+            if not progress.is_learner and id != self._node.id and is_able(id)
         ]
         return self._choose([id for _is_active, _match, id in sorted(candidates, reverse=True)])
 
-    def _resign(self, reason: str) -> None:
+    def _resign(self, reason: str, transferee: int) -> None:
         """Transfer the leadership, or step down if a transfer has already been tried."""
         node = self._node
-        transferee = self._best_transferee()
         if transferee == NONE:
             return
         fields = {"local-member-id": f"{node.id:x}", "reason": reason}
-        if self._has_handed_over:
+        if self._handed_over_in == node.term:
             _log.warn("this member cannot write, and no other took over; stepping down", fields)
             node.step_down()
         else:
-            self._has_handed_over = True
+            self._handed_over_in = node.term
             _log.warn("handing leadership over", {**fields, "transferee-member-id": f"{transferee:x}"})
             node.transfer_leader(transferee)

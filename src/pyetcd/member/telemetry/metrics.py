@@ -48,8 +48,10 @@ _COUNTERS: Final = {
     "etcd_server_slow_read_indexes_total": "Read index requests that were slow or timed out.",
 }
 _GAUGES: Final = {
-    "pyetcd_log_stall_seconds": "Time for which the oldest unfinished write to the log has waited.",
-    "pyetcd_commit_stall_seconds": "Time since a scrape first met the oldest uncommitted log entry.",
+    "pyetcd_log_stall_seconds": "Time for which the pending writes to the log have not advanced.",
+    "pyetcd_database_stall_seconds": "Time for which a commit of the database has not advanced.",
+    "pyetcd_disk_stall_limit_seconds": "The value of --disk-stall-limit.",
+    "pyetcd_commit_stall_seconds": "Time for which none of the pending log entries has been committed.",
     "pyetcd_defrag_missing_bytes": "How much more free disk space a defragmentation would need.",
     "pyetcd_database_damaged": "1 once a damaged page has been read, until the database is replaced.",
     "etcd_debugging_auth_revision": "Revision of the auth store.",

@@ -236,17 +236,32 @@ class Database:
         Any thread may call this. After an OSError the commit does not count, and the file still holds the
         previous state.
         """
+        for step in self.durable_steps():
+            step(commit)
+
+    def durable_steps(self) -> list[Callable[[Commit], None]]:
+        """Return the parts of `make_durable`, in order. Each syncs once, so a slow disk shows progress."""
+        return [self._write_rest, self._sync_pages, self._write_meta]
+
+    def _write_rest(self, commit: Commit) -> None:
         pages = commit.take()
         if pages:
             self.write(pages)
         if commit.sum_writes is not None:
             assert self._sums is not None
             self._sums.write(commit.sum_writes, self.sync)
+
+    def _sync_pages(self, commit: Commit) -> None:
         try:
             self._grow_file(commit.state.size_bytes)  # its last pages may be free and unwritten
             if self.sync:
                 self._files.fdatasync(self._fd)
-            new = commit.state.meta
+        except OSError as error:
+            raise named(error, self.path) from None
+
+    def _write_meta(self, commit: Commit) -> None:
+        new = commit.state.meta
+        try:
             self._files.pwrite(self._fd, metas.encode(new), new.txid % 2 * new.page_size)
             if self.sync:
                 self._files.fdatasync(self._fd)
