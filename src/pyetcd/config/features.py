@@ -30,6 +30,7 @@ FEATURES: Final[Mapping[str, Feature]] = MappingProxyType(
         "AllBeta": Feature(False, BETA),
         "ApplyAheadOfDisk": Feature(True, BETA),
         "CompactHashCheck": Feature(True, ALPHA),
+        "FastFollowerReads": Feature(True, BETA),
         "FastLeaseKeepAlive": Feature(True, BETA),
         "InitialCorruptCheck": Feature(True, ALPHA),
         "LeaseCheckpoint": Feature(False, ALPHA),

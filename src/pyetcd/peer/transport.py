@@ -30,7 +30,7 @@ from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.status import PeerStatus
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
-from pyetcd.raft import NONE, Message
+from pyetcd.raft import NONE, Message, MessageType
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -156,6 +156,8 @@ class Transport:
         for message in messages:
             to = message.to
             peer = self._peers.get(to)
+            if message.type is MessageType.MsgReadIndex and (peer is None or not peer._takes_bound_reads()):
+                message.term = 0  # Go etcd would panic when it forwards the request
             if peer is not None:
                 peer.send(message)
                 continue

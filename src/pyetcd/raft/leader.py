@@ -9,6 +9,7 @@ from pyetcd.raft.core import Raft
 from pyetcd.raft.describe import describe_conf_change
 from pyetcd.raft.errors import ProposalDropped
 from pyetcd.raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
+from pyetcd.raft.quorum import Vote
 from pyetcd.raft.reads import MAX_WAITING, round_of
 from pyetcd.raft.replication import (
     append,
@@ -291,7 +292,7 @@ def release_postponed_reads(raft: Raft) -> None:
 def _confirm_read(raft: Raft, message: Message) -> None:
     voters = raft.tracker.config.voters
     # A leader that has been removed is no quorum, though one voter is left. (etcd's raft answers at once.)
-    if raft.lease_reads or (voters.is_singleton() and raft.id in voters):
+    if raft.lease_reads or (voters.is_singleton() and raft.id in voters) or _is_its_own_proof(raft, message):
         answer_read(raft, message, raft.log.committed)
     elif raft.read_queue.add(message, raft.log.committed):
         raft.read_queue.acknowledge(raft.id, raft.read_queue.round())
@@ -299,6 +300,16 @@ def _confirm_read(raft: Raft, message: Message) -> None:
             broadcast_heartbeat(raft)
     else:
         raft.logger.warning(f"{raft.id:x} too many reads are waiting; dropping index reading msg")
+
+
+def _is_its_own_proof(raft: Raft, request: Message) -> bool:
+    """Return whether a request shows that we still led when it was sent. ARCHITECTURE.md has the argument.
+
+    etcd-raft's requests have no term, so they never do.
+    """
+    if request.term != raft.term or raft.pending_conf_index > raft.log.applied:
+        return False
+    return raft.tracker.config.voters.vote({raft.id: True, request.from_: True}) is Vote.WON
 
 
 def answer_read(raft: Raft, request: Message, index: int) -> None:

@@ -32,7 +32,7 @@ M: Final = MessageType
 def step(raft: Raft, message: Message) -> None:
     """Handle one message. Raise ProposalDropped if a proposal can be neither appended nor forwarded."""
     term = message.term
-    if term:
+    if term and message.type is not MessageType.MsgReadIndex:  # which is forwarded across terms
         if term > raft.term:
             if not _enter_higher_term(raft, message):
                 return

@@ -345,6 +345,7 @@ def test_series_have_the_same_labels(pair: Pair) -> None:
     )
     assert {name for name in go ^ ours if not name.startswith(timed)} == {
         'etcd_server_feature_enabled{name="ApplyAheadOfDisk",stage="BETA"}',
+        'etcd_server_feature_enabled{name="FastFollowerReads",stage="BETA"}',
         'etcd_server_feature_enabled{name="SeamlessFailover",stage="BETA"}',
         'etcd_server_feature_enabled{name="TurnAwayWhenStranded",stage="BETA"}',
     }

@@ -13,7 +13,8 @@ a read index. `durable_log` says what is on its disk. Quorums are counted here, 
 * A commit of the database covers only entries that are durable in the log, with their term.
 * A heartbeat's commit index is at most what its receiver has acknowledged.
 * A read index covers all that was committed before it was asked for. Its leader has committed in its term,
-  and a quorum has answered a heartbeat since the question.
+  and a quorum has answered a heartbeat since the question. The member that has asked counts too, unless it
+  was in a later term.
 * A read runs only after the answer to its own round or a later one, and once that index is applied.
 
 Only faults are excused. A member whose disk was wiped or rolled back is not held to its past. A forced start,
@@ -31,6 +32,7 @@ from functools import partial
 
 from pyetcd._native import crc32c
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.member._stranding import PROBE
 from pyetcd.member.member import Member
 from pyetcd.raft import Entry, Message, MessageType, ReadState
 from pyetcd.storage import schema
@@ -43,6 +45,7 @@ Fail = Callable[[str], None]  # takes what the member does wrong
 _HEARTBEAT = MessageType.MsgHeartbeat
 _HEARTBEAT_ANSWER = MessageType.MsgHeartbeatResp
 _APPEND_ANSWER = MessageType.MsgAppResp
+_READ_REQUEST = MessageType.MsgReadIndex
 _READ_ANSWER = MessageType.MsgReadIndexResp
 _VOTE_REQUEST = MessageType.MsgVote
 _VOTE = MessageType.MsgVoteResp
@@ -55,6 +58,8 @@ class _Question:
     moment: int
     commit: int
     voters: frozenset[int]
+    asker: int
+    term: int
 
 
 @dataclass(slots=True)
@@ -265,6 +270,9 @@ class _Watcher:
             elif type is _READ_ANSWER and (asker := self._history.members.get(message.to)):
                 question = asker.questions.get(message.entries[0].data)
                 self._check_read_answer(question, message.index, message.term)
+            elif type is _READ_REQUEST and message.from_ == self._id:
+                if message.entries[0].data not in self._past.questions:  # a probe, which no read waits for
+                    self._note_question(message.entries[0].data)
             elif type is _VOTE_REQUEST:
                 self._check_vote(message.term, self._id)
             elif type is _VOTE and not message.reject:
@@ -295,12 +303,17 @@ class _Watcher:
 
     # Reads
 
-    def _asking(self, context: bytes) -> None:
-        self._look()
+    def _note_question(self, context: bytes) -> _Question:
         history = self._history
         history.moment += 1
         voters = self._raft.tracker.config.voters.incoming
-        question = self._past.questions[context] = _Question(history.moment, history.commit, voters)
+        question = _Question(history.moment, history.commit, voters, self._id, self._raft.term)
+        self._past.questions[context] = question
+        return question
+
+    def _asking(self, context: bytes) -> None:
+        self._look()
+        question = self._note_question(context)
         round = self._reads._unconfirmed[-1]
         if round.contexts == [context]:  # not a repetition
             for read in round.reads:
@@ -321,7 +334,7 @@ class _Watcher:
         question = self._past.questions.get(state.context)
         if question is not None and state.index < question.commit:
             self._fail(f"gets a stale read index, {state.index}, asked for after commit {question.commit}")
-        if question is not None:
+        if question is not None and not state.context.startswith(PROBE):
             self._answered_moment = max(self._answered_moment, question.moment)
         if self._node.is_leader:
             self._check_read_answer(question, state.index, self._raft.term)
@@ -336,5 +349,7 @@ class _Watcher:
             return
         members = history.members.items()
         heard = [id for id, past in members if past.answered.get(term, 0) >= question.moment]
+        if question.term <= term:
+            heard.append(question.asker)
         if lack := self._lacks_quorum([self._id, *heard]):
             self._fail(f"gives a read index that no quorum has confirmed in term {term}: {lack}")

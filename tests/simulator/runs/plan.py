@@ -282,6 +282,7 @@ def _settings(choice: random.Random, *, may_archive: bool) -> dict[str, Any]:
     heartbeat_ms, election_ms = choice.choice(TIMINGS_MS)
     gates = {name: choice.random() < 0.5 for name in GATES if choice.random() < 0.5}
     gates["ApplyAheadOfDisk"] = choice.random() < 0.9
+    gates["FastFollowerReads"] = choice.random() < 0.8
     settings = {
         "heartbeat_interval_ms": heartbeat_ms,
         "election_timeout_ms": election_ms,

@@ -11,6 +11,7 @@ MODULES = (
     "consensus",
     "log_retention",
     "overlapping_rounds",
+    "follower_reads",
     "failover",
     "stranded_members",
     "moved_streams",

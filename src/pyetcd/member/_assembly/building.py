@@ -91,6 +91,7 @@ def _announcement(config: ServerConfig) -> Announcement:
         takes_bound_proposals=is_seamless,
         early_election_timeout_ms=timeout_ms if is_seamless and config.pre_vote else 0,
         leader_priority=config.leader_priority,
+        takes_bound_reads=config.feature("FastFollowerReads"),
         takes_receipts=config.feature("ApplyAheadOfDisk"),
     )
 

@@ -195,7 +195,7 @@ class Peers:
     # Outgoing messages
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send raft's messages, except the redundant ones."""
+        """Send raft's messages, except the redundant ones. Bind our requests for a read index to the term."""
         if self._amnesia.is_in_doubt:
             messages = [message for message in messages if not self._amnesia.holds_back(message)]
         if self._amnesia.is_untried:
@@ -207,6 +207,9 @@ class Peers:
                 continue
             if message.type is MessageType.MsgApp and not self._recent_appends.admit(message, self._clock()):
                 continue
+            is_own_read = message.type is MessageType.MsgReadIndex and message.from_ == self._node.id
+            if is_own_read and not self._amnesia.is_in_doubt:
+                message.term = self._node.term  # we have voted in no later one
             if message.type is MessageType.MsgSnap:
                 self._outgoing.send(message)
             else:
