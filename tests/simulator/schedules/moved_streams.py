@@ -232,6 +232,21 @@ async def a_renewal_that_waits_is_moved(stage: Stage) -> None:
     assert await failure_of(renewal.receive(2.0)) == TURNED_AWAY
 
 
+async def a_single_renewal_with_nowhere_else_to_go_learns_that_there_is_no_leader(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    stage.cut_off(follower)
+    await asyncio.sleep(STRANDED_SECONDS)
+    deadline, failure = stage.world.now + 15.0, TURNED_AWAY
+    while failure == TURNED_AWAY:
+        seconds = deadline - stage.world.now
+        renewal = Stream(
+            stage.around, follower.client_address, LEASE + "LeaseKeepAlive", timeout_seconds=seconds
+        )
+        renewal.send(LeaseKeepAliveRequest(ID=7))
+        failure = await failure_of(renewal.receive(seconds))
+    assert failure == errors.NO_LEADER.message
+
+
 async def connections_stay_if_the_other_members_are_gone(stage: Stage) -> None:
     """A balancer has no member left that it could choose."""
     follower = await follower_of_go_clients(stage)
@@ -301,6 +316,7 @@ SCHEDULES = (
     Schedule(a_watch_with_the_latest_event_is_moved_without_a_notice),
     Schedule(only_watches_that_would_be_resumed_are_moved),
     Schedule(a_renewal_that_waits_is_moved),
+    Schedule(a_single_renewal_with_nowhere_else_to_go_learns_that_there_is_no_leader),
     Schedule(connections_stay_if_the_other_members_are_gone),
     Schedule(nothing_moves_if_a_second_member_falls_silent),
     Schedule(nothing_moves_while_the_quorum_returns),

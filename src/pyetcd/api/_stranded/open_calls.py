@@ -44,11 +44,14 @@ class OpenCalls:
             self._stranded_at = None
         elif self._stranded_at is None:
             self._stranded_at = now
-            self._move_streams(now, 0.0)
+            self._move_watches(now, 0.0)
+            self._move_renewals()
             self.member.refuse_waiting(self._moves_request, turned_away())
             self.member.token_waits.refuse(lambda meta: classify(meta) in REPEATING, turned_away())
         elif now >= self._moved_at + self._interval_seconds and self._quorum() is not Quorum.REFUSES:
-            self._move_streams(now, now - self._stranded_at)
+            self._move_watches(now, now - self._stranded_at)
+            if self._quorum() is Quorum.LIVES:  # otherwise a new renewal is checked when it arrives
+                self._move_renewals()
 
     def action_for(self, client: Client, kind: Call, meta: Meta) -> Action:
         if kind is Call.RENEWALS and meta.connection in self._tied:
@@ -71,7 +74,7 @@ class OpenCalls:
         self.ask_to_reconnect(call, meta)
         return self.action_for(classify(meta, call), Call.REQUEST, meta) is not Action.HOLD
 
-    def _move_streams(self, now: float, stranded_seconds: float) -> None:
+    def _move_watches(self, now: float, stranded_seconds: float) -> None:
         """End the streams that move. `Leadership` ends a watch that is refused, when etcd would."""
         self._moved_at = now
         self._interval_seconds = max(INTERVAL_SECONDS_MIN, INTERVAL_SHARE * stranded_seconds)
@@ -82,6 +85,8 @@ class OpenCalls:
             if action is Action.MOVE:
                 self.ask_to_reconnect(watch.watchers.call, watch.meta)
                 self.watches.end(watch.watchers.call, errors.UNAVAILABLE, TURNED_AWAY)
+
+    def _move_renewals(self) -> None:
         for renewal in (each for each in self.leases.open_streams() if each.is_waiting):
             self.ask_to_reconnect(renewal.call, renewal.meta)
             action = self.action_for(classify(renewal.meta, renewal.call), Call.RENEWALS, renewal.meta)
