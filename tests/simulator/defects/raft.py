@@ -47,8 +47,8 @@ ONCE_THERE = (
         "a read index is given without a round of heartbeats",
         (
             "raft/leader.py",
-            "if raft.lease_reads or (voters.is_singleton() and raft.id in voters):",
-            "if True:",
+            "if raft.lease_reads or (",
+            "if True or (",
         ),
         schedule="a_heartbeat_confirms_only_the_reads_before_it",
     ),

@@ -273,6 +273,7 @@ async def nothing_moves_if_a_second_member_falls_silent(stage: Stage) -> None:
         assert await failure_of(stage.put(follower, KEY, seconds=0.5)) == OWN_TIMEOUT
         assert _goodbyes(follower) == 0
         leader.around.resume()
+        await stage.until(lambda: not follower.member.stranding.cause, "it stays stranded")
         await stage.put(follower, KEY)
 
 
