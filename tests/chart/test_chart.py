@@ -146,21 +146,10 @@ def test_the_readiness_probe_drops_a_member_within_ten_seconds_but_none_whose_re
     assert timeout >= ServerConfig().request_timeout_seconds
 
 
-@pytest.mark.parametrize(
-    ("version", "create", "is_there"),
-    [
-        ("1.36.9", None, False),
-        ("v1.37.0-eks-1", None, True),
-        ("1.38.0", False, False),
-        ("1.34.3", True, True),
-    ],
-)
-def test_the_admission_policy_comes_with_kubernetes_1_37(
-    version: str, create: object, is_there: bool
-) -> None:
-    values = {"admissionPolicy": {"create": create}}
-    text = helm("template", "store", CHART, f"--kube-version={version}", values=values)
-    assert ("kind: ValidatingAdmissionPolicy" in text) == is_there
+@pytest.mark.parametrize("policy", [{}, {"create": None}, {"create": False}, {"create": True}], ids=str)
+def test_the_admission_policy_is_off_unless_it_is_set(policy: Object) -> None:
+    text = helm("template", "store", CHART, "--kube-version=1.37.0", values={"admissionPolicy": policy})
+    assert ("kind: ValidatingAdmissionPolicy" in text) == bool(policy.get("create"))
 
 
 def test_another_chart_s_labels_and_headless_service_replace_ours_everywhere() -> None:

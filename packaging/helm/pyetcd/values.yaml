@@ -112,9 +112,9 @@ podSecurityContext:
 rbac:
   create: true
 
-# The policy of templates/admission.yaml, by default from Kubernetes 1.37 on. It needs rights beyond the namespace.
+# Guards upgrades from Kubernetes 1.37 on. It needs rights beyond the namespace, and has risks that the manual names.
 admissionPolicy:
-  create: null
+  create: false
 
 # The pods that take backups and enable authentication. A service mesh's sidecar must not keep them running.
 jobs:

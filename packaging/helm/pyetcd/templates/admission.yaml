@@ -3,14 +3,10 @@ From 1.37, Kubernetes replaces every unready pod of an old revision at once. If 
 crash of the next would thus move the quorum to the broken revision. No steward can prevent that, because a deleted
 pod's container is never restarted. So this policy refuses the deletion.
 
-Helm keeps both objects: once the last binding of their kind is gone, an API server stops following StatefulSets until
-it restarts.
+Helm keeps both objects. Once the last binding with a StatefulSet as its parameter is gone, an API server before 1.38
+stops following StatefulSets until it restarts, and a later policy would judge by outdated ones.
 */ -}}
-{{- $isWanted := (.Values.admissionPolicy).create -}}
-{{- if kindIs "invalid" $isWanted -}}
-{{- $isWanted = semverCompare ">=1.37-0" .Capabilities.KubeVersion.Version -}}
-{{- end -}}
-{{- if $isWanted -}}
+{{- if (.Values.admissionPolicy).create -}}
 {{- $name := printf "pyetcd.%s.%s" .Release.Namespace (include "pyetcd.name" .) -}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
