@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
@@ -397,6 +398,8 @@ def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() 
         ({"restore": {"from": "a.db", "claim": "b"}}, "replicas"),
         ({"restore": {"from": "a.db"}, "replicas": 1}, "restore.claim"),
         ({"restore": {"from": "archive"}, "replicas": 1}, "archive.enabled"),
+        ({"restore": {"from": "a.db", "claim": None}, "replicas": 1}, "(?s)restore.*claim"),
+        ({"tls": {"peer": {"enabled": True, "secret": None}}}, "issuerRef"),
         ({"persistence": {"size": "8GB"}}, "persistence.size"),
         ({"prometheusRule": {"enabled": True}}, "serviceMonitor.enabled"),
         (EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["Typo"]}}, "names Typo"),
@@ -421,6 +424,52 @@ def leaves(values: Object, schema: Object, path: str = "") -> Iterator[str]:
 def test_every_value_is_in_the_schema_and_is_used() -> None:
     words = set(re.findall(r"\w+", "".join(path.read_text() for path in (CHART / "templates").iterdir())))
     assert [path for path in leaves(DEFAULTS, SCHEMA) if not set(path.split(".")) <= words] == []
+
+
+NEEDED = (
+    *(
+        "image.repository",
+        "clusterDomain",
+        "replicas",
+        "token",
+        "persistence.size",
+        "auth.secret",
+        "auth.key",
+    ),
+    *("tls.client.enabled", "tls.peer.enabled", "tls.certManager.issuerRef"),
+    *("archive.claim", "archive.retention", "backup.claim", "backup.keep", "backup.schedule"),
+)
+
+
+def left_empty(*paths: str) -> Object:
+    """Return the values for every feature, with nothing after the colon at these paths."""
+    values = deepcopy(EVERYTHING)
+    for path in paths:
+        *parents, name = path.split(".")
+        section = values
+        for parent in parents:
+            section = section.setdefault(parent, {})
+        section[name] = None
+    return values
+
+
+@pytest.mark.parametrize("path", [*NEEDED, "tls", "tls.peer", "service"])
+def test_a_needed_value_that_is_left_empty_is_refused_by_name(path: str) -> None:
+    name = path.rpartition(".")[2]
+    with pytest.raises(Refused, match=f"missing property '{name}'|{name} is (required|empty)"):
+        render(left_empty(path))
+
+
+@pytest.mark.parametrize("also_switches", [False, True])
+def test_no_other_value_that_is_left_empty_shows_in_an_object(also_switches: bool) -> None:
+    paths = [path for path in leaves(DEFAULTS, SCHEMA) if also_switches or not path.endswith(".enabled")]
+    objects = render(left_empty(*set(paths).difference(NEEDED)))
+    text = json.dumps({**objects, "ConfigMap/store-steward": "source code"}).replace("/dev/null", "")
+    assert re.findall(r".{40}(?:null|<nil>|<no value>|%!)", text) == []
+
+
+def test_a_release_can_keep_the_token_that_an_empty_value_once_gave_it() -> None:
+    assert variables(member_pod(render({"token": "null"})))["ETCD_INITIAL_CLUSTER_TOKEN"] == "null"
 
 
 def run_script(name: str, **variables: str) -> subprocess.CompletedProcess[str]:

@@ -2,7 +2,9 @@
 
 {{- define "pyetcd.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository (include "pyetcd.text" (.Values.image.tag | default .Chart.Version) | trimAll "\"") | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -15,7 +17,7 @@ enableServiceLinks: false
 {{- if .Values.openshift }}
 securityContext: {{ omit (default dict .Values.podSecurityContext) "runAsUser" "runAsGroup" "fsGroup" | toJson }}
 {{- else }}
-securityContext: {{ toJson .Values.podSecurityContext }}
+securityContext: {{ default dict .Values.podSecurityContext | toJson }}
 {{- end }}
 {{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $.Values $field }}
@@ -50,8 +52,8 @@ at /mnt/SCRIPT.
 {{- /* The Services and the disruption budget must not select it. */ -}}
 {{- $labels := dict "app.kubernetes.io/name" (printf "pyetcd-%s" .script) "app.kubernetes.io/instance" .chart.Release.Name -}}
 metadata:
-  labels: {{ merge $labels (default dict $values.jobs.podLabels) | toJson }}
-  {{- with $values.jobs.podAnnotations }}
+  labels: {{ merge $labels (default dict ($values.jobs).podLabels) | toJson }}
+  {{- with ($values.jobs).podAnnotations }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
@@ -85,7 +87,7 @@ spec:
         {{- range .env }}
         - {{ toJson . }}
         {{- end }}
-      resources: {{ toJson $values.jobs.resources }}
+      resources: {{ default dict ($values.jobs).resources | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       volumeMounts:
         - {name: tmp, mountPath: /tmp}

@@ -20,7 +20,9 @@ metadata:
 spec:
   secretName: {{ include (printf "pyetcd.%sSecret" $side) $ }}
   issuerRef: {{ toJson $.Values.tls.certManager.issuerRef }}
-  duration: {{ $.Values.tls.certManager.duration }}
+  {{- with $.Values.tls.certManager.duration }}
+  duration: {{ . }}
+  {{- end }}
   dnsNames: {{ toJson $hosts }}
   {{- if eq $side "client" }}
   ipAddresses: [127.0.0.1]

@@ -12,7 +12,9 @@ spec:
   endpoints:
     - port: metrics
       path: /metrics
-      interval: {{ .Values.serviceMonitor.interval }}
+      {{- with .Values.serviceMonitor.interval }}
+      interval: {{ . }}
+      {{- end }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ include "pyetcd.name" . | quote }}}
 {{- end }}

@@ -26,7 +26,9 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- with .Values.service.type }}
+  type: {{ . }}
+  {{- end }}
   {{- with .Values.service.loadBalancerIP }}
   loadBalancerIP: {{ quote . }}
   {{- end }}
