@@ -69,7 +69,12 @@ EtcdLogStalled:
   expr: pyetcd_log_stall_seconds{} > 5
   for: 1m
   severity: critical
-  summary: The member's disk hangs. It may still serve, but does not count towards the quorum.
+  summary: The disk of the member's log hangs. The member does not count towards the quorum.
+EtcdDatabaseStalled:
+  expr: pyetcd_database_stall_seconds{} > 5
+  for: 1m
+  severity: critical
+  summary: The disk of the member's database hangs. Mend the disk, or stop the member.
 EtcdMemberStranded:
   expr: pyetcd_stranded{} == 1
   for: 1m
