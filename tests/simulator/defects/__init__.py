@@ -18,6 +18,7 @@ from tests.simulator.defects import (
     raft,
     replication,
     requests,
+    stalls,
     storage,
     store,
 )
@@ -35,6 +36,7 @@ AREAS = (
     raft,
     replication,
     requests,
+    stalls,
     storage,
     store,
 )

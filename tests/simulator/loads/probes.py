@@ -1,6 +1,7 @@
 """Probes and scrapes the members over HTTP, as Kubernetes and Prometheus do, and asks for their status.
 
-No such request may fail inside the member, and a member that calls itself ready must be current.
+No such request may fail inside the member, and a member that calls itself ready must be current, and
+without a long stall.
 """
 
 from __future__ import annotations
@@ -28,6 +29,13 @@ class _Probe(NamedTuple):
     machine: Machine
     member: Member
     applied: int  # by any member, when the probe began
+    stall: tuple[object, int] | None  # its long stall at that time
+
+
+def _long_stall(member: Member) -> tuple[object, int] | None:
+    """Return the disk and the step for which a member has waited for half of its limit, if it has."""
+    disk = member.stalls.disk
+    return (disk, disk._step) if 2 * disk.seconds >= member.config.disk_stall_limit_seconds else None
 
 
 class Monitor:
@@ -58,7 +66,7 @@ class Monitor:
         if machine.member is not None:
             applied = max(each.member.applied_index for each in self._cluster.machines if each.member)
             call = self._wire.dial(machine.client_address, "GET", path, (), timeout=3.0)
-            self._probes[call] = _Probe(path, machine, machine.member, applied)
+            self._probes[call] = _Probe(path, machine, machine.member, applied, _long_stall(machine.member))
 
     def _check(self, probe: _Probe, status: int) -> None:
         what = f"{probe.path} of {probe.machine.name} answers {status} at {self._cluster.world.now:.3f}"
@@ -67,6 +75,14 @@ class Monitor:
         is_behind = probe.machine.member is probe.member and probe.member.applied_index < probe.applied
         if status == OK and probe.path in LINEARIZABLE and is_behind:
             raise Violation(f"{what}, though it lacks entry {probe.applied}")
+        is_stalled = probe.stall is not None and probe.stall == _long_stall(probe.member)
+        if (
+            status == OK
+            and probe.path in LINEARIZABLE
+            and is_stalled
+            and probe.machine.member is probe.member
+        ):
+            raise Violation(f"{what}, though its disk has stalled all the while")
 
     async def _ask_for_ever(self) -> None:
         path = "/etcdserverpb.Maintenance/Status"

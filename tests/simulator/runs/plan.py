@@ -35,6 +35,7 @@ LOADS = {  # with the share of the runs that have each
 }
 PILOTED_EVERY = 8  # the seeds that are its multiples run with `--autopilot`
 PRIORITIES_EVERY = 5  # and those with `--leader-priority`
+SHORT_STALLS_EVERY = 3  # and those with a `--disk-stall-limit` that most faults of disks reach
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
@@ -124,6 +125,8 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _throttled(plan, choice, seconds)
     if "model" in plan.loads and choice.random() < 0.3:
         plan = _with_late_watchers(plan)
+    if seed % SHORT_STALLS_EVERY == 0:
+        plan = replace(plan, settings={**plan.settings, "disk_stall_limit_seconds": 1.0})
     if seed % PRIORITIES_EVERY == 0:
         plan = _with_priorities(plan, choice)
     if is_piloted:

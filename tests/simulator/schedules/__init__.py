@@ -16,6 +16,7 @@ MODULES = (
     "stranded_members",
     "moved_streams",
     "ahead_of_disks",
+    "stalled_disks",
     "archive",
     "healing",
     "healing_limits",

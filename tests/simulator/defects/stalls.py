@@ -1,0 +1,86 @@
+"""Defects in what a member makes of a stalled log or database."""
+
+from tests.simulator.defects.defect import defect
+
+ONCE_THERE = (
+    defect(
+        "stalls: health checks ignore the member's disks",
+        ("member/_stalls.py", "self.disk.is_unhealthy or ", ""),
+        schedule="a_stall_fails_the_health_checks_and_then_the_reads",
+    ),
+    defect(
+        "stalls: health checks pass while nothing commits",
+        ("member/_stalls.py", " or self.commits.is_unhealthy", ""),
+        schedule="a_sound_member_is_unhealthy_while_nothing_commits",
+    ),
+    defect(
+        "stalls: nobody watches the database",
+        ("member/_stall_guard.py", "self._backend.awaited_step", "IDLE"),
+        schedule="a_stall_fails_the_health_checks_and_then_the_reads",
+    ),
+    defect(
+        "stalls: only memory bounds the running ahead",
+        ("member/replication/_ahead.py", " and not self.is_halted", ""),
+        schedule="a_member_stops_running_ahead_at_the_limit_of_its_flag",
+    ),
+    defect(
+        "stalls: a sole member with a dead disk serves reads",
+        ("member/client_requests/reads.py", " and not self._reads.are_held", ""),
+        schedule="a_sole_member_with_a_dead_disk_times_out",
+    ),
+    defect(
+        "stalls: Status shows entries that the log lacks",
+        ("api/services/maintenance.py", "member.reported_index", "member.committed_index"),
+        schedule="the_status_of_a_stalled_log_shows_what_it_has_synced",
+    ),
+    defect(
+        "stalls: a leader that cannot commit stays",
+        ("member/replication/slow_disks.py", "elif stalls.commits.hangs and", "elif False and"),
+        schedule="a_leader_that_reaches_too_few_disks_gives_way",
+    ),
+    defect(
+        "stalls: a leader hands over to a disk that hangs too",
+        ("member/replication/slow_disks.py", "self._rivals.could_lead(id)", "True"),
+        schedule="a_leader_whose_database_hangs_hands_over_to_a_sound_one",
+    ),
+    defect(
+        "stalls: a removal counts on a hung disk",
+        ("member/admin/reconfigure.py", "voter.id not in hung", "True"),
+        schedule="a_removal_does_not_count_on_a_hung_disk",
+    ),
+    defect(
+        "stalls: entries pile up before a hung database",
+        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend.full", "False"),
+        schedule="a_hung_database_with_a_full_buffer_takes_no_more_entries",
+    ),
+    defect(
+        "stalls: entries pile up behind a snapshot",
+        ("member/_stall_guard.py", "if self._installer.in_progress and", "if False and"),
+        schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",
+    ),
+    defect(
+        "stalls: hearing the same leader again delays stranding",
+        ("member/_stranding.py", "if node.term != self._led_term:", "if True:"),
+        schedule="a_leader_that_is_heard_now_and_then_does_not_delay_stranding",
+    ),
+)
+
+IMAGINED = (
+    defect(
+        "stalls: clients are sent to members that stall too",
+        ("member/_stranding.py", " if not self._peer_disks.stalls_too(id)]", "]"),
+        schedule="members_whose_disks_all_stay_hung_keep_their_clients_and_leader",
+    ),
+    defect(
+        "stalls: a whole commit counts as one step",
+        ("storage/backend.py", "self._disk_step += 1", "self._disk_step = self._generation"),
+        schedule="a_slow_disk_that_keeps_up_passes_all_checks",
+    ),
+    defect(
+        "stalls: a leader hands over because the disks are slow",
+        ("member/replication/_peer_disks.py", "lagging & {node.id, *self._reports}", "set()"),
+        schedule="slow_disks_cause_no_election",
+    ),
+)
+
+DEFECTS = (*ONCE_THERE, *IMAGINED)
