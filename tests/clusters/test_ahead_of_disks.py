@@ -11,6 +11,7 @@ import random
 import subprocess
 from itertools import cycle, islice
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -40,6 +41,7 @@ def test_no_write_is_lost_or_applied_twice_when_members_crash_ahead_of_their_log
     cluster = Cluster(tmp_path, [OURS, OURS, third], snapshot_count=100)
     for member in cluster.members[:2]:
         preload(member, "hanging_syncs")
+        member.variables["ETCD_DISK_STALL_LIMIT"] = "1h"  # an heir would refuse the flag
 
     def is_stranded_by_a_go_leader(member: Member) -> bool:
         """One that is elected during the hang sends it nothing more."""
@@ -73,8 +75,6 @@ def test_the_operator_learns_of_a_hanging_disk_and_can_still_save_a_snapshot(tmp
         revision = [client.put(f"key/{number}", "value") for number in range(20)][-1].revision
         assert victim.output.wait("the log is waiting for its disk")
         until(lambda: metrics_of(victim).whole("pyetcd_log_stall_seconds") >= 2, "the gauge")
-        [finding] = examine(client, seconds=0).findings
-        assert (finding.check, finding.cure) == ("quorum", ("# Mend the disk that hangs at m1.",))
         with urlopen(f"{victim.client_url}/readyz") as response:
             assert response.status == 200
         with urlopen(f"{victim.peer_url}/members") as response:
@@ -87,3 +87,29 @@ def test_the_operator_learns_of_a_hanging_disk_and_can_still_save_a_snapshot(tmp
         assert json.loads(status)["revision"] == revision
         end()
         assert victim.output.wait("the log is no longer waiting for its disk")
+
+
+@pytest.mark.timeout(BUILD_SECONDS)
+@pytest.mark.parametrize("others", [OURS, GO])
+def test_a_dead_disk_fails_the_checks_before_an_upgrade(others: str, tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, [OURS, others, others], unsafe_no_fsync=True)
+    victim, leader, _ = cluster.members
+    preload(victim, "hanging_syncs")
+    victim.flags["disk-stall-limit"] = "2s"
+    with cluster, pyetcd.connect(leader.client_url) as client:
+        health = [go_program("etcdctl"), f"--endpoints={victim.client_url}", "endpoint", "health"]
+        cluster.move_leader(leader)
+        end = hang_disk(victim)
+        client.put("key", "value")
+        assert victim.output.wait("this member is stranded: its log waits for the disk")
+        assert subprocess.run(health, check=False).returncode == 1
+        with pytest.raises(HTTPError, match="503") as refusal:
+            urlopen(f"{victim.client_url}/readyz")
+        with refusal.value as response:
+            assert b"[-]linearizable_read failed: etcdserver: request timed out" in response.read()
+        urlopen(f"{victim.client_url}/livez").close()
+        [finding] = examine(client, seconds=0).findings
+        assert (finding.check, finding.cure) == ("quorum", ("# Mend the disk that hangs at m1.",))
+        end()
+        assert victim.output.wait("this member is no longer stranded")
+        subprocess.run(health, check=True)

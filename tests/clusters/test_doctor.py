@@ -158,6 +158,7 @@ def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[s
     leader, victims = cluster.members[0], cluster.members[-2:]
     for member in victims:
         preload(member, "hanging_syncs")
+        member.flags["disk-stall-limit"] = "1h"
     with cluster, pyetcd.connect(leader.client_url) as client:
         cluster.move_leader(leader)
         client.put("a", "b")
