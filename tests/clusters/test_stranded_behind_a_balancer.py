@@ -103,13 +103,15 @@ def next_value(watch: subprocess.Popen[bytes]) -> bytes:
     return watch.stdout.readline().rstrip()
 
 
-def test_a_watch_that_requires_a_leader_goes_on_or_is_told_also_behind_the_proxy_of_go(scene: Scene) -> None:
-    if scene.fault == "cut off":
-        for watch in scene.watches:
-            assert b"etcdserver: no leader" in watch.communicate(timeout=SECONDS)[1]
-        return
+def test_a_watch_goes_on_unless_it_is_told_that_there_is_no_leader(scene: Scene) -> None:
+    """etcdctl requires a leader. Go's proxy does not pass that on."""
+    direct, proxied = scene.watches
     scene.healthy.put("watched", "after")
-    assert [next_value(watch) for watch in scene.watches] == [b"after"] * 2
+    assert next_value(proxied) == b"after"
+    if scene.fault == "cut off":
+        assert b"etcdserver: no leader" in direct.communicate(timeout=SECONDS)[1]
+    else:
+        assert next_value(direct) == b"after"
 
 
 def test_a_waiter_gets_its_lock(scene: Scene) -> None:
