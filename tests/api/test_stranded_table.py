@@ -39,8 +39,8 @@ OURS       STREAMED_READ    no   HOLD   HOLD    HOLD
 OURS       STREAMED_READ    yes  MOVE   REFUSE  REFUSE
 OURS       RENEWALS         no   MOVE   MOVE    MOVE
 OURS       OUTDATED_WATCH   yes  HOLD   REFUSE  REFUSE
-REREADING  READ             no   MOVE   MOVE    MOVE
-REREADING  REQUEST          no   HOLD   HOLD    HOLD
+JETCD      READ             no   MOVE   MOVE    MOVE
+JETCD      REQUEST          no   HOLD   HOLD    HOLD
 """.strip().splitlines()
 
 
@@ -63,7 +63,7 @@ def test_each_row_decides_a_case(row: object, monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_nothing_moves_that_its_client_might_not_repeat() -> None:
-    clients = Client.UNKNOWN, Client.C_CORE, Client.GO_STUB
+    clients = Client.UNKNOWN, Client.RECONNECTING, Client.GO_STUB
     assert Action.MOVE not in {decide(*each) for each in product(clients, Call, (False, True), Quorum)}
 
 
@@ -87,9 +87,9 @@ def test_the_manual_shows_what_each_client_gets() -> None:
         ("program/1 grpc-go/1.79.0", False, Client.GO_STUB),
         ("grpc-pyetcd/0.4.0", True, Client.OURS),
         ("grpc-pyetcd/0.3.0", True, Client.UNKNOWN),
-        ("grpc-java-netty/1.76.0", False, Client.REREADING),
-        ("grpc-node-js/1.14.0", False, Client.REREADING),
-        ("grpc-python/1.76.0 grpc-c/51.0.0 (linux; chttp2)", False, Client.C_CORE),
+        ("grpc-java-netty/1.76.0", False, Client.JETCD),
+        ("grpc-node-js/1.14.0", False, Client.RECONNECTING),
+        ("grpc-python/1.76.0 grpc-c/51.0.0 (linux; chttp2)", False, Client.RECONNECTING),
         ("tonic/0.12.3", True, Client.UNKNOWN),
         ("", False, Client.UNKNOWN),
     ],

@@ -48,10 +48,10 @@ ROWS: Final = (
     # Its client has asked to be told. Moved, it could wait for ever at a member that it cannot reach.
     (EVERYONE, WATCHES, True, LEADERLESS, Action.REFUSE),
     # These go elsewhere after etcd's own refusal.
-    (REPEATING | Client.REREADING, Call.READ, True, LEADERLESS, Action.REFUSE),
+    (REPEATING | Client.JETCD, Call.READ, True, LEADERLESS, Action.REFUSE),
     (Client.GO, Call.RENEWALS, True, LEADERLESS, Action.REFUSE),
     (Client.OURS, ~Call.LOCAL, True, LEADERLESS, Action.REFUSE),
-    (REPEATING | Client.REREADING, Call.READ, False, ALWAYS, Action.MOVE),
+    (REPEATING | Client.JETCD, Call.READ, False, ALWAYS, Action.MOVE),
     (REPEATING, Call.REQUEST, False, ALWAYS, Action.MOVE),
     # Our etcdctl requires a leader if it has other endpoints. Go's client never repeats this call.
     (Client.OURS, Call.STREAMED_READ, True, ALWAYS, Action.MOVE),

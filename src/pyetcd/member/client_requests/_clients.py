@@ -17,8 +17,8 @@ class Client(Flag):
     OURS = auto()
     GO_STUB = auto()  # grpc-go without clientv3
     GO_PROXY = auto()  # etcd's gRPC proxy; only its watchers tell it from a stub
-    REREADING = auto()  # jetcd and Node's etcd3, which repeat a read a few times
-    C_CORE = auto()  # gRPC for Python, C++, Ruby and PHP
+    JETCD = auto()  # it makes three attempts of a read
+    RECONNECTING = auto()  # gRPC's C core and Node's etcd3, which survive a GOAWAY
     UNKNOWN = auto()
 
 
@@ -39,6 +39,6 @@ def classify(meta: Meta, call: int = 0) -> Client:
         return Client.GO if is_etcd_client else Client.GO_STUB
     if agent.startswith("grpc-pyetcd/") and is_etcd_client:
         return Client.OURS
-    if "grpc-java-" in agent or "grpc-node-js/" in agent:
-        return Client.REREADING
-    return Client.C_CORE if "grpc-c/" in agent else Client.UNKNOWN
+    if "grpc-java-" in agent:
+        return Client.JETCD
+    return Client.RECONNECTING if "grpc-c/" in agent or "grpc-node-js/" in agent else Client.UNKNOWN
