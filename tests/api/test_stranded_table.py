@@ -33,12 +33,10 @@ GO         TOKEN_LOCK_WAIT  yes  MOVE   REFUSE  REFUSE
 GO_STUB    WATCH            no   HOLD   HOLD    HOLD
 GO_PROXY   WATCH            no   MOVE   MOVE    MOVE
 GO_PROXY   TOKEN_LOCK_WAIT  no   MOVE   HOLD    HOLD
-GO_PROXY   OUTDATED_WATCH   no   HOLD   HOLD    HOLD
 OURS       REQUEST          yes  MOVE   REFUSE  REFUSE
 OURS       STREAMED_READ    no   HOLD   HOLD    HOLD
 OURS       STREAMED_READ    yes  MOVE   REFUSE  REFUSE
 OURS       RENEWALS         no   MOVE   MOVE    MOVE
-OURS       OUTDATED_WATCH   yes  HOLD   REFUSE  REFUSE
 JETCD      READ             no   MOVE   MOVE    MOVE
 JETCD      REQUEST          no   HOLD   HOLD    HOLD
 """.strip().splitlines()

@@ -11,7 +11,7 @@
  *   through its entries, and until then an old leader goes on.
  * - An append brings the leader's whole log and its commit index. The acknowledgement may be counted at any later time.
  * - There is one read. Its request may arrive at any time, and so each state is checked for the answer it would get.
- * - Terms and logs are durable, so a restart changes nothing.
+ * - Terms, logs and commit indexes are durable, so a restart changes nothing.
  *
  * proof_reads.py runs it, also with each of the defects that the conditional lines plant.
  */

@@ -226,7 +226,9 @@ class Stranding:
         if node.lead == NONE or self._contact.silent_ticks >= node.election_ticks:
             return Cause.NO_LEADER
         if not self.reaches_leader:
-            return Cause.UNANSWERED if self._led_ticks >= node.election_ticks else Cause.NO_LEADER
+            # A leader without a quorum answers nothing either, but has stepped down a moment ago.
+            has_quorum = self._led_ticks >= node.election_ticks and not self._contact.is_lost
+            return Cause.UNANSWERED if has_quorum or self.cause is Cause.UNANSWERED else Cause.NO_LEADER
         if self._stalls.log.hangs:
             is_passed = max(self._read_index, node.committed_index) > self._guard.synced_index
             return Cause.HUNG_LOG if is_passed and self._have_others_sound_disks() else None

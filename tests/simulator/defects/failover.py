@@ -78,6 +78,11 @@ DEFECTS = (
         schedule="a_watch_that_requires_a_leader_moves_only_if_the_others_go_on",
     ),
     defect(
+        "failover: a watch is moved because a leader without a quorum was still heard",
+        ("member/_stranding.py", "election_ticks and not self._contact.is_lost", "election_ticks"),
+        schedule="a_leader_in_a_minority_is_no_sign_that_the_others_go_on",
+    ),
+    defect(
         "failover: a waiter's connection moves without its wait",
         ("api/_stranded/open_calls.py", " and meta.connection not in self._tied", ""),
         schedule="renewals_stay_with_a_compacted_wait_for_a_lock",

@@ -107,6 +107,28 @@ async def a_watch_that_requires_a_leader_moves_only_if_the_others_go_on(stage: S
     assert await failure_of(watch.receive(0.1)) == TURNED_AWAY
 
 
+async def a_leader_in_a_minority_is_no_sign_that_the_others_go_on(stage: Stage) -> None:
+    """It sends heartbeats for one to two election timeouts, so the fault is tried at many moments."""
+    await follower_of_go_clients(stage)
+    for tenths in range(10):
+        await asyncio.sleep(5.0 + tenths / 10)
+        follower, *frozen = stage.others(await stage.leader())
+        watch = await _created(stage, follower, REQUIRE_LEADER)
+        for machine in frozen:
+            machine.around.suspend()
+        assert await failure_of(watch.receive(8.0)) == errors.NO_LEADER.message
+        for machine in frozen:
+            machine.around.resume()
+
+
+async def a_watch_stays_if_it_could_not_be_created_again(stage: Stage) -> None:
+    follower = await follower_of_go_clients(stage)
+    anonymous = await _created(stage, follower)
+    await stage.enable_users(KEY)
+    await _mute(follower)
+    assert await _end_of(anonymous) == OWN_TIMEOUT
+
+
 async def _check_that_renewals_stay(stage: Stage, follower: Machine) -> None:
     stage.cut_off(follower)
     await asyncio.sleep(STRANDED_SECONDS)
@@ -118,7 +140,7 @@ async def _check_that_renewals_stay(stage: Stage, follower: Machine) -> None:
 
 
 async def renewals_stay_with_a_compacted_wait_for_a_lock(stage: Stage) -> None:
-    follower, place = await follower_of_go_clients(stage), b"lock/7"
+    follower, place = await follower_of_go_clients(stage), b"lock/write/1700000000"
     await stage.ask(follower, KV + "Put", PutRequest(key=place, lease=7), PutResponse)
     await stage.put(follower, KEY)
     waiting = await _created(stage, follower, key=place)
@@ -307,6 +329,8 @@ SCHEDULES = (
     Schedule(a_moved_watch_misses_and_repeats_no_event),
     Schedule(only_a_watcher_that_has_asked_gets_a_notice),
     Schedule(a_watch_that_requires_a_leader_moves_only_if_the_others_go_on),
+    Schedule(a_leader_in_a_minority_is_no_sign_that_the_others_go_on, size=5),
+    Schedule(a_watch_stays_if_it_could_not_be_created_again),
     Schedule(renewals_stay_with_a_compacted_wait_for_a_lock),
     Schedule(renewals_stay_with_a_call_of_the_lock_service),
     Schedule(an_unknown_client_keeps_its_connection),

@@ -15,11 +15,12 @@ from pyetcd.api._stranded.table import Action, Call, Quorum, decide, may_ask_to_
 from pyetcd.api.leadership import requires_leader
 from pyetcd.api.services.lease import Leases
 from pyetcd.api.services.watch import Watch, WatchCall
+from pyetcd.auth.caller import NOBODY
 from pyetcd.member.client_requests._clients import REPEATING, Client, classify, turned_away
 from pyetcd.member.member import Member
 from pyetcd.mvcc.watch.group import WatchStream
 from pyetcd.proto import errors
-from pyetcd.proto.retries import TURNED_AWAY
+from pyetcd.proto.retries import TURNED_AWAY, credentials_are_stale
 
 INTERVAL_SECONDS_MIN: Final = 1.5  # longer than a returning call needs to be let in
 INTERVAL_SHARE: Final = 1 / 8  # of the time for which the member has been stranded
@@ -80,7 +81,7 @@ class OpenCalls:
         self._interval_seconds = max(INTERVAL_SECONDS_MIN, INTERVAL_SHARE * stranded_seconds)
         actions = {watch: self._prepare(watch) for watch in self.watches.open_streams()}
         held = (watch.watchers for watch, action in actions.items() if action is Action.HOLD)
-        self._tied = {*self.lock_callers(), *(each.connection for each in held if self._awaits_lock(each))}
+        self._tied = {*self.lock_callers(), *(each.connection for each in held if self._leased_keys(each))}
         for watch, action in actions.items():
             if action is Action.MOVE:
                 self.ask_to_reconnect(watch.watchers.call, watch.meta)
@@ -98,28 +99,34 @@ class OpenCalls:
         client = classify(watch.meta, watch.watchers.call)
         if client is Client.GO_STUB and _is_of_a_proxy(watch.watchers):
             client = Client.GO_PROXY
-        action = self.action_for(client, self._kind_of(watch, client), watch.meta)
-        if action is Action.MOVE and not self.watches.confirm_progress(watch, client is Client.OURS):
-            return Action.HOLD
-        return action
+        action = self.action_for(client, self._kind_of(watch), watch.meta)
+        if action is not Action.MOVE:
+            return action
+        moves = self._is_permitted(watch, client) and self.watches.confirm_progress(
+            watch, client is Client.OURS
+        )
+        return Action.MOVE if moves else Action.HOLD
 
-    def _kind_of(self, watch: WatchCall, client: Client) -> Call:
+    def _kind_of(self, watch: WatchCall) -> Call:
         if not watch.meta.token:
             return Call.WATCH
-        try:
-            if client in Client.OURS | Client.GO_PROXY:
-                self.member.identity.caller(watch.meta)
-        except errors.EtcdError:
-            return Call.OUTDATED_WATCH
-        return Call.TOKEN_LOCK_WAIT if self._awaits_lock(watch.watchers) else Call.TOKEN_WATCH
+        is_wait = any(key.endswith(b"/%x" % lease) for key, lease in self._leased_keys(watch.watchers))
+        return Call.TOKEN_LOCK_WAIT if is_wait else Call.TOKEN_WATCH
 
-    def _awaits_lock(self, stream: WatchStream) -> bool:
-        """Return whether a watcher watches one place in a queue, which is a key named after its lease."""
-        lease_of = self.member.state.lessor.lease_of
+    def _is_permitted(self, watch: WatchCall, client: Client) -> bool:
+        """Return whether its watchers could be created again. They were checked only when they began."""
+        try:
+            caller = self.member.identity.caller(watch.meta) or NOBODY
+            for key, end, *_ in (each.shape for each in watch.watchers.watchers.values()):
+                self.member.auth.check_read(caller, key, b"" if end is None else end or b"\0")
+        except errors.EtcdError as error:
+            return client is Client.GO and credentials_are_stale(error.message)  # it logs in again
+        return True
+
+    def _leased_keys(self, stream: WatchStream) -> list[tuple[bytes, int]]:
+        """Return the single watched keys that have a lease, as a place in a lock's queue does."""
         keys = [each.shape.key for each in stream.watchers.values() if each.shape.end is None]
-        return any(
-            (lease := lease_of(key)) and key.endswith((b"/%x" % lease, b"/%d" % lease)) for key in keys
-        )
+        return [(key, lease) for key in keys if (lease := self.member.state.lessor.lease_of(key))]
 
 
 def _is_of_a_proxy(stream: WatchStream) -> bool:

@@ -20,8 +20,7 @@ class Call(Flag):
     RENEWALS = auto()  # a keep-alive stream without a deadline
     WATCH = auto()  # one that is new, or has no token
     TOKEN_WATCH = auto()
-    TOKEN_LOCK_WAIT = auto()  # a watch of a place in a lock's queue
-    OUTDATED_WATCH = auto()  # its token is no longer valid, and its client does not log in for a new stream
+    TOKEN_LOCK_WAIT = auto()  # a watch of a key that is named after its lease
 
 
 class Quorum(Flag):
@@ -38,7 +37,7 @@ class Action(Enum):
 
 
 EVERYONE: Final = ~Client(0)
-WATCHES: Final = Call.WATCH | Call.TOKEN_WATCH | Call.TOKEN_LOCK_WAIT | Call.OUTDATED_WATCH
+WATCHES: Final = Call.WATCH | Call.TOKEN_WATCH | Call.TOKEN_LOCK_WAIT
 LEADERLESS: Final = Quorum.SILENT | Quorum.REFUSES
 ALWAYS: Final = Quorum.LIVES | LEADERLESS
 
