@@ -331,8 +331,10 @@ def test_old_files_are_purged_and_a_restart_needs_none_of_them(tmp_path: Path) -
         async with serving(config(tmp_path, max_wals=2, max_snapshots=3), UnsyncedFiles()) as member:
             for _ in range(4):
                 await fill(member, 60, 500)
-                await until(lambda: member.retention.snapshot_index > member.applied_index - 40)
-                await put(member, b"key-000", b"")
+                await member.retention._idle.wait()
+                await put(member, b"key-000", b"")  # begins a snapshot that fell due during the last one
+                await member.retention._idle.wait()
+                assert member.retention.snapshot_index > member.applied_index - 40
             await member.retention.purge()
             segments = sorted(path.name for path in (tmp_path / "member" / "wal").glob("*.wal"))
             assert len(segments) <= 3
