@@ -16,6 +16,7 @@ Time is counted in ticks, so that a paused machine does not mistake its disk for
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import Final
 
 from pyetcd import logs
@@ -28,14 +29,17 @@ _log = logs.get("member")
 
 
 class Stall:
-    """The stall of one kind of work. With `disk_user`, such as "log", a hang is logged."""
+    """The stall of one kind of work. `warning` and `all_clear` are logged when a hang begins and ends."""
 
-    def __init__(self, node: Node, tick_ms: int, limit_seconds: float, disk_user: str = "") -> None:
+    def __init__(
+        self, node: Node, tick_ms: int, limit_seconds: float, warning: str = "", all_clear: str = ""
+    ) -> None:
         self.ticks = 0
         self._node = node
         self._tick_ms = tick_ms
         self._limit_seconds = limit_seconds
-        self._disk_user = disk_user
+        self._warning = warning
+        self._all_clear = all_clear
         self._step = IDLE
 
     def tick(self, step: int) -> None:
@@ -43,12 +47,12 @@ class Stall:
         was_hanging = self.hangs
         self.ticks = self.ticks + 1 if step != IDLE and step == self._step else 0
         self._step = step
-        if self._disk_user and self.hangs != was_hanging:
+        if self._warning and self.hangs != was_hanging:
             fields = {"local-member-id": f"{self._node.id:x}"}
             if self.hangs:
-                _log.warn(f"the {self._disk_user} is waiting for its disk", fields)
+                _log.warn(self._warning, fields)
             else:
-                _log.info(f"the {self._disk_user} is no longer waiting for its disk", fields)
+                _log.info(self._all_clear, fields)
 
     @property
     def seconds(self) -> float:
@@ -75,12 +79,13 @@ class Stalls:
     """All stalls of one member. `SlowDisks` ticks `log` and `proposals`, and `StallGuard` the others."""
 
     def __init__(self, node: Node, tick_ms: int = 100, limit_seconds: float = math.inf) -> None:
-        self.log = Stall(node, tick_ms, limit_seconds, "log")
-        self.database = Stall(node, tick_ms, limit_seconds, "database")
-        # Of the proposals that wait for room in the database's buffer.
-        self.proposals = Stall(node, tick_ms, limit_seconds)
-        # Of the entries that wait for a quorum.
-        self.commits = Stall(node, tick_ms, limit_seconds)
+        stall = partial(Stall, node, tick_ms, limit_seconds)
+        self.log = stall("the log is waiting for its disk", "the log is no longer waiting for its disk")
+        self.database = stall(
+            "the database is waiting for its disk", "the database is no longer waiting for its disk"
+        )
+        self.proposals = stall()  # that wait for room in the database's buffer
+        self.commits = stall()  # of the entries that wait for a quorum
         self.hang_seconds = node.election_ticks * tick_ms / 1000
         self._limit_seconds = limit_seconds
 
