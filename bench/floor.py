@@ -35,7 +35,7 @@ def measure(round_trip_seconds: float, sync_seconds: float) -> dict[str, float]:
         client = stack.enter_context(socket.create_connection((HOST, port)))
         peer = stack.enter_context(socket.create_connection((HOST, relays.ports[port])))
         to_leader = [(client, ECHO), (peer, ECHO)]
-        calls = {"put": [*to_leader, (peer, SYNC)], "get": [*to_leader, (peer, ECHO)], "renewal": to_leader}
+        calls = {"put": [*to_leader, (peer, SYNC)], "get": to_leader, "renewal": to_leader}
         floors = {name: median(_time(exchanges) for _ in range(SAMPLES)) for name, exchanges in calls.items()}
     return floors | {"event": floors["put"]}
 

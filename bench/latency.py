@@ -96,6 +96,14 @@ def milliseconds(samples: Mapping[str, Sequence[Sample]], part: str, field: str)
     }
 
 
+def describe_load(scale: float) -> str:
+    return (
+        f"Three members without TLS get {300 * scale:g} puts of {VALUE_BYTES} bytes, {150 * scale:g} "
+        f"linearizable gets and {50 * scale:g} renewals a second, each at a random moment and a random "
+        "member."
+    )
+
+
 def main() -> int:
     options = _parser().parse_args()
     programs = programs_of(options)
@@ -111,9 +119,7 @@ def main() -> int:
             cells = [*side_by_side(p50), *side_by_side(p99), *side_by_side(forwarded)]
             rows.append([delays, call, *cells, f"{floors[call] * 1000:.1f}"])
     method = (
-        f"Three members without TLS get {300 * options.scale:g} puts of {VALUE_BYTES} bytes, "
-        f"{150 * options.scale:g} linearizable gets and {50 * options.scale:g} renewals a second, each at a "
-        "random moment and a random member. An event counts from the start of its put. The floor is that of "
+        f"{describe_load(options.scale)} An event counts from the start of its put. The floor is that of "
         f"a call through a follower. Times are in ms, and each is the median of {options.rounds} alternating "
         f"rounds of {options.seconds:g} s, with their range in parentheses."
     )

@@ -15,6 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+_CPUCLOCK_SCHED = 2
 SAMPLE_SECONDS = 0.05
 WIRE_THREAD = "pyetcd-wire"
 MAIN_THREAD = "main"
@@ -26,6 +27,11 @@ Threads = dict[tuple[str, int], float]
 def cpu_seconds(pid: int) -> float:
     """User and system time used so far, in steps of a clock tick (10 ms)."""
     return parse_cpu_ticks(Path(f"/proc/{pid}/stat").read_text()) / _TICKS_PER_SECOND
+
+
+def exact_cpu_seconds(pid: int) -> float:
+    """Like `cpu_seconds`, but by the process's CPU clock. An idle member uses only a tick a second."""
+    return time.clock_gettime(~pid << 3 | _CPUCLOCK_SCHED)  # the ID that clock_getcpuclockid(3) returns
 
 
 def kernel_seconds(pid: int) -> float:

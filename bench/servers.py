@@ -18,7 +18,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
-from bench.process import Threads, cpu_seconds, kernel_seconds, thread_seconds, throttled
+from bench.process import Threads, exact_cpu_seconds, kernel_seconds, thread_seconds, throttled
 from bench.programs import Programs
 from tests.support.ports import free_port
 
@@ -72,7 +72,7 @@ class Server:
         return sum(float(value) for labels, value in series if label in labels)
 
     def cpu_seconds(self) -> float:
-        return cpu_seconds(self.pid)
+        return exact_cpu_seconds(self.pid)
 
     def kernel_seconds(self) -> float:
         return kernel_seconds(self.pid)

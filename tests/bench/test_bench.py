@@ -1,8 +1,10 @@
 """The benchmark's arithmetic and its texts; what needs servers is the benchmark itself."""
 
+import os
 import re
 import socket
 import subprocess
+import time
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from itertools import chain
@@ -18,7 +20,14 @@ from bench.load import Sample, parse_result
 from bench.machine import parse_cpu_model
 from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster_figures
 from bench.pages import figure, median_and_range, write_page, write_rounds
-from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
+from bench.process import (
+    MAIN_THREAD,
+    WIRE_THREAD,
+    busiest,
+    exact_cpu_seconds,
+    parse_anonymous_bytes,
+    parse_cpu_ticks,
+)
 from bench.programs import Programs, pyetcd_version
 from bench.relays import HOST, Relays
 from bench.report import as_markdown, as_rounds
@@ -48,6 +57,10 @@ def report(comparison: Comparison) -> str:
 def test_cpu_time_is_read_past_a_name_with_blanks_and_parentheses() -> None:
     stat = "42 (a (b) c) S 1 42 42 0 -1 4194304 100 0 0 0 731 169 5 6 20 0 4 0 100 1000 10"
     assert parse_cpu_ticks(stat) == 731 + 169
+
+
+def test_the_exact_cpu_time_is_that_of_the_process_s_own_clock() -> None:
+    assert time.process_time() <= exact_cpu_seconds(os.getpid()) <= time.process_time()
 
 
 def test_anonymous_memory_is_not_the_whole_resident_set() -> None:

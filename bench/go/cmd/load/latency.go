@@ -113,3 +113,28 @@ func randomCalls(ctx context.Context, pool []*clientv3.Client) Result {
 	result.Errors, result.Parts = failed.Load(), seen.results()
 	return result
 }
+
+// steadyPuts sends -rate puts a second at even intervals, to each member in turn. With a rate of 0, it only waits.
+func steadyPuts(ctx context.Context, pool []*clientv3.Client) Result {
+	value := strings.Repeat("v", *size)
+	put := func(number int) {
+		_, err := pool[number%len(pool)].Put(ctx, fmt.Sprint("steady/", number%*keys), value)
+		check(err)
+	}
+	for member := range pool {
+		put(member)
+	}
+	time.Sleep(warmUp)
+	count, duration := int(*putRate**seconds), time.Duration(*seconds*float64(time.Second))
+	return once(func() int {
+		began := time.Now()
+		var group sync.WaitGroup
+		for number := range count {
+			time.Sleep(time.Until(began.Add(duration * time.Duration(number) / time.Duration(count))))
+			group.Go(func() { put(number) })
+		}
+		group.Wait()
+		time.Sleep(time.Until(began.Add(duration)))
+		return count
+	})
+}

@@ -37,6 +37,7 @@ var (
 	watchers = flag.Int("watchers", 100, "watchers on one key")
 	user     = flag.String("user", "", "who logs in, as name:password; empty: nobody")
 	certs    = flag.String("tls", "", "folder with ca.pem, bench.pem and bench.key; empty: no TLS")
+	putRate  = flag.Float64("rate", 20, "of steady-puts, a second")
 	peerURL  = flag.String("peer-url", "", "of the learner to add")
 
 	scale          = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes, or of random-calls")
@@ -153,6 +154,8 @@ func main() {
 		result = stream(ctx, pool)
 	case "random-calls":
 		result = randomCalls(ctx, pool)
+	case "steady-puts":
+		result = steadyPuts(ctx, pool)
 	case "kubernetes":
 		result = kubernetes(ctx, pool)
 	default:
