@@ -9,6 +9,7 @@ import tracemalloc
 from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -404,6 +405,26 @@ def test_page_writes_and_syncs_run_in_the_executor(tmp_path: Path) -> None:
     run(work)
     assert names
     assert all(name.startswith("disk") for name in names)
+
+
+def test_a_small_commit_visits_the_executor_once_and_each_sync_is_a_step(tmp_path: Path) -> None:
+    awaited_steps: list[int] = []
+
+    class Watching(OsFiles):
+        def fdatasync(self, fd: int) -> None:
+            awaited_steps.append(backend.awaited_step)
+
+    executor = mock.Mock(wraps=InPlace())
+    backend = Backend.open(Watching(), str(tmp_path / "db"), executor)
+
+    async def work() -> None:
+        backend.put(b"meta", b"k", b"v")
+        await backend.commit()
+        assert (executor.submit.call_count, backend.awaited_step) == (1, 0)
+        assert len(set(awaited_steps) - {0}) == len(awaited_steps) == 3
+        await backend.close()
+
+    run(work)
 
 
 @pytest.mark.parametrize("key", [b"", b"k" * 32769])

@@ -11,7 +11,8 @@ A commit starts 100 ms after the first write, or after 10,000 writes or 16 MiB. 
 
 Rules that hold here:
 
-* Every method is called on the loop. The executor runs only `Database.write` and `Database.durable_steps`.
+* Every public method is called on the loop. The executor only runs and counts `Database.write` and
+  `Database.durable_steps`.
 * No commit starts between `pause_commits` and `resume_commits`, so the writes in between share a transaction.
 * Back-pressure bounds the buffer: while it is `full`, callers await `drained()` before they take new work.
   While commits are paused the bound is `paused_bytes_max`, if that is larger, because nobody can wait then.
@@ -42,6 +43,7 @@ from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
 from pyetcd.storage.bolt.tree import value_bytes
 from pyetcd.storage.files import Files
 from pyetcd.storage.overlay import layers_of, leading, read_many, read_one, scan_some
+from pyetcd.storage.threads import _in_order
 from pyetcd.storage.write_buffer import KEY_BUCKET, Changes, Row, Rows, WriteBuffer
 
 if TYPE_CHECKING:
@@ -128,7 +130,7 @@ class Backend:
         self._timer: asyncio.TimerHandle | None = None
         self._resumed: asyncio.Future[None] | None = None
         self._closing = False
-        self._disk_step = 1  # the number of the present or next call to the disk
+        self._disk_step = 1  # grows as the calls to the disk advance
         self._waits_for_disk = False
 
     @classmethod
@@ -493,8 +495,7 @@ class Backend:
             await log_synced()
             ready = loop.time()
             started += ready - built  # the log's disk is measured apart
-            for step in self._database.durable_steps():
-                await self._on_disk(partial(step, commit))
+            await self._on_disk(*[partial(step, commit) for step in self._database.durable_steps()])
             self._database.install(commit)
             ended = loop.time()
             if self.on_committed is not None:
@@ -511,14 +512,24 @@ class Backend:
             for _ in stored.pop().drop():
                 await asyncio.sleep(0)
 
-    async def _on_disk(self, step: Callable[[], None]) -> None:
-        """Run one step of a commit in the executor."""
+    async def _on_disk(self, *steps: Callable[[], None]) -> None:
+        """Run steps of a commit in the executor. A return to the loop after each would cost more CPU than
+        the writes of a small commit do."""
+        counted = [partial(self._run_counted, step) for step in steps]
         self._waits_for_disk = True
         try:
-            await asyncio.get_running_loop().run_in_executor(self._executor, step)
+            await asyncio.get_running_loop().run_in_executor(self._executor, _in_order, *counted)
         finally:
             self._waits_for_disk = False
-            self._disk_step += 1
+            self._count_disk_step()
+
+    def _run_counted(self, step: Callable[[], None]) -> None:
+        """Run a step on the executor's thread. Meanwhile, the loop only reads the count."""
+        self._count_disk_step()
+        step()
+
+    def _count_disk_step(self) -> None:
+        self._disk_step += 1
 
     async def _have_pages(self, paging: Paging, frozen: WriteBuffer) -> None:
         """Page in everything that the commit will rewrite."""

@@ -30,6 +30,12 @@ async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Re
         del future  # it holds the error, whose traceback holds this frame
 
 
+def _in_order(*steps: Callable[[], None]) -> None:
+    """Run several steps as one piece of an executor's work. An error skips the rest."""
+    for step in steps:
+        step()
+
+
 def rest() -> None:
     """Release the GIL briefly, so that the loop can run.
 

@@ -1,7 +1,8 @@
 """Simulates a process's worker threads and its log thread.
 
 Work runs instantly when it is due, and its result is delivered after the disk time that it used. A dead
-process's work is dropped. A suspended process's work waits until it resumes.
+process's work is dropped. A suspended process's work waits until it resumes. Each step of `_in_order`
+begins only after the disk time of the one before it.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from pyetcd.storage.threads import _in_order
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.loop import DirectExecutor
 from tests.simulator.world.thread_future import Submitted
@@ -47,6 +49,9 @@ class Threads(DirectExecutor):
         paid = around.files.spent
         around.files.spent = 0.0
         result, failure = None, None
+        later_steps: tuple[Any, ...] = ()
+        if work is _in_order:
+            args, later_steps = args[:1], args[1:]
         try:
             result = work(*args)
         except PowerCut:
@@ -56,10 +61,11 @@ class Threads(DirectExecutor):
         took, around.files.spent = around.files.spent, paid
         if around.machine.disk.is_slow:
             around.slow_syncs_end = max(around.slow_syncs_end, around.world.now + took)
-        if around.machine.disk.spares_database:
-            around.later(took, self._worked, future, result, failure)
+        after = around.later if around.machine.disk.spares_database else around.once_synced
+        if later_steps and failure is None:
+            after(took, self._work, future, work, later_steps)
         else:
-            around.once_synced(took, self._worked, future, result, failure)
+            after(took, self._worked, future, result, failure)
 
     def _worked(self, future: AnyFuture, result: object, failure: BaseException | None) -> None:
         if isinstance(future, Future):
