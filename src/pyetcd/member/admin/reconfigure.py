@@ -228,9 +228,11 @@ class Reconfiguration:
             why = "rejecting member remove request; not enough healthy members"
             fields = {"local-member-id": local, "requested-member-remove-id": f"{id:x}"}
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
-        if id != cluster.local_id and self._connections.active_since(id) is None:
-            return  # it is disconnected, so the current quorum does not depend on it
-        hung = set() if self._hung_voters is None else await self._hung_voters()
+        hung: Set[int] = set()
+        if self._hung_voters is not None and self._is_connected(id):
+            hung = await self._hung_voters()
+        if not self._is_connected(id):  # which may have changed during the wait
+            return  # the current quorum does not depend on it
         voters = cluster.voters()
         active = self._connected([voter for voter in voters if voter.id == id or voter.id not in hung])
         if active - 1 < quorum_of(len(voters) - 1):
@@ -272,6 +274,9 @@ class Reconfiguration:
             return 0.0
         # The leader's own disk may lag behind the others.
         return progress[id].match / max(1, *(each.match for each in progress.values()))
+
+    def _is_connected(self, id: int) -> bool:
+        return id == self._cluster.local_id or self._connections.active_since(id) is not None
 
     def _connected(self, members: Sequence[Member]) -> int:
         """Count the members that have been connected for HEALTH_SECONDS, including this one."""
