@@ -389,6 +389,8 @@ def test_the_systems_authorities_are_those_of_a_file_and_of_directories(
     for directory in directories:
         directory.mkdir()
     (directories[0] / "notes").write_text("no certificate")
+    relabelled = ROOT.pem.replace(b"CERTIFICATE", b"TRUSTED CERTIFICATE")  # it counts only in a CA file
+    (directories[0] / "relabelled.pem").write_bytes(relabelled)
     shown = issue(Form(hosts=HOSTS), ROOT)
     port = listen_tcp(server.server, 0, Tls(shown.pem, shown.key_pem))
     monkeypatch.setenv("SSL_CERT_FILE", str(file))

@@ -41,7 +41,7 @@ def certificates(
         found += [(each, "given to this client") for each in _parse_pem(tls.cert)]
         issuers = {each.issuer for each, _ in found}
         # A bundle may hold unrelated authorities, and an expired one beside its renewal.
-        newest = {each.subject: each for each in sorted(_parse_pem(tls.ca), key=_expires)}
+        newest = {each.subject: each for each in sorted(_parse_authorities(tls), key=_expires)}
         found += [(each, "trusted by this client") for each in newest.values() if each.subject in issuers]
     return [_describe(each, place) for each, place in found], unchecked
 
@@ -83,6 +83,15 @@ def _parse_pem(text: bytes | None) -> list[x509.Certificate]:
 
     try:
         return x509.load_pem_x509_certificates(text or b"")
+    except ValueError:
+        return []
+
+
+def _parse_authorities(tls: Tls) -> list[x509.Certificate]:
+    from cryptography import x509
+
+    try:
+        return [x509.load_der_x509_certificate(each) for each in tls.authorities()]
     except ValueError:
         return []
 

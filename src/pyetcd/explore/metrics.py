@@ -179,7 +179,10 @@ def tls_context(tls: Tls | None) -> SSLContext:
     """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl
 
-    context = ssl.create_default_context(cadata=tls.ca.decode() if tls is not None and tls.ca else None)
+    authorities = b"".join(tls.authorities()) if tls is not None and tls.ca else None
+    if authorities == b"":  # ssl would trust the system's instead
+        raise Unknown("the CA file has no certificate, or only some with OpenSSL's trust attributes")
+    context = ssl.create_default_context(cadata=authorities)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # on since Python 3.13; refuses what Go accepts
     if tls is None:
         return context

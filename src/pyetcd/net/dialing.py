@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from pyetcd._native import Channel, RpcError
+from pyetcd._native import Channel, RpcError, authority_certificates
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
 
@@ -70,6 +70,10 @@ class Tls:
         self.cert = cert
         self.key = key
         self.skip_verify = skip_verify
+
+    def authorities(self) -> list[bytes]:
+        """Return the certificates of `ca` that a channel trusts, in DER."""
+        return authority_certificates(self.ca or b"")
 
 
 def split_user(user: str, password: str) -> tuple[str, str]:

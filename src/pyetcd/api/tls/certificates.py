@@ -24,7 +24,7 @@ from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
 
 PERIOD_SECONDS: Final = 0.25
-_NO_AUTHORITY: Final = "no certificate was found"
+_NO_AUTHORITY: Final = "no certificate "  # begins each error about a CA file without a usable one
 
 _log = logs.get("embed")
 
@@ -270,7 +270,7 @@ def _unread(path: str, error: OSError) -> str:
 def _trouble(side: TlsConfig, error: ValueError) -> str:
     """Return the wire's error text, adding the CA's file name, which the wire does not know."""
     why = str(error)
-    return f"{why} in {side.trusted_ca_file}" if why == _NO_AUTHORITY else why
+    return f"{why} in {side.trusted_ca_file}" if why.startswith(_NO_AUTHORITY) else why
 
 
 def _quoted(names: Sequence[str]) -> str:

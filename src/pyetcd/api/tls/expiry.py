@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 
 from pyetcd import logs
-from pyetcd._native import plain_pem
+from pyetcd._native import authority_certificates, plain_pem
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.metrics import Registry
 
@@ -123,19 +123,25 @@ class Expiry:
                     yield _Source(prefix + flag, path, read(pem))
 
 
+@lru_cache(maxsize=16)
 def _ends_of_authorities(pem: bytes) -> list[_Validity]:
     """A bundle may hold an old authority beside its renewal, and then only the later one counts."""
-    return list({each.name: each for each in sorted(_ends_in(pem))}.values())
+    ends = _read_ends(authority_certificates(pem), x509.load_der_x509_certificate)
+    return list({each.name: each for each in sorted(ends)}.values())
 
 
 @lru_cache(maxsize=16)
 def _ends_in(pem: bytes) -> list[_Validity]:
+    return _read_ends(_BLOCK.findall(plain_pem(pem)), x509.load_pem_x509_certificate)
+
+
+def _read_ends(blocks: list[bytes], parse: Callable[[bytes], x509.Certificate]) -> list[_Validity]:
     ends = []
     # The wire accepts what Go does. This library is stricter, and would print its doubts into the log.
     with warnings.catch_warnings(action="ignore"):
-        for block in _BLOCK.findall(plain_pem(pem)):
+        for block in blocks:
             try:
-                each = x509.load_pem_x509_certificate(block)
+                each = parse(block)
                 start, end = each.not_valid_before_utc.timestamp(), each.not_valid_after_utc.timestamp()
                 ends.append(_Validity(int(end), each.subject.rfc4514_string(), end - start))
             except (ValueError, TypeError, x509.InvalidVersion) as error:
