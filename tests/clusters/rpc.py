@@ -50,15 +50,16 @@ Answer = TypeVar("Answer", bound=Message)
 class Client:
     """A connection to one member. Calls may come from any thread."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, options: tuple[tuple[str, int], ...] = OPTIONS) -> None:
         self._address = address
+        self._options = options
         self._lock = threading.Lock()
-        self._channel = grpc.insecure_channel(address, options=OPTIONS)
+        self._channel = grpc.insecure_channel(address, options=self._options)
 
     def reconnect(self) -> None:
         """Drop the connection to the previous process at this address."""
         with self._lock:
-            old, self._channel = self._channel, grpc.insecure_channel(self._address, options=OPTIONS)
+            old, self._channel = self._channel, grpc.insecure_channel(self._address, options=self._options)
         old.close()
 
     def close(self) -> None:

@@ -1,0 +1,64 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.etcd.jetcd.ByteSequence;
+import io.etcd.jetcd.Client;
+import io.etcd.jetcd.lease.LeaseKeepAliveResponse;
+import io.etcd.jetcd.options.GetOption;
+import io.etcd.jetcd.options.PutOption;
+import io.etcd.jetcd.options.WatchOption;
+import io.etcd.jetcd.support.Observers;
+import java.util.Scanner;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+
+/** The program that __init__.py describes, with jetcd. */
+public class Jetcd {
+    static Client client;
+
+    public static void main(String[] arguments) {
+        client = Client.builder().endpoints(arguments[0]).build();
+        var input = new Scanner(System.in);
+        while (input.hasNext()) {
+            if (input.next().equals("get")) {
+                get(bytes(input.next()));
+            } else {
+                hold(bytes(input.next()), input.nextLong());
+            }
+        }
+        System.exit(0);
+    }
+
+    static void get(ByteSequence key) {
+        client.getKVClient().get(key)
+            .thenAccept(response -> System.out.println("got " + response.getKvs().get(0).getValue()))
+            .exceptionally(error -> report("get", error));
+    }
+
+    static void hold(ByteSequence key, long ttl) {
+        long lease = client.getLeaseClient().grant(ttl).join().getID();
+        client.getLeaseClient().keepAlive(lease, Observers.<LeaseKeepAliveResponse>builder()
+            .onError(error -> report("renewal", error))
+            .onCompleted(() -> System.out.println("error lease is given up"))
+            .build());
+        client.getKVClient().put(key, bytes("held"), PutOption.builder().withLeaseId(lease).build()).join();
+        client.getWatchClient().watch(
+            bytes("watched"),
+            WatchOption.builder().withRevision(1).build(),
+            response -> response.getEvents().forEach(
+                event -> System.out.println("event " + event.getKeyValue().getValue())),
+            error -> report("watch", error));
+        var serializable = GetOption.builder().withSerializable(true).build();
+        Executors.newSingleThreadScheduledExecutor().scheduleWithFixedDelay(
+            () -> client.getKVClient().get(key, serializable).exceptionally(error -> report("serializable", error)),
+            0, 50, TimeUnit.MILLISECONDS);
+    }
+
+    static <T> T report(String source, Throwable error) {
+        System.out.println("error " + source + " " + error.getMessage());
+        return null;
+    }
+
+    static ByteSequence bytes(String text) {
+        return ByteSequence.from(text, UTF_8);
+    }
+}
