@@ -14,32 +14,17 @@ from pathlib import Path
 import pytest
 
 import pyetcd
+from tests.clusters.balancer import Balancer
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.programs import OURS
 from tests.clusters.proxies import State
 from tests.go_programs import go_program
 from tests.proxy.running import proxy
-from tests.support.relay import Connection, Relay
 
 pytestmark = pytest.mark.timeout(BUILD_SECONDS)
 
 SECONDS = 60
-
-
-class Balancer(Relay):
-    def __init__(self, target_port: int) -> None:
-        super().__init__()
-        self.target_port = target_port
-        self.connections = 0
-        self.address = f"127.0.0.1:{self.forward(self._choose)}"
-
-    def _choose(self) -> int:
-        self.connections += 1
-        return self.target_port
-
-    async def _passes(self, connection: Connection, chunk: bytes, *, is_request: bool) -> bool:
-        return True
 
 
 class Scene:
