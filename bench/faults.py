@@ -12,7 +12,7 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -65,16 +65,19 @@ def enter_own_network() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
+def in_group(number: int) -> list[str]:
+    """Return the words that run a command in a group. A member's group has the number of its peer port."""
+    return ["setpriv", f"--regid={number}", "--clear-groups"]
+
+
 @contextmanager
-def firewall(members: Sequence[Member]) -> Iterator[None]:
-    """Mark each connection with the member that opened it. Enter this before the members start."""
+def firewall(groups: Iterable[int]) -> Iterator[None]:
+    """Mark each connection with the group that opened it. Enter this before the members start."""
     _nft("add table ip faults")
     try:
         for hook in ("input", "output"):
             _nft(f"add chain ip faults {hook} {{ type filter hook {hook} priority 0; }}")
-        for member in members:
-            number = member.peer_port  # also serves as its group and its mark
-            member.launcher = ["setpriv", f"--regid={number}", "--clear-groups"]
+        for number in groups:
             _nft(f"add rule ip faults output ct state new meta skgid {number} ct mark set {number}")
         yield
     finally:
@@ -83,6 +86,7 @@ def firewall(members: Sequence[Member]) -> Iterator[None]:
 
 def cause(fault: str, victim: Member, others: Sequence[Member], cleanup: ExitStack) -> None:
     """Cause one of FAULTS. If the victim is a follower, the first of `others` must be the leader."""
+    peer_ports = [other.peer_port for other in others]
     match fault.rpartition("-")[2]:
         case "move":
             move_leader(victim, others[0])
@@ -103,11 +107,11 @@ def cause(fault: str, victim: Member, others: Sequence[Member], cleanup: ExitSta
         case "starve":
             cleanup.enter_context(_in_background(partial(_starve, victim)))
         case "cut":
-            _drop_packets(victim, others, 100)
+            drop_packets(links_between(victim.peer_port, peer_ports))
         case "link":
-            _drop_packets(victim, others[:1], 100)
+            drop_packets(links_between(victim.peer_port, peer_ports[:1]))
         case "loss":
-            _drop_packets(victim, others, LOSS_PERCENT)
+            drop_packets(links_between(victim.peer_port, peer_ports), LOSS_PERCENT)
 
 
 def move_leader(leader: Member, successor: Member) -> None:
@@ -162,13 +166,17 @@ def _delayed_syncs(member: Member, milliseconds: int) -> Iterator[None]:
             tracer.kill()
 
 
-def _drop_packets(victim: Member, peers: Sequence[Member], percent: int) -> None:
-    """Drop packets between the victim and `peers`, in both directions. Clients still reach all of them."""
+def links_between(peer_port: int, others: Sequence[int]) -> list[tuple[int, int]]:
+    """Return the links between one member and others, whichever has dialled. Clients use none of them."""
+    return [link for other in others for link in ((peer_port, other), (other, peer_port))]
+
+
+def drop_packets(links: Iterable[tuple[int, int]], percent: int = 100) -> None:
+    """Drop packets in both directions. A link is a group, and a port that it dials."""
     rules = [
-        f"add rule ip faults input meta l4proto tcp ct mark {dialer.peer_port} "
-        f"ct original proto-dst {listener.peer_port} numgen random mod 100 <= {percent - 1} drop"
-        for peer in peers
-        for dialer, listener in ((victim, peer), (peer, victim))
+        f"add rule ip faults input meta l4proto tcp ct mark {group} "
+        f"ct original proto-dst {port} numgen random mod 100 <= {percent - 1} drop"
+        for group, port in links
     ]
     _nft("; ".join(rules))
 

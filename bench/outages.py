@@ -99,10 +99,12 @@ def running_members(mixture: str, programs: Programs, options: argparse.Namespac
     cluster = Cluster("members", programs, options.members)
     members = list(cluster.members)
     known = {GO: programs.etcd, PYETCD: programs.pyetcd / "etcd"}
-    with TemporaryDirectory(dir=MEMORY) as directory, faults.firewall(members), ExitStack() as cleanup:
+    groups = [member.peer_port for member in members]
+    with TemporaryDirectory(dir=MEMORY) as directory, faults.firewall(groups), ExitStack() as cleanup:
         for member, program in zip(members, cycle(mixture.split("+"))):
             cleanup.callback(member.discard, at_once=True)
             member.executable = known.get(program, Path(program, "etcd").absolute())
+            member.launcher = faults.in_group(member.peer_port)
             member.flags = [f"--data-dir={directory}/{member.name}", *options.flags]
         cluster.start()
         faults.move_leader(cluster.leader(), members[0])

@@ -36,7 +36,7 @@ def launcher(seconds: float) -> list[str]:
     return [sys.executable, "-m", "bench.slow_syncs", str(seconds)]
 
 
-def _intercept_syncs() -> int:
+def intercept_syncs() -> int:
     """Install the filter, and return the descriptor that announces each sync."""
     seccomp, fsync, fdatasync = SYSTEM_CALLS[platform.machine()]
     instructions = [  # the operation, how many to skip if true and if false, and the operand
@@ -70,7 +70,7 @@ def _delay_syncs(listener: int, seconds: float) -> None:
 
 
 def main(seconds: float, command: list[str]) -> None:
-    listener = _intercept_syncs()
+    listener = intercept_syncs()
     parent = os.getpid()
     if os.fork() == 0:
         _libc.prctl(SET_PDEATHSIG, SIGKILL, 0, 0, 0)
