@@ -14,7 +14,7 @@ PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
 PART = $(findstring tests,$(ARGS))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
@@ -117,6 +117,9 @@ simulate-coverage: $(STAMP)  ## simulate for SECONDS (default 600), and list the
 
 simulate-proof: simulator  ## check that the simulator finds known defects in a copy of the code
 	$(PY) -m tests.simulator.proof $(ARGS)
+
+compare: setup  ## compare with Go etcd what programs see of each fault (needs Go and root)
+	$(PY) -m tests.comparison $(ARGS)
 
 crowd: setup  ## compare with Go etcd under random clients; ARGS="--seeds 1-200" (needs Go)
 	$(PY) -m tests.crowd $(ARGS)

@@ -58,6 +58,7 @@ nav:
       - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
       - When a member fails: operations/failures.md
+      - How failures differ from etcd: operations/differences.md
       - Backup and recovery: operations/backup.md
       - Continuous archive: operations/archive.md
       - Working with keys: operations/keys.md

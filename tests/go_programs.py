@@ -46,6 +46,7 @@ PROGRAMS = {
 NIGHTLY = {
     "etcd35": ("tests/clusters/go35", "."),
     "holder": ("tests/interop/go", "./holder"),
+    "bystanders": ("tests/comparison/go", "."),
     "apiserver38": ("tests/clusters/apiserver38", "."),
 }
 

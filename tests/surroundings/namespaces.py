@@ -18,7 +18,7 @@ PREFIXES = {4: "192.0.2.", 6: "2001:db8::"}
 SILENT = 99  # the number of a host that drops every packet
 
 
-def run_isolated(function, directory, *arguments):
+def run_isolated(function, directory, *arguments, seconds=SECONDS):
     """Call `function(directory, *arguments)` in new namespaces, and fail with its output if it raises."""
     need_program("ip", "iproute2")
     if subprocess.run([*UNSHARE, "sh", "-c", "ip link add type bridge && ip link add type veth"]).returncode:
@@ -27,7 +27,7 @@ def run_isolated(function, directory, *arguments):
     variables = {name: value for name, value in os.environ.items() if not name.upper().endswith("_PROXY")}
     given = pickle.dumps((directory, *arguments))
     ran = subprocess.run(
-        command, input=given, cwd=directory, env=variables, capture_output=True, timeout=SECONDS
+        command, input=given, cwd=directory, env=variables, capture_output=True, timeout=seconds
     )
     assert ran.returncode == 0, ran.stderr.decode()[-6000:]
 
