@@ -5,6 +5,7 @@ import ctypes
 import logging.handlers
 import multiprocessing
 import os
+import random
 import signal
 import sys
 import threading
@@ -169,7 +170,9 @@ def ctrl_c_takes_a_waiter_out_of_the_queue(endpoint):
         def interrupt():
             next(queue)
             main = threading.main_thread().ident
-            while sys._current_frames()[main].f_code.co_name != "receive":  # a finalizer would swallow it
+            while (
+                sys._current_frames()[main].f_code.co_qualname != "_Inbox.get"
+            ):  # a finalizer would swallow it
                 time.sleep(0.01)
             signal.pthread_kill(main, signal.SIGINT)
 
@@ -185,7 +188,7 @@ def a_signal_handler_ends_each_wait(endpoint):
 
     def interrupt():
         main = threading.main_thread().ident
-        while sys._current_frames()[main].f_code.co_name != "receive":
+        while sys._current_frames()[main].f_code.co_qualname != "_Inbox.get":
             time.sleep(0.01)
         signal.pthread_kill(main, signal.SIGTERM)
 
@@ -208,6 +211,46 @@ def a_signal_handler_ends_each_wait(endpoint):
     assert end_with(leader.resign, leader.wait_lost) is False
     leader.campaign()
     assert end_with(client.close, rival.campaign) is pyetcd.ClientClosed
+
+
+def alarms_leave_nothing(endpoint):
+    def use(kind, key):
+        if kind == "lease":
+            with client.lease(LONG) as lease:
+                client.put(key, "", lease=lease)
+        elif kind == "registration":
+            with client.register(key, "", ttl=LONG):
+                pass
+        elif kind == "mirror":
+            with client.mirror(key, on_change=bool):
+                pass
+        else:
+            with kind:
+                pass
+
+    client = pyetcd.connect(endpoint, timeout=60)
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    sys.unraisablehook = lambda _: None  # an alarm may ring in a finalizer
+    locks = client.lock("lock", ttl=LONG, timeout=60), client.semaphore("pool", 1, ttl=LONG, timeout=60)
+    for kind in (*locks, "lease", "registration", "mirror"):
+        use(kind, "imports")
+        seconds, errors = 0.005, []
+        while len(errors) < 200:
+            try:
+                signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-6, seconds))
+                use(kind, os.urandom(8))
+                signal.setitimer(signal.ITIMER_REAL, 0)
+                seconds *= 0.9  # so that about every fifth use finishes, at any speed
+            except KeyboardInterrupt as error:
+                errors.append(error)
+                seconds *= 1.03
+    given_up_at = time.monotonic() + 60
+    while left := client.list() or {each.name for each in threading.enumerate()} - {
+        "MainThread",
+        "pyetcd-streams",
+    }:
+        assert time.monotonic() < given_up_at, left
+        time.sleep(0.05)
 
 
 def count_and_close(client):

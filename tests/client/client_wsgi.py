@@ -19,7 +19,7 @@ client.put("master/service", "up", lease=lease)
 lock, watch = client.lock("master/lock", ttl=LONG), None
 if os.environ["CLIENT_MASTER_SLEEPS"]:
     client.put("master/lock/holder", "", lease=lease)
-    while not any(frame.f_code.co_name == "receive" for frame in sys._current_frames().values()):
+    while not any(frame.f_code.co_qualname == "_Inbox.get" for frame in sys._current_frames().values()):
         time.sleep(0.01)
 else:
     lock.acquire()

@@ -4,14 +4,22 @@ import asyncio
 import os
 import pickle
 from contextlib import closing, suppress
+from importlib import import_module
 from unittest.mock import Mock
 
 import pytest
 
 import pyetcd
+from pyetcd.client.policy import HAS_QUORUM
 from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
-from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd, until_unavailable_says
+from tests.client.client_harness import (
+    PATIENCE,
+    FaultyEndpoint,
+    backed_up,
+    only_pyetcd,
+    until_unavailable_says,
+)
 from tests.interop.servers import Etcd, RealEtcd
 from tests.support.certificates import Form, issue
 from tests.support.waiting import until
@@ -196,12 +204,14 @@ class SecureRealEtcd(SecureEtcd, RealEtcd):
     pass
 
 
-def test_a_client_with_a_certificate_acts_as_its_user_once_authentication_is_on(server, connect, tmp_path):
-    def client_of(name, **options):
-        issued = issue(Form(name), ca)
-        return connect(secure.client_url, cacert=ca.pem, cert=issued.pem, key=issued.key_pem, **options)
+@pytest.fixture
+def ca():
+    return issue(Form("ca", authority=True))
 
-    ca = issue(Form("ca", authority=True))
+
+@pytest.fixture
+def secure(server, ca, tmp_path):
+    """A server that demands client certificates."""
     own = issue(Form(hosts=["127.0.0.1"]), ca)
     flags = {"client_cert_auth": "true", **server.flags}
     for flag, pem in {"cert_file": own.pem, "key_file": own.key_pem, "trusted_ca_file": ca.pem}.items():
@@ -212,27 +222,72 @@ def test_a_client_with_a_certificate_acts_as_its_user_once_authentication_is_on(
     else:
         secure = SecureEtcd(tmp_path, **flags)
     with closing(secure):
-        root, weak, strong = (
-            client_of("root"),
-            client_of("nobody", user="app:pw"),
-            client_of("root", user="app:pw"),
-        )
-        for client in (weak, strong):
-            with client.lock("job", ttl=600), client.watch("k") as watch:
-                assert client.put("k", "v").revision == next(watch).revision
-            assert (client.auth.token(), client.auth.enabled()) == ("", False)
-            assert b"".join(client.maintenance.snapshot())
-        for name in ("root", "app"):
-            root.auth.add_user(name, "pw")
-            root.auth.add_role(name)
-            root.auth.grant_role(name, name)
-        root.auth.grant_permission("app", "readwrite", "app/", prefix=True)
-        root.auth.enable()
-        weak.put("app/k", "v")
-        takes_no_early_token = root.maintenance.status().version.startswith(("3.4.", "3.5."))
-        for client in [weak] if takes_no_early_token else [weak, strong]:
-            with pytest.raises(pyetcd.PermissionDenied, match="user 'app' lacks"):
-                client.put("secret", "v")
+        yield secure
+
+
+@pytest.fixture
+def client_of(secure, ca, connect):
+    def with_certificate(name, endpoints=secure.client_url, **options):
+        issued = issue(Form(name), ca)
+        return connect(endpoints, cacert=ca.pem, cert=issued.pem, key=issued.key_pem, **options)
+
+    return with_certificate
+
+
+def test_a_client_with_a_certificate_acts_as_its_user_once_authentication_is_on(client_of):
+    root, weak, strong = (
+        client_of("root"),
+        client_of("nobody", user="app:pw"),
+        client_of("root", user="app:pw"),
+    )
+    for client in (weak, strong):
+        with client.lock("job", ttl=600), client.watch("k") as watch:
+            assert client.put("k", "v").revision == next(watch).revision
+        assert (client.auth.token(), client.auth.enabled()) == ("", False)
+        assert b"".join(client.maintenance.snapshot())
+    for name in ("root", "app"):
+        root.auth.add_user(name, "pw")
+        root.auth.add_role(name)
+        root.auth.grant_role(name, name)
+    root.auth.grant_permission("app", "readwrite", "app/", prefix=True)
+    root.auth.enable()
+    weak.put("app/k", "v")
+    takes_no_early_token = root.maintenance.status().version.startswith(("3.4.", "3.5."))
+    for client in [weak] if takes_no_early_token else [weak, strong]:
+        with pytest.raises(pyetcd.PermissionDenied, match="user 'app' lacks"):
+            client.put("secret", "v")
+
+
+def test_the_probes_of_a_client_with_a_certificate_and_a_user_log_no_error(secure, client_of, monkeypatch):
+    def password():
+        logins.append(None)
+        return "pw"
+
+    def note(probe):
+        return lambda endpoint, kind, deadline: probes.append(kind) or probe(endpoint, kind, deadline)
+
+    root, logins, probes = client_of("root"), [], []
+    for name in ("root", "app"):
+        root.auth.add_user(name, "pw")
+        root.auth.add_role(name)
+        root.auth.grant_role(name, name)
+    root.auth.grant_permission("app", "readwrite", "app/", prefix=True)
+    root.auth.enable()
+    for kind in ("aio", "blocking"):
+        endpoint = import_module(f"pyetcd.client.{kind}.balancer").Endpoint
+        monkeypatch.setattr(endpoint, "probe", note(endpoint.probe))
+        monkeypatch.setattr(f"pyetcd.client.{kind}.connection.QUIET_SECONDS", 0)  # a probe before each write
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", 3600)  # it would log in
+    with closing(FaultyEndpoint(secure.port)) as relay:
+        endpoints = [secure.client_url, f"https://{relay.url}"]
+        with client_of("nobody", endpoints, user="app", password=password) as app, app.watch("app/k"):
+            app.put("app/k", "v")
+            until(lambda: probes.count(HAS_QUORUM) > 2)
+            logins.clear()
+            root.auth.change_password("app", "pw")  # which ends its tokens
+            until(lambda: logins)
+            app.put("app/k", "v")
+    assert "cannot find a user" not in secure.printed.text()
 
 
 def test_certificates_are_verified_and_read_again(connect, tmp_path):

@@ -101,6 +101,29 @@ def test_a_block_is_not_entered_without_the_lock(client, other):
     assert lock.try_acquire()
 
 
+def test_a_timeout_names_the_holders_that_have_a_name(client, other):
+    for name, ending in (("host-a", "0 s: it is held by 'host-a'$"), ("", "0 s$")):
+        with other.lock("job", holder=name, ttl=LONG), pytest.raises(pyetcd.LockTimeout, match=ending):
+            client.lock("job", holder="waiter", ttl=LONG).acquire(0)
+    for name in ("a", "", "c"):
+        other.semaphore("pool", 3, holder=name, ttl=LONG).acquire()
+    with pytest.raises(pyetcd.LockTimeout, match=r"held by 'a', 'c' and 1 more$"):
+        client.semaphore("pool", 3, ttl=LONG).acquire(0)
+
+
+@only_pyetcd
+def test_acquiring_without_blocking_returns_a_bool(client, other):
+    lock = client.lock("job", ttl=LONG)
+    with other.lock("job", ttl=LONG):
+        assert lock.acquire(blocking=False) is False
+        assert other.count() == 1
+    with pytest.raises(ValueError, match="no timeout"):
+        lock.acquire(5, blocking=False)
+    with pytest.raises(TypeError):
+        lock.acquire(None, False)
+    assert lock.acquire(blocking=False) is True
+
+
 def test_the_holder_learns_of_a_loss_without_waiting_for_a_renewal(client, other):
     losses = queue.Queue()
     lock = client.lock("job", ttl=LONG, on_lost=losses.put)

@@ -1,14 +1,18 @@
 """A semaphore has at most its size in holders, in the order of their arrival."""
 
+import asyncio
 import queue
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import pyetcd
+from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.watch_stream import WatchStream
 from pyetcd.client.txn import put, when
 from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd
-from tests.support.waiting import until
+from tests.support.waiting import until, until_async
 
 LONG = 600
 
@@ -87,3 +91,110 @@ def test_a_waiter_notices_a_release_that_a_restore_has_hidden(connect, relay, ot
             server.put(b"new", b"")
         relay.down = False
         assert waiting.result(PATIENCE / 2)
+
+
+@only_pyetcd
+def test_threads_that_share_an_object_get_all_its_places_and_no_more(other):
+    def work(_):
+        with semaphore:
+            key = semaphore.key
+            together.wait(PATIENCE)
+            assert (semaphore.key, other.count()) == (key, 4)
+            assert not semaphore.acquire(blocking=False)
+            together.wait(PATIENCE)
+            return key
+
+    semaphore, together = other.semaphore("pool", 4, ttl=LONG), threading.Barrier(4)
+    with ThreadPoolExecutor(8) as pool:
+        assert len(set(pool.map(work, range(8)))) == 8
+    assert other.count() == 0
+
+
+@only_pyetcd
+def test_one_may_acquire_places_that_others_release(client, other):
+    semaphore = client.semaphore("pool", 8, ttl=LONG)
+    assert [semaphore.try_acquire() for _ in range(9)] == [True] * 8 + [False]
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda _: semaphore.release(), range(8)))
+    assert other.count() == 0
+    with pytest.raises(RuntimeError, match="not acquired"):
+        semaphore.release()
+
+
+@only_pyetcd
+def test_each_block_releases_its_own_place(other):
+    def hold():
+        with semaphore:
+            yield semaphore.key
+
+    semaphore = other.semaphore("pool", 2, ttl=LONG)
+    first, second = hold(), hold()
+    _, key = next(first), next(second)
+    first.close()
+    assert [item.key for item in other.list()] == [key]
+    second.close()
+
+
+@only_pyetcd
+def test_only_the_task_whose_place_is_lost_is_told(server, other):
+    async def main():
+        async def work(loses):
+            async with semaphore:
+                await together.wait()
+                if loses:
+                    await client.delete(semaphore.key)
+                    await semaphore.wait_lost(PATIENCE)
+                await together.wait()
+                return semaphore.held
+
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            semaphore, together = client.semaphore("pool", 2, ttl=LONG), asyncio.Barrier(3)
+            both = asyncio.gather(work(True), work(False), return_exceptions=True)
+            await together.wait()
+            with pytest.raises(RuntimeError, match="several holders"):
+                semaphore.check()
+            await together.wait()
+            lost, kept = await both
+            assert (type(lost), kept) == (pyetcd.LockLost, True)
+
+    asyncio.run(main())
+
+
+@only_pyetcd
+def test_the_next_waiter_watches_when_the_oldest_gives_up(client, other):
+    waiters = [client.semaphore("pool", 1, ttl=LONG) for _ in range(3)]
+    with ThreadPoolExecutor() as pool, other.semaphore("pool", 1, ttl=LONG):
+        waits = []
+        for each in waiters:
+            waits.append(pool.submit(each.acquire))
+            until(lambda: other.count() == 1 + len(waits))
+        for place in (1, 0):
+            waiters[place].cancel()
+            assert isinstance(waits[place].exception(PATIENCE), pyetcd.Cancelled)
+    assert waits[2].result()
+
+
+@only_pyetcd
+@pytest.mark.parametrize("waiters", [10, 300])
+def test_a_release_takes_a_few_messages_however_many_wait(server, other, monkeypatch, waiters):
+    def count(owner, name):
+        method = getattr(owner, name)
+        monkeypatch.setattr(owner, name, lambda *arguments: messages.append(name) or method(*arguments))
+
+    async def main():
+        async def work():
+            async with client.semaphore("pool", 3, ttl=LONG):
+                await all_wait.wait()
+
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            all_wait = asyncio.Event()
+            everyone = asyncio.gather(*[work() for _ in range(waiters)])
+            await until_async(lambda: other.count() == waiters)
+            count(Connection, "call")
+            count(WatchStream, "_sort")
+            all_wait.set()
+            await everyone
+
+    messages = []
+    asyncio.run(main())
+    assert 2 <= len(messages) / waiters < 15

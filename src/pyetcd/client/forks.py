@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from _thread import LockType, allocate_lock
 from collections.abc import Callable
+from importlib import import_module
 
 _pid = os.getpid()
 _handlers: list[Callable[[], None]] = []
@@ -15,6 +16,12 @@ _locks: dict[int, LockType] = {}  # by process, because a fork may copy a lock t
 
 in_child = _handlers.append
 """Register a function that drops inherited state. It must neither wait nor call `notice`."""
+
+
+def _register(*, before: Callable[[], None]) -> None:
+    """Have the parent call a function before each fork. It may log."""
+    import_module("logging")  # its hook takes its lock, and the hook that is registered first runs last
+    os.register_at_fork(before=before)
 
 
 def notice() -> None:

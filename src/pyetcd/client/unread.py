@@ -13,8 +13,8 @@ takes no lock, so that finalizers and signal handlers can call it.
 
 from __future__ import annotations
 
+from _thread import RLock
 from collections import deque
-from threading import RLock
 
 from pyetcd.client.codec import WatchResponse
 

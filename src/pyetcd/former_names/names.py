@@ -105,6 +105,7 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.cli.etcdutl.progress": {"Progress": "ByteProgress"},
     "pyetcd.cli.etcdutl.restore": {"Refused": "CannotRestore"},
     "pyetcd.cli.etcdutl.snapshot_status": {"Status": "SnapshotSummary"},
+    "pyetcd.client.aio.runtime": {"Mutex": "pyetcd.former_names.retired._client:AsyncMutex"},
     "pyetcd.client.aio.watch": {
         "PROGRESS_SECONDS": "pyetcd.client.aio.watch_stream:PROGRESS_SECONDS",
         "STATUS": "pyetcd.client.aio.watch_stream:STATUS",
@@ -115,6 +116,7 @@ NAMES: dict[str, dict[str, str]] = {
         "STREAM_UNREAD_BYTES_MAX": "pyetcd.client.unread:CLIENT_BYTES_MAX",
         "UNREAD_BYTES_MAX": "pyetcd.client.unread:WATCH_BYTES_MAX",
     },
+    "pyetcd.client.blocking.runtime": {"Mutex": "pyetcd.former_names.retired._client:Mutex"},
     "pyetcd.client.blocking.watch": {
         "PROGRESS_SECONDS": "pyetcd.client.blocking.watch_stream:PROGRESS_SECONDS",
         "STATUS": "pyetcd.client.blocking.watch_stream:STATUS",

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from _thread import RLock
 from collections import deque
 from collections.abc import Callable
-from threading import RLock
 from typing import TypeVar
 
 from pyetcd.client.aio import runtime

@@ -25,7 +25,8 @@ class Feed(AsyncWatch):
     """A watch for one reader. It waits `timeout` seconds for its start.
 
     `on_news` is called when there is something to read, and `on_outage` when every endpoint has failed.
-    Neither may wait.
+    Neither may wait. With `skips_outages`, it goes on from the present after a failure. That is cheaper, and
+    enough for a reader that reads its keys again whenever `link` changes.
     """
 
     def __init__(
@@ -36,10 +37,12 @@ class Feed(AsyncWatch):
         *,
         start_revision: int = 0,
         only: Literal["delete"] | None = None,
+        skips_outages: bool = False,
         on_news: Callable[[], None] = lambda: None,
         on_outage: Callable[[], None] = lambda: None,
     ) -> None:
         self._first_deadline = connection.deadline(timeout)
+        self._skips_outages = skips_outages
         self._interruptions = 0
         self._first_link: object = None
         self._on_news, self._on_outage = on_news, on_outage
@@ -102,14 +105,15 @@ class Feed(AsyncWatch):
             seconds = self._first_deadline.cap(seconds)
         return CancellableDeadline(seconds, lambda: self._closed)
 
-    def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
-        subscription = super()._replace_subscription(token, from_now=from_now)
+    def _join(self, subscription: Subscription) -> None:
         subscription._on_news = self._on_news
         self._first_link = self._first_link or (0, subscription.stream._channel)
-        return subscription
+        super()._join(subscription)
 
     def _back_off(self, problem: str, seconds_ago: float = 0.0) -> None:
         self._interruptions += 1
+        if self._skips_outages:
+            self._next_revision = 0
         super()._back_off(problem, seconds_ago)
         if self._failures >= len(self._connection.balancer.endpoints):
             self._on_outage()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import logging  # noqa: F401 (first: its hook for a fork must run after ours, which logs)
-import os
 from collections.abc import Callable, ItemsView, Iterator, KeysView, ValuesView
 from contextlib import suppress
 from functools import partial
@@ -11,11 +9,14 @@ from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import forks
+from pyetcd.client._blocks import Finally
 from pyetcd.client._mirrored import KeyMapping, MirrorSnapshot
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import OnState, call_back, checked
 from pyetcd.client.aio._mirror_updater import MirrorUpdater
+from pyetcd.client.aio._owned import Owned, drops_on_error
 from pyetcd.client.aio._replica import AsyncChanges, Replica
+from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.balancer import ONE_ADDRESS_PATIENCE
 from pyetcd.client.aio.key_space import _PagedKeySpace
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_wait
@@ -26,7 +27,7 @@ from pyetcd.net.dialing import Deadline
 OnChange = Callable[[Change], object]
 
 
-class AsyncMirror(KeyMapping, runtime.Startable):
+class AsyncMirror(KeyMapping, Owned):
     """A read-only mapping of the keys under a prefix, which stays current until it or its client is closed.
 
     Each read sees one revision, and makes no request. For several reads of the same revision, take a
@@ -49,7 +50,7 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         self._page_size = to_integer(page_size, "page_size", 1)
         self._timeout = to_wait(timeout)
         self._updater = MirrorUpdater(client, self._prefix, page_size, Replica())
-        self._starting = runtime.Mutex()
+        self._starters: list[Turn] = []
         self._has_started = False  # in this process
         super().__init__()
 
@@ -88,11 +89,12 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         self._replica()
         return await self._updater.wait_revision(revision, deadline)
 
+    @drops_on_error
     async def close(self) -> None:
         """Stop following the store. This ends all waits and iterations, and drops their unread changes."""
         forks.notice()
         self._note_use()
-        await self._updater.stop()
+        self._updater.stop()
 
     def __len__(self) -> int:
         replica = self._replica()
@@ -111,11 +113,15 @@ class AsyncMirror(KeyMapping, runtime.Startable):
     def items(self) -> ItemsView[bytes, KeyValue]:
         return self.snapshot().items()
 
-    async def __aenter__(self) -> Self:
-        return await self._start()
-
-    async def __aexit__(self, *exception: object) -> None:
+    async def _leave_block(self, *, has_raised: bool) -> None:
         await self.close()
+
+    def _drop(self) -> None:
+        forks.notice()
+        if self._updater.replica.revision:
+            self._updater.stop()
+        elif not self._starters:  # its start can be tried again
+            self._updater.close_feed()
 
     def _find(self, key: bytes) -> KeyValue | None:
         replica = self._replica()
@@ -126,7 +132,7 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         """Return the loaded state. In a forked child, a blocking mirror starts again first."""
         forks.notice()
         if not self._has_started:
-            runtime.Startable.__init__(self)
+            self._restart()
         if not self._has_started:
             raise RuntimeError("the mirror has not been loaded yet: it must be awaited")
         return self._updater.replica
@@ -134,12 +140,20 @@ class AsyncMirror(KeyMapping, runtime.Startable):
     async def _start(self) -> Self:
         forks.notice()
         self._note_use()
-        await self._starting.acquire(None)
-        try:
+        if self._updater.replica.revision:
+            return await self._start_in_turn()
+        return await self._start_first()
+
+    @drops_on_error
+    async def _start_first(self) -> Self:
+        return await self._start_in_turn()
+
+    async def _start_in_turn(self) -> Self:
+        turn = Turn(self._starters)
+        with Finally(turn.leave):
+            await turn.wait(Deadline())
             if not self._has_started:
                 await (self._resume() if self._updater.replica.revision else self._load())
-        finally:
-            self._starting.release()
         return self
 
     async def _load(self) -> None:
@@ -184,7 +198,7 @@ class AsyncMirror(KeyMapping, runtime.Startable):
         inherited = self._updater.replica
         if not inherited.ended.is_set():
             self._updater = MirrorUpdater(self._client, self._prefix, self._page_size, inherited.hand_over())
-            self._starting, self._has_started = runtime.Mutex(), False
+            self._starters, self._has_started = [], False
             self._on_change = self._on_connected = None
 
 
@@ -204,4 +218,4 @@ def _warn_of_fork() -> None:
                 )
 
 
-os.register_at_fork(before=_warn_of_fork)
+forks._register(before=_warn_of_fork)

@@ -36,6 +36,7 @@ class MirrorUpdater:
     def __init__(self, client: _PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
         self.replica = replica
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
+        self._is_running = False
         self._listener: Listener | None = None
         self._client = client
         self._prefix = prefix
@@ -59,19 +60,15 @@ class MirrorUpdater:
 
     async def start(self, timeout: float | None) -> None:
         """Open the watch, and load the keys for the first time."""
-        try:
-            while not self.replica.revision:
-                with suppress(errors.FutureRevision):  # a restore between two pages
-                    await self._open(timeout)
-        except BaseException:
-            await self._close_feed()
-            raise
+        while not self.replica.revision:
+            with suppress(errors.FutureRevision):  # a restore between two pages
+                await self._open(timeout)
 
-    async def stop(self) -> None:
+    def stop(self) -> None:
         self.replica.ended.set()
         self.replica.wake_readers()
         self.has_tried.set()
-        await self._close_feed()
+        self.close_feed()
 
     async def wait_revision(self, revision: int, deadline: Deadline) -> bool:
         """Wait for `revision`. While disconnected, the replica's may be one that a restore has undone."""
@@ -100,33 +97,39 @@ class MirrorUpdater:
         self.has_tried.set()
 
     async def _open(self, timeout: float | None = None) -> Feed:
-        await self._close_feed()
-        feed = self._feed = await Feed(
+        self.close_feed()
+        feed = self._feed = runtime._unstarted(
+            Feed,
             self._client._connection,
             self._span,
             timeout,
             on_news=self._note_connection,
             on_outage=self.has_tried.set,
         )
+        await feed._start()
         link = feed.link
         await self._load(timeout)
         self._trust(link)
         return feed
 
-    async def _close_feed(self) -> None:
-        feed, self._feed, self._checked_link = self._feed, None, None
-        if feed is not None:
-            await feed.close()
+    def close_feed(self) -> None:
+        if (feed := self._feed) is not None:
+            feed._close()
+        self._feed = self._checked_link = None
 
     async def run(self) -> None:
-        """Apply changes until the mirror is closed."""
+        """Apply changes until the mirror is closed. A second call, after an interruption, does nothing."""
+        with self.replica.lock:
+            if self._is_running:
+                return
+            self._is_running = True
         ended = self.replica.ended
         attempts = Attempts(ended, f"the mirror of {self._prefix!r}")
         try:
             while not ended.is_set():
                 await ended.wait(await attempts.make(self._follow))
         finally:
-            await self.stop()
+            self.stop()
 
     async def _follow(self) -> None:
         try:
@@ -134,11 +137,11 @@ class MirrorUpdater:
             while not (feed.closed or self.replica.ended.is_set()):
                 await self._step(feed)
         except Exception:
-            await self._close_feed()
+            self.close_feed()
             self._note_connection()
             self.has_tried.set()
             raise
-        await self._close_feed()
+        self.close_feed()
 
     async def _step(self, feed: Feed) -> None:
         passed_revision = max(feed.revision, self.replica.revision)

@@ -1,45 +1,50 @@
 """A key that is put back whenever it is missing.
 
-The key is ours while it is attached to one of our leases. Each write depends on the revision at which the key
-was read, so it cannot replace what another process has put, however late it arrives. The key is never
-deleted directly. Revoking the leases removes it only if it is still ours.
-
-A lease that the server has reported as expired may still have the key. The key then moves to the next lease.
-
-No registration has a thread or task of its own. Its watch and its lease run `_look` when they have news.
+No registration has a thread or task of its own. When its watch or its lease has news, a shared worker runs
+`_reconcile`. `_registered_key` does the writing.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import Enum, auto
+from functools import partial
 from typing import NoReturn, Self
 
-from pyetcd.client import errors, forks, txn
+from pyetcd.client import errors, forks
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import Listener, OnState, checked
 from pyetcd.client.aio._feed import Attempts, Feed
 from pyetcd.client.aio._lasting_lease import LastingLease
+from pyetcd.client.aio._owned import Owned, drops_on_error
+from pyetcd.client.aio._registered_key import RegisteredKey
 from pyetcd.client.aio._workers import Job
 from pyetcd.client.aio.key_space import AsyncKeySpace
-from pyetcd.client.aio.leases import ENDED
-from pyetcd.client.aio.watch_stream import TOO_LARGE
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_seconds
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX
-from pyetcd.client.results import KeyValue
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto.errors import ABORTED, CANCELED_CODE, REQUEST_TOO_LARGE, UNAVAILABLE
+from pyetcd.proto.errors import ABORTED, CANCELED_CODE
 
 CHECK_SECONDS = 5.0  # between looks without news, in case a watch's stream has failed to tell
 ATTEMPT_SECONDS_MIN = 1.0  # a shorter attempt would report an outage where there is none
 
 
-class AsyncRegistration(runtime.Startable):
+class _State(Enum):
+    NEW = auto()  # it has not been awaited
+    RUNNING = auto()
+    WITHOUT_LOOP = auto()  # its event loop has ended, and `update` resumes it in another
+    ENDED = auto()  # it is closed, or belongs to the parent process
+
+
+class AsyncRegistration(Owned):
     """A key that exists until this or its client is closed. It is no lock: nothing stops when it is gone.
 
     The key comes back after a lost lease or a deletion. If another process has put it meanwhile, the
     registration waits until it is free again. A forked child neither keeps nor removes the key.
     """
+
+    _stored: RegisteredKey  # once it has started
 
     def __init__(
         self,
@@ -52,30 +57,26 @@ class AsyncRegistration(runtime.Startable):
         on_registered: OnState | None = None,
     ) -> None:
         self.key = to_key(key)
-        self._client = client
+        value, ttl = to_bytes(value, "value"), to_integer(ttl, "ttl", 1)
         self._connection = client._connection
-        self._value = self._accepted_value = to_bytes(value, "value")
-        self._ttl = to_integer(ttl, "ttl", 1)
         self._timeout = self._connection.config.timeout + ttl if timeout is None else to_seconds(timeout)
-        self._leases: list[LastingLease] = []  # those that may have the key, with the current one last
-        self._holder: LastingLease | None = None  # the one that is known to have it
-        self._written_value: bytes | None = None  # None after a write with an unknown outcome
-        self._written_revision = 0
-        self._writing = runtime.Mutex()
         self._ended = runtime.Flag()
+        self._reactor: object = None  # once it has started
+        self._subject = f"the registration of {self.key!r}"
+        self._new_key = partial(RegisteredKey, client, self.key, value, ttl, self._ended, self._subject)
+
         self._feed: Feed | None = None
         self._checked_link: object = None  # of the watch when the key was last read
         self._has_changed = False  # the key, since then
-        self._reactor: object = None  # once it has started
-        self._subject = f"the registration of {self.key!r}"
+
+        self._upkeep: Job | None = None  # once the key has been put
         self._attempts = Attempts(self._ended, self._subject)
-        self._pause = Deadline(0)
-        self._upkeep: Job | None = None  # once it has started
-        self._expiry: Job | None = None  # if the application listens to `registered`
+        self._pause = Deadline(0)  # after a failed attempt
+
         self._on_connected = checked(on_connected, "on_connected")
         self._on_registered = checked(on_registered, "on_registered")
         self._listeners: list[Listener] = []
-        self._has_started = self._is_taken = False
+        self._expiry: Job | None = None  # if the application listens to `registered`
         super().__init__()
 
     def __reduce__(self) -> NoReturn:
@@ -84,14 +85,15 @@ class AsyncRegistration(runtime.Startable):
     @property
     def registered(self) -> bool:
         """Whether the key exists and is ours, as far as the client knows. This makes no call."""
-        holder = self._holder
-        return self._is_running() and holder is not None and holder.seconds_left > 0
+        return self._state is _State.RUNNING and self._stored.seconds_left > 0
 
     @property
     def connected(self) -> bool:
         """Whether a member is telling the registration what happens to its key."""
         feed = self._feed
-        return self._is_running() and feed is not None and feed.is_live and feed.link == self._checked_link
+        if self._state is not _State.RUNNING or feed is None:
+            return False
+        return feed.is_live and feed.link == self._checked_link
 
     async def update(self, value: Data, *, timeout: float | None = None) -> bool:
         """Change the key's value, and return whether that is confirmed.
@@ -101,61 +103,70 @@ class AsyncRegistration(runtime.Startable):
         """
         value, deadline = to_bytes(value, "value"), self._connection.deadline(timeout)
         await self._start()
-        if not await self._writing.acquire(deadline.left()):
-            self._value = value
-            self._look()
-            return False
-        former, self._value, self._written_value = self._value, value, None
-        try:
-            return await self._settle(deadline)
-        except (errors.Unavailable, errors.OutcomeUnknown):
-            self._look()
-            return False
-        except errors.EtcdError:
-            if self._value is value:
-                self._value = former
-            raise
-        finally:
-            self._writing.release()
+        is_confirmed = await self._stored.update(value, deadline)
+        if not is_confirmed:
+            self._reconcile_soon()
+        return is_confirmed
 
+    @drops_on_error
     async def close(self) -> None:
         """Remove the key if it is still ours. If etcd is unreachable, it expires."""
-        forks.notice()
         self._note_use()
-        self._abandon()
-        if self._feed is not None:
-            await self._feed.close()
+        self._stop()
         for lease in self._leases[::-1]:
             await lease._discard()
 
-    async def __aenter__(self) -> Self:
-        return await self._start()
-
-    async def __aexit__(self, *exception: object) -> None:
+    async def _leave_block(self, *, has_raised: bool) -> None:
         await self.close()
 
-    def _is_running(self) -> bool:
+    def _drop(self) -> None:
+        self._stop()
+        for lease in self._leases:
+            lease._drop()
+
+    def _stop(self) -> None:
         forks.notice()
-        return not (self._ended.is_set() or runtime._is_gone(self._reactor))
+        self._abandon()
+        if feed := self._feed:
+            feed._close()
+
+    @property
+    def _leases(self) -> list[LastingLease]:
+        return [] if self._reactor is None else self._stored.leases
+
+    @property
+    def _state(self) -> _State:
+        forks.notice()
+        if self._ended.is_set():
+            return _State.ENDED
+        if self._reactor is None:
+            return _State.NEW
+        return _State.WITHOUT_LOOP if runtime._is_gone(self._reactor) else _State.RUNNING
 
     async def _start(self) -> Self:
         self._note_use()
         self._connection.check_open()
-        if self._ended.is_set():
-            raise RuntimeError(
-                f"the registration of {self.key!r} is closed, or belongs to the parent process"
-            )
-        if not self._has_started:
-            self._has_started, self._reactor = True, runtime.current_reactor()
-            self._connection.adopt(self)
-            try:
-                await self._register(Deadline(self._timeout))
-                self._start_upkeep()
-            except BaseException:
-                await self.close()
-                raise
-        elif runtime._is_gone(self._reactor):
-            self._change_loop()
+        match self._state:
+            case _State.NEW:
+                return await self._start_first()
+            case _State.WITHOUT_LOOP:
+                self._change_loop()
+            case _State.ENDED:
+                raise RuntimeError(f"{self._subject} is closed, or belongs to the parent process")
+        return self
+
+    @drops_on_error
+    async def _start_first(self) -> Self:
+        # Only now, because the cycle would delay the warning about a forgotten `await`.
+        self._stored = self._new_key(on_change=self._report, on_renewal=self._reconcile_soon)
+        self._reactor = runtime.current_reactor()
+        self._connection.adopt(self)
+        try:
+            await self._register(Deadline(self._timeout))
+        except BaseException:
+            await self.close()  # this waits for the key's removal, since the program may end next
+            raise
+        self._start_upkeep()
         return self
 
     def _change_loop(self) -> None:
@@ -172,7 +183,7 @@ class AsyncRegistration(runtime.Startable):
             try:
                 attempt = Deadline(seconds)
                 self._checked_link = (await self._open_feed(seconds)).link
-                if await self._settle_in_turn(attempt):
+                if await self._stored.put(attempt):
                     return
                 if deadline.passed():
                     cause = f"{self.key!r} belongs to someone else, and was not free within {self._timeout} s"
@@ -189,15 +200,15 @@ class AsyncRegistration(runtime.Startable):
         self._listen("on_registered", self._on_registered, lambda: self.registered)
         if self._on_registered is not None:
             self._expiry = Job(self._connection, "callbacks", self._report_expiry)
-        self._upkeep = Job(self._connection, "registrations", self._keep_up)
-        self._look()
+        self._upkeep = Job(self._connection, "registrations", self._run_upkeep)
+        self._reconcile_soon()
 
     def _listen(self, name: str, callback: OnState | None, read: Callable[[], bool]) -> None:
         if callback is not None:
             subject = f"{name} of {self._subject}"
             self._listeners.append(Listener(self._connection, read, callback, self._ended, subject))
 
-    def _look(self) -> None:
+    def _reconcile_soon(self) -> None:
         """Tell the application what has changed, and have a worker see to the key. This never waits."""
         self._report()
         if self._upkeep is not None and not self._ended.is_set():
@@ -206,31 +217,38 @@ class AsyncRegistration(runtime.Startable):
     def _report(self) -> None:
         for listener in self._listeners:
             listener.look()
-        if self._expiry is not None and (holder := self._holder) and self.registered:
-            self._expiry.run_in(holder.seconds_left)
+        if self._expiry is not None and self.registered:
+            self._expiry.run_in(self._stored.seconds_left)
 
     async def _report_expiry(self) -> None:
         """Notice that the TTL has passed, while the other workers wait for the cluster."""
         self._report()
 
-    async def _keep_up(self) -> None:
+    async def _run_upkeep(self) -> None:
+        """Reconcile unless a failure asks for a pause, and plan the next run."""
         assert self._upkeep is not None, "only that job runs this"
         if self._pause.passed() and not self._ended.is_set():
-            self._pause = Deadline(await self._attempts.make(self._guard))
+            self._pause = Deadline(await self._attempts.make(self._reconcile))
         if not self._ended.is_set():
             self._report()
             seconds = self._pause.left() or (self._feed.pause_seconds if self._feed else None)
             self._upkeep.run_in(CHECK_SECONDS if seconds is None else seconds)
 
     async def _open_feed(self, timeout: float | None = None) -> Feed:
-        if self._feed is None:
-            self._feed = await Feed(self._connection, (self.key, b""), timeout, on_news=self._look)
+        """Return the key's watch, and start it if there is none."""
+        feed = self._feed
+        if feed is None:
+            span, on_news = (self.key, b""), self._reconcile_soon
+            feed = runtime._unstarted(
+                Feed, self._connection, span, timeout, skips_outages=True, on_news=on_news
+            )
+            self._feed = await feed._start()
             if self._ended.is_set():  # `close` may have missed it
-                await self._feed.close()
-        return self._feed
+                await feed.close()
+        return feed
 
-    async def _guard(self) -> None:
-        """Look at the key after each of its events, and after each reconnection, which may hide a restore."""
+    async def _reconcile(self) -> None:
+        """Put the key right after each of its events, and each reconnection, which may hide a restore."""
         feed = await self._open_feed()
         try:
             self._has_changed |= await feed.drain()
@@ -238,81 +256,10 @@ class AsyncRegistration(runtime.Startable):
             self._feed = self._checked_link = None
             raise
         self._report()
-        link, is_settled = feed.link, self._is_taken or self._is_written()
+        link, is_settled = feed.link, self._stored.is_taken or self._stored.is_written()
         if link is not None and (self._has_changed or link != self._checked_link or not is_settled):
-            await self._settle_in_turn(self._connection.deadline())
+            await self._stored.put(self._connection.deadline())
             self._checked_link, self._has_changed = link, False
-
-    async def _settle_in_turn(self, deadline: Deadline) -> bool:
-        """Settle after any other write. Drop a postponed value that would keep the key away for ever."""
-        if not await self._writing.acquire(deadline.left()):
-            raise errors.Unavailable("etcd is unavailable: an earlier write has not finished", UNAVAILABLE)
-        value = self._value
-        try:
-            return await self._settle(deadline)
-        except errors.InvalidRequest as error:
-            is_too_large = error.message == REQUEST_TOO_LARGE.message or TOO_LARGE in error.message
-            if not (is_too_large and self._value == value != self._accepted_value):
-                raise
-            self._value = self._accepted_value
-            logger().error("the registration of %r keeps its former value: %s", self.key, error)
-            return await self._settle(deadline)
-        finally:
-            self._writing.release()
-
-    async def _settle(self, deadline: Deadline) -> bool:
-        """Give the key our value and a live lease. Return False if it is taken, or we have closed.
-
-        The caller holds `_writing`.
-        """
-        while not self._ended.is_set():
-            item = (await self._client.range(self.key, timeout=deadline.left())).first
-            self._note_owner(item)
-            if self._is_taken:
-                break
-            if self._is_current(item) or await self._write(item.mod_revision if item else 0, deadline):
-                return True
-        return False
-
-    def _note_owner(self, item: KeyValue | None) -> None:
-        self._holder = next((lease for lease in self._leases if item and lease.id == item.lease), None)
-        was_taken, self._is_taken = self._is_taken, item is not None and self._holder is None
-        self._report()
-        if self._is_taken and not was_taken:
-            logger().warning("%r belongs to someone else: its registration waits until it is free", self.key)
-
-    def _is_current(self, item: KeyValue | None) -> bool:
-        """Return whether no write is needed. A restore may have undone the last one."""
-        return item is not None and item.mod_revision >= self._written_revision and self._is_written()
-
-    def _is_written(self) -> bool:
-        """Return whether the key was last seen with the latest value, and with a lease that is renewed."""
-        holder = self._holder
-        return holder is not None and not holder.lost and self._written_value == self._value
-
-    async def _write(self, mod_revision: int, deadline: Deadline) -> bool:
-        """Put the key unless it has changed since `mod_revision`. Return whether it was put."""
-        if not self._leases or self._leases[-1].lost:
-            self._leases.append(
-                await LastingLease(self._connection, self._ttl, deadline, self._subject, self._look)
-            )
-        lease, value = self._leases[-1], self._value
-        if self._ended.is_set():  # `close` may have missed the new lease
-            await lease._discard()
-            return False
-        put = txn.when(txn.mod_revision(self.key) == mod_revision).then(txn.put(self.key, value, lease=lease))
-        self._written_value = None
-        try:
-            result = await self._client.txn(put, timeout=deadline.left())
-        except errors.LeaseNotFound:
-            lease._lose(ENDED)
-            return False
-        if result:
-            self._leases, self._holder = [lease], lease
-            self._written_value = self._accepted_value = value
-            self._written_revision = result.revision
-            self._report()
-        return bool(result)
 
     def _abandon(self) -> None:
         self._ended.set()

@@ -3,23 +3,65 @@
 Each contender puts the key `<name>/semaphore-<size>/<lease ID>`, and the oldest `size` keys win. No older key
 can appear later, so a winner stays one. The put depends on there being no other keys under `<name>/`. So all
 contenders agree about the size, and it is forgotten with the last of them.
+
+Any holder may leave first, so a waiter has to watch the whole queue. But none can win before an older one. So
+only the oldest waiter of each client watches, and the others wait in the process until they are the oldest.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from weakref import WeakValueDictionary
 
 from pyetcd.client import errors, txn
+from pyetcd.client._blocks import Finally
 from pyetcd.client._semaphores import name_and_size, queue_of
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import OnLost
 from pyetcd.client.aio.locks import ENQUEUE, AsyncLock, _Claim, _title
 from pyetcd.client.arguments import Data, to_integer, to_span
-from pyetcd.client.results import KeyValue
+from pyetcd.client.deadlines import CancellableDeadline
+from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.errors import ABORTED
 
 
+class _Line(list[Turn]):
+    """The waiters of one client for one semaphore. A plain list cannot be referred to weakly."""
+
+
+_lines: WeakValueDictionary[object, _Line] = WeakValueDictionary()
+
+
 class _SemaphoreClaim(_Claim):
+    _turn: Turn | None = None  # to watch the queue
+
+    async def win(self, value: bytes, deadline: Deadline) -> bool:
+        with Finally(self._leave_line):
+            return await super().win(value, deadline)
+
+    async def _wait_behind(self, ahead: RangeResult, deadline: Deadline) -> None:
+        if self._turn is None:
+            line = _lines.setdefault((self._connection, self._prefix, runtime.current_reactor()), _Line())
+            self._turn = Turn(line, rank=self.revision)
+            self._turn.join()
+        if self._turn.has_come:
+            await super()._wait_behind(ahead, deadline)
+        else:
+            await self._turn.wait(CancellableDeadline(deadline.left(), self._ended.is_set))
+
+    def _leave_line(self) -> None:
+        if self._turn is not None:
+            self._turn.leave()
+        self._turn = None
+
+    def _wake(self) -> None:
+        super()._wake()
+        if turn := self._turn:
+            turn.wake()
+
     async def _enqueue(self, value: bytes) -> None:
         name, _ = name_and_size(self._prefix[:-1])
         start, end = to_span(name + b"/", True, None)
@@ -48,9 +90,11 @@ class _SemaphoreClaim(_Claim):
 class AsyncSemaphore(AsyncLock):
     """A fair, distributed lock that has up to `size` holders. Acquiring raises Conflict for another size.
 
-    One object is one holder, so each thread or task needs its own. `revision` gives the order of arrival, and
-    is no fencing token: an earlier holder may still hold.
+    Threads or tasks may share this object, and each acquisition takes one place. `revision` gives the order
+    of arrival, and is no fencing token: an earlier holder may still hold.
     """
+
+    _admits_owner_again = True
 
     def __init__(
         self,
@@ -74,4 +118,4 @@ class AsyncSemaphore(AsyncLock):
         return oldest.items
 
     def _new_claim(self, is_cancelled: Callable[[], bool]) -> _Claim:
-        return _SemaphoreClaim(self, is_cancelled)
+        return runtime._unstarted(_SemaphoreClaim, self, is_cancelled)

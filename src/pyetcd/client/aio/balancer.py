@@ -24,6 +24,9 @@ connection too, and with a single endpoint, the "other members" of a check are n
 may lead to the same member, so that check is slower, and never ends a write. Probes cannot vouch for a
 connection that was dropped, so reads and watches leave it when it is silent.
 
+A read without a token acts as the name in the client's certificate, and a member logs an error if that is no
+user. So if a client has both, such probes carry its token. Otherwise they have none, which cannot expire.
+
 Threads share this state without locks. A race costs at most one more probe or connection.
 """
 
@@ -70,6 +73,8 @@ class Endpoint:
         self.failed_at: dict[Probe, float] = {}
         self.stalled_at: dict[Probe, float] = {}  # the failures at which it was not merely busy
         self.token = ""  # of a waiting call, for asking the member's status
+        self._probe_token = ""
+        self._refused_token: str | None = None  # of a probe, until the client logs in again
         self.next_check_at: dict[Probe, float] = {}
 
     def channel(self) -> Channel:
@@ -81,7 +86,9 @@ class Endpoint:
 
     def twin(self) -> Endpoint:
         """Return the same address with a connection of its own."""
-        return Endpoint(self._target, self._config)
+        twin = Endpoint(self._target, self._config)
+        twin._probe_token = self._probe_token
+        return twin
 
     def take_connection(self, twin: Endpoint) -> None:
         self.reset()
@@ -95,7 +102,11 @@ class Endpoint:
         return causes.of_endpoint(problem, speaks_tls=speaks_tls, has_answered=self.has_answered)
 
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
-        return runtime.Call(self.channel(), probe.path, probe.request, probe.metadata, deadline.left())
+        metadata = retries.metadata(self._token_for(probe), has_leader=probe.needs_leader)
+        return runtime.Call(self.channel(), probe.path, probe.request, metadata, deadline.left())
+
+    def _token_for(self, probe: Probe) -> str:
+        return self._probe_token if probe is HAS_QUORUM else ""
 
     async def may_be_busy(self, seconds: float) -> bool:
         """Ask for `seconds` whether the member may be applying entries. Go's status can wait for those."""
@@ -110,11 +121,13 @@ class Endpoint:
     async def _holds_back(self, token: str, seconds: float, deadline: Deadline) -> bool:
         """Return whether a probe with `token` is still open `seconds` after one without it has passed."""
         path, request, metadata = HAS_QUORUM.path, HAS_QUORUM.request, retries.metadata(token)
-        with (
-            closing(runtime.Call(self.channel(), path, request, metadata, None)) as with_token,
-            closing(self.probe(HAS_QUORUM, deadline)) as without,
-        ):
-            return is_healthy(await without.wait(deadline.left())) and await with_token.wait(seconds) is None
+        with closing(runtime.Call(self.channel(), path, request, metadata, None)) as with_token:
+            if self._probe_token and await with_token.wait(seconds) is not None:
+                return False  # the other probe would make the member log an error
+            anonymous = HAS_QUORUM.metadata
+            with closing(runtime.Call(self.channel(), path, request, anonymous, deadline.left())) as without:
+                has_passed = is_healthy(await without.wait(deadline.left()))
+            return has_passed and await with_token.wait(seconds) is None
 
     def passed_at(self, probe: Probe) -> float:
         """Return when a reply last showed what `probe` would show."""
@@ -217,8 +230,11 @@ class Balancer:
             def send(endpoint: Endpoint) -> runtime.Call:
                 return calls.enter_context(closing(endpoint.probe(probe, deadline)))
 
-            own = send(suspect)
-            if is_healthy(await own.wait(self.step_seconds)) or not self.can_fail_over:
+            token, own = suspect._token_for(probe), send(suspect)
+            reply = await own.wait(self.step_seconds)
+            if token and reply and retries.credentials_are_stale(reply[3], can_log_in=True):
+                suspect._refused_token = token
+            if is_healthy(reply) or not self.can_fail_over:
                 return None
             others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
             better, is_busy, polls = None, False, 0

@@ -324,21 +324,22 @@ class AsyncClient(runtime.Startable):
     ) -> AsyncWatch:
         """Watch a key, a prefix or a range, from now on or from `start_revision`."""
         span = to_span(key, prefix, end)
-        return AsyncWatch(self._connection, span, start_revision, previous, only)._expect_use("watch")
+        watch = runtime._unstarted(AsyncWatch, self._connection, span, start_revision, previous, only)
+        return watch._hand_over("watch")
 
     async def list_and_watch(
         self, prefix: Data = "", *, previous: bool = False
     ) -> tuple[builtins.list[KeyValue], AsyncWatch]:
         """Return the keys that start with `prefix`, and a watch of exactly the changes that follow."""
         pages = [page async for page in self.pages(prefix)]
-        watch = await self.watch(prefix, prefix=True, start_revision=pages[0].revision + 1, previous=previous)
-        return [item for page in pages for item in page.items], watch
+        items, after = [item for page in pages for item in page.items], pages[0].revision + 1
+        return items, await self.watch(prefix, prefix=True, start_revision=after, previous=previous)
 
     def lease(self, ttl: int, *, on_lost: OnLost | None = None) -> AsyncLease:
         """Grant a lease and keep it alive. Its keys outlive this process by at most `ttl` seconds."""
         from pyetcd.client.aio.leases import AsyncLease
 
-        return AsyncLease(self._connection, ttl, on_lost)._expect_use("lease")
+        return runtime._unstarted(AsyncLease, self._connection, ttl, on_lost)._hand_over("lease")
 
     def lock(
         self,
@@ -406,7 +407,8 @@ class AsyncClient(runtime.Startable):
         """
         from pyetcd.client.aio._mirror import AsyncMirror
 
-        return AsyncMirror(self, prefix, on_change, page_size, timeout, on_connected)._expect_use("mirror")
+        mirror = runtime._unstarted(AsyncMirror, self, prefix, on_change, page_size, timeout, on_connected)
+        return mirror._hand_over("mirror")
 
     def register(
         self,
@@ -426,8 +428,10 @@ class AsyncClient(runtime.Startable):
         """
         from pyetcd.client.aio._registration import AsyncRegistration
 
-        registration = AsyncRegistration(self, key, value, ttl, timeout, on_connected, on_registered)
-        return registration._expect_use("register")
+        registration = runtime._unstarted(
+            AsyncRegistration, self, key, value, ttl, timeout, on_connected, on_registered
+        )
+        return registration._hand_over("register")
 
     # Administration
 

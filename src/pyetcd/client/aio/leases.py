@@ -18,6 +18,7 @@ from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import checked
+from pyetcd.client.aio._owned import Owned, drops_on_error
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
@@ -97,7 +98,7 @@ class AsyncLeases:
         return [lease.number("ID") for lease in response.children("leases")]
 
 
-class AsyncLease(runtime.Startable):
+class AsyncLease(Owned):
     """A lease that is renewed in the background until it is revoked or lost.
 
     A loss is final. It is logged, passed to `on_lost`, and raised by `check` and at the end of a `with`
@@ -114,7 +115,7 @@ class AsyncLease(runtime.Startable):
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
         self._loss: str | None = None
-        self._inherited = self._is_revoked = False
+        self._inherited = self._is_revoked = self._is_dropped = False
         super().__init__()
 
     def __reduce__(self) -> NoReturn:
@@ -129,9 +130,7 @@ class AsyncLease(runtime.Startable):
     @property
     def lost(self) -> bool:
         """Whether the lease has ended, or may have, other than by `revoke`. This makes no call."""
-        forks.notice()
-        if monotonic() >= self._expires_at:  # the process may have been paused
-            self._lose("it was not renewed within its TTL")
+        self._notice_expiry()
         return self._loss is not None
 
     def check(self) -> None:
@@ -145,43 +144,54 @@ class AsyncLease(runtime.Startable):
         await self._ended.wait(to_wait(timeout))
         return self.lost
 
+    @drops_on_error
     async def revoke(self, *, timeout: float | None = None) -> None:
         """Stop renewing, end the lease and delete its keys. If the call fails, the lease expires."""
         self._note_use()
-        if not self.lost:
-            self._ended.set()
-        if self._id and not (self._inherited or self._connection.closed):
+        await self._revoke(timeout)
+
+    async def _revoke(self, timeout: float | None) -> None:
+        self._stop_renewals()
+        if self._needs_revoking():
             await self._calls.revoke(self._id, timeout=timeout)
             self._is_revoked = True
         self._connection.forget(self)
 
-    async def __aenter__(self) -> Self:
-        return await self._start()
+    def _needs_revoking(self) -> bool:
+        forks.notice()
+        return bool(self._id) and not (self._is_revoked or self._inherited or self._connection.closed)
 
-    async def __aexit__(self, kind: type[BaseException] | None, *exception: object) -> None:
+    async def _leave_block(self, *, has_raised: bool) -> None:
         try:
-            if kind is None and not (self.lost or self._ended.is_set()):
+            if not (has_raised or self.lost or self._ended.is_set()):
                 with suppress(errors.EtcdError):  # without an answer, the clock decides
                     await self._verify(self._connection.cleanup_deadline())
         finally:
             await self._discard()
-        if kind is None and not self._inherited:
+        if not (has_raised or self._inherited):
             self.check()
 
     async def _start(self) -> Self:
         self._note_use()
-        if not self._id:
-            self._connection.adopt(self)
-            sent_at = monotonic()
-            lease = await self._calls._grant(self.ttl, self._call_deadline())
-            if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
-                with suppress(errors.LeaseNotFound):  # then it is lost from the start
-                    renewed_at = monotonic()
-                    self.ttl, sent_at = await self._calls._renew(lease, self._call_deadline()), renewed_at
-            self._id, self._expires_at = lease, sent_at + self.ttl
-            _kept_alive[lease] = self
-            self._start_renewals()
+        return self if self._id else await self._grant()
+
+    @drops_on_error
+    async def _grant(self) -> Self:
+        self._connection.adopt(self)
+        sent_at = monotonic()
+        lease = await self._calls._grant(self.ttl, self._call_deadline())
+        if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
+            with suppress(errors.LeaseNotFound):  # then it is lost from the start
+                renewed_at = monotonic()
+                self.ttl, sent_at = await self._calls._renew(lease, self._call_deadline()), renewed_at
+        self._id, self._expires_at = lease, sent_at + self.ttl
+        _kept_alive[lease] = self
+        self._start_renewals()
         return self
+
+    def _stop_renewals(self) -> None:
+        self._notice_expiry()
+        self._ended.set()
 
     def _start_renewals(self) -> None:
         runtime.spawn(self._keep_alive, "pyetcd-lease")
@@ -235,6 +245,11 @@ class AsyncLease(runtime.Startable):
         except errors.LeaseNotFound:
             self._lose(ENDED)
 
+    def _notice_expiry(self) -> None:
+        forks.notice()
+        if monotonic() >= self._expires_at:  # the process may have been paused
+            self._lose("it was not renewed within its TTL")
+
     def _lose(self, reason: str) -> None:
         if not self._ended.is_set():
             self._loss = reason
@@ -245,22 +260,23 @@ class AsyncLease(runtime.Startable):
 
     async def _discard(self) -> None:
         """Revoke the lease. If the cluster does not answer soon, go on trying in the background."""
-
-        async def discard() -> None:
+        if self._needs_revoking():
             await self._try_to_revoke(self._connection.cleanup_deadline())
-            if not (self._is_revoked or self._connection.closed):
-                with suppress(RuntimeError):  # no thread can start
-                    runtime.spawn(partial(self._try_to_revoke, self._connection.deadline()), "pyetcd-revoke")
+        self._drop()
 
-        forks.notice()
-        if not (self._inherited or self._is_revoked):
-            await runtime.shielded(discard)
+    def _drop(self) -> None:
+        if self._id:
+            self._stop_renewals()
+        if self._needs_revoking() and not self._is_dropped:
+            with suppress(RuntimeError):  # no thread can start
+                runtime.spawn(partial(self._try_to_revoke, self._connection.deadline()), "pyetcd-revoke")
+            self._is_dropped = True
 
     async def _try_to_revoke(self, deadline: Deadline) -> None:
         """Revoke the lease if possible. Otherwise it expires, so there is no use in trying for longer."""
         seconds = max(self._expires_at - monotonic(), REVOKE_SECONDS_MIN)
         with suppress(errors.EtcdError):
-            await self.revoke(timeout=deadline.cap(seconds))
+            await self._revoke(deadline.cap(seconds))
 
     def _abandon(self) -> None:
         self._lose(CLIENT_CLOSED)

@@ -13,7 +13,7 @@ import sys
 import warnings
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from weakref import WeakValueDictionary, finalize
 
 from pyetcd._native import Calls, Channel, Wake
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     import asyncio
 
 T = TypeVar("T")
+_P = ParamSpec("_P")
+_Resource = TypeVar("_Resource", bound="Startable")
 DRAIN_MAX = 1024
 _WORKERS_MAX = 64  # tasks that share one kind of background work
 
@@ -57,7 +59,13 @@ forks.in_child(_reactors.clear)
 def _reactor() -> _Reactor:
     import asyncio
 
-    loop = asyncio.get_running_loop()
+    try:
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        raise RuntimeError(
+            "pyetcd.connect_async needs a running asyncio loop: "
+            "under trio, use pyetcd.connect, and call it through trio.to_thread.run_sync"
+        ) from None
     reactor = _reactors.get(id(loop))
     if reactor is None:
         reactor = _reactors[id(loop)] = _Reactor(loop)
@@ -212,19 +220,6 @@ class Flag:
         return self._is_set or await _within(seconds, self._event.wait()) or self._is_set
 
 
-class Mutex:
-    """A lock whose `acquire` has a timeout."""
-
-    def __init__(self) -> None:
-        import asyncio
-
-        self._lock = asyncio.Lock()
-        self.release = self._lock.release
-
-    async def acquire(self, seconds: float | None) -> bool:
-        return await _within(seconds, self._lock.acquire())
-
-
 async def _within(seconds: float | None, waiting: Coroutine[Any, Any, object]) -> bool:
     import asyncio
 
@@ -241,8 +236,8 @@ class Startable:
 
     _reminder: finalize[..., Any] | None = None
 
-    def _expect_use(self, method: str) -> Self:
-        """Warn the caller of the client's `method` if the resource is dropped unused, as a coroutine does."""
+    def _hand_over(self, method: str) -> Self:
+        """Return it from the client's `method`. It warns if it is never used, as a coroutine does."""
         caller, text = sys._getframe(2), f"client.{method}(...) was never awaited, so it has done nothing"
         place = caller.f_code.co_filename, caller.f_lineno, caller.f_globals.get("__name__", "")
         self._reminder = finalize(self, warnings.warn_explicit, text, RuntimeWarning, *place)
@@ -257,8 +252,16 @@ class Startable:
         """Start the resource, unless that has been done."""
         return self
 
+    def _restart(self) -> None:
+        """Do nothing, because only an `await` can start it."""
+
     def __await__(self) -> Generator[Any, None, Self]:
         return self._start().__await__()
+
+
+def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options: _P.kwargs) -> _Resource:
+    """Create a resource without starting it."""
+    return kind(*arguments, **options)
 
 
 async def sleep(seconds: float) -> None:

@@ -16,7 +16,10 @@ from time import monotonic
 from typing import Literal, NoReturn, Self
 
 from pyetcd.client import causes, codec, errors, forks, policy
+from pyetcd.client._blocks import Finally
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio._owned import Owned, drops_on_error
+from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
 from pyetcd.client.aio.watch_stream import reports_progress_in_order as reports_progress_in_order
@@ -33,7 +36,7 @@ WAIT_SECONDS = 5.0  # long, because thousands of readers may wait
 COMPACTED_SECONDS = 1.0  # how long after creating a watch a server may take to report it as compacted
 
 
-class AsyncWatch(runtime.Startable):
+class AsyncWatch(Owned):
     """An iterator over the changes of some keys, in revision order.
 
     It reconnects for as long as it takes, and ends only when it or its client is closed. If it cannot go on
@@ -61,7 +64,7 @@ class AsyncWatch(runtime.Startable):
         self._events: deque[Event] = deque()
         self._first_revision = 0  # earlier events are dropped: too early, or repeated after a move
         self._is_from_now = self._is_served = False
-        self._reading = runtime.Mutex()
+        self._readers: list[Turn] = []
         self._closed = False
         self._error: errors.EtcdError | None = None
         self._failures = 0
@@ -110,8 +113,12 @@ class AsyncWatch(runtime.Startable):
         """Like `next`, but return all events that arrived together. A batch never splits a revision."""
         return await self._take(timeout, None)
 
+    @drops_on_error
     async def close(self) -> None:
         """End the watch. This also wakes a reader that is waiting for an event."""
+        self._close()
+
+    def _close(self) -> None:
         forks.notice()
         self._note_use()
         self._closed = True
@@ -126,16 +133,27 @@ class AsyncWatch(runtime.Startable):
             raise StopAsyncIteration
         return event
 
-    async def __aenter__(self) -> Self:
-        return await self._start()
-
-    async def __aexit__(self, *exception: object) -> None:
+    async def _leave_block(self, *, has_raised: bool) -> None:
         await self.close()
 
+    def _drop(self) -> None:
+        forks.notice()
+        if self._cluster_revision:  # otherwise its start can be tried again
+            self._closed = True
+        self._unsubscribe()
+
     async def _start(self) -> Self:
+        return self if self._cluster_revision else await self._open()
+
+    @drops_on_error
+    async def _open(self) -> Self:
+        await self._wait_until_created()
+        return self
+
+    async def _wait_until_created(self) -> None:
         self._note_use()
         if self._cluster_revision or self._closed:
-            return self
+            return
         self._connection.adopt(self)
         deadline = self._start_deadline()
         while not (self._cluster_revision or self._closed):
@@ -143,24 +161,21 @@ class AsyncWatch(runtime.Startable):
                 self._unsubscribe()
                 raise errors.Unavailable(f"etcd is unavailable: {self._problem}", UNAVAILABLE)
             await self._advance(deadline)
-        return self
 
     def _start_deadline(self) -> Deadline:
         return self._connection.deadline()
 
     async def _take(self, timeout: float | None, count: int | None) -> list[Event]:
         forks.notice()
-        deadline, reading = Deadline(to_wait(timeout)), self._reading
-        if not await reading.acquire(deadline.left()):
-            return []
-        try:
-            await self._start()
+        deadline, turn = Deadline(to_wait(timeout)), Turn(self._readers)
+        with Finally(turn.leave):
+            if not await turn.wait(deadline):
+                return []
+            await self._wait_until_created()
             while not (self._events or self._closed):
                 if not await self._advance(deadline) and deadline.passed():
                     return []
             return [] if self._closed else [self._events.popleft() for _ in range(count or len(self._events))]
-        finally:
-            reading.release()
 
     async def _advance(self, deadline: Deadline) -> bool:
         """Take one step towards the next event. Return whether a message has arrived."""
@@ -199,16 +214,27 @@ class AsyncWatch(runtime.Startable):
     def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
         start = 0 if from_now else self._next_revision
         request = codec.watch_request(*self._span, start, self._omit, self._previous)
-        subscription = Subscription(self._connection, token, request, start)  # first: the stream stays open
-        self._unsubscribe()
-        self._subscription, self._is_served = subscription, False
-        self._first_revision, self._is_from_now = self._next_revision, from_now
+        former = self._subscription
+
+        def close_former() -> None:
+            if former is not None:
+                former.close()
+
+        subscription = Subscription(self._connection, token, request, start, _joins_later=True)
+        with Finally(close_former):  # last, so that the stream stays open
+            self._subscription, self._is_served = subscription, False
+            self._first_revision, self._is_from_now = self._next_revision, from_now
+            self._join(subscription)
         return subscription
 
+    def _join(self, subscription: Subscription) -> None:
+        subscription.stream.order(subscription)
+
     def _unsubscribe(self) -> None:
-        subscription, self._subscription = self._subscription, None
-        if subscription is not None:
+        if (subscription := self._subscription) is not None:
             subscription.close()
+            if self._subscription is subscription:  # closing it has woken the reader
+                self._subscription = None
 
     def _back_off(self, problem: str, seconds_ago: float = 0.0) -> None:
         """Pause from the moment of the failure, or a reader of many watches would pause for each in turn."""
@@ -319,4 +345,4 @@ class AsyncWatch(runtime.Startable):
         await self.close()
 
     def _after_fork(self) -> None:
-        self._subscription, self._reading = None, runtime.Mutex()
+        self._subscription, self._readers = None, []

@@ -33,13 +33,12 @@ class LastingLease(Lease):
         super().__init__(connection, ttl)
 
     @property
-    def lost(self) -> bool:
-        return self._loss is not None
-
-    @property
     def seconds_left(self) -> float:
         """For how long it is certain not to expire."""
         return 0.0 if self.lost else max(0.0, self._expires_at - monotonic())
+
+    def _notice_expiry(self) -> None:
+        """Do nothing, because the clock does not decide."""
 
     def _call_deadline(self) -> Deadline:
         return self._grant_deadline
@@ -69,6 +68,6 @@ class LastingLease(Lease):
             # Only an answer counts: more workers help with a distant cluster, but not in an outage.
             self._renewal.note_load((monotonic() - sent_at) * RENEWALS_PER_TTL / self.ttl)
 
-    def _try_to_revoke(self, deadline: Deadline) -> None:
+    def _stop_renewals(self) -> None:
+        super()._stop_renewals()
         self._renewal.cancel()
-        super()._try_to_revoke(deadline)

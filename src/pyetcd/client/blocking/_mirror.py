@@ -3,8 +3,6 @@
 
 from __future__ import annotations
 
-import logging  # noqa: F401 (first: its hook for a fork must run after ours, which logs)
-import os
 from collections.abc import Callable, ItemsView, Iterator, KeysView, ValuesView
 from contextlib import suppress
 from functools import partial
@@ -12,12 +10,15 @@ from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import forks
+from pyetcd.client._blocks import Finally
 from pyetcd.client._mirrored import KeyMapping, MirrorSnapshot
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._callbacks import OnState, call_back, checked
 from pyetcd.client.blocking._mirror_updater import MirrorUpdater
+from pyetcd.client.blocking._owned import Owned, drops_on_error
 from pyetcd.client.blocking._replica import Changes, Replica
+from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.balancer import ONE_ADDRESS_PATIENCE
 from pyetcd.client.blocking.key_space import _PagedKeySpace
 from pyetcd.client.log import logger
@@ -27,7 +28,7 @@ from pyetcd.net.dialing import Deadline
 OnChange = Callable[[Change], object]
 
 
-class Mirror(KeyMapping, runtime.Startable):
+class Mirror(KeyMapping, Owned):
     """A read-only mapping of the keys under a prefix, which stays current until it or its client is closed.
 
     Each read sees one revision, and makes no request. For several reads of the same revision, take a
@@ -50,7 +51,7 @@ class Mirror(KeyMapping, runtime.Startable):
         self._page_size = to_integer(page_size, "page_size", 1)
         self._timeout = to_wait(timeout)
         self._updater = MirrorUpdater(client, self._prefix, page_size, Replica())
-        self._starting = runtime.Mutex()
+        self._starters: list[Turn] = []
         self._has_started = False  # in this process
         super().__init__()
 
@@ -89,6 +90,7 @@ class Mirror(KeyMapping, runtime.Startable):
         self._replica()
         return self._updater.wait_revision(revision, deadline)
 
+    @drops_on_error
     def close(self) -> None:
         """Stop following the store. This ends all waits and iterations, and drops their unread changes."""
         forks.notice()
@@ -112,11 +114,15 @@ class Mirror(KeyMapping, runtime.Startable):
     def items(self) -> ItemsView[bytes, KeyValue]:
         return self.snapshot().items()
 
-    def __enter__(self) -> Self:
-        return self._start()
-
-    def __exit__(self, *exception: object) -> None:
+    def _leave_block(self, *, has_raised: bool) -> None:
         self.close()
+
+    def _drop(self) -> None:
+        forks.notice()
+        if self._updater.replica.revision:
+            self._updater.stop()
+        elif not self._starters:  # its start can be tried again
+            self._updater.close_feed()
 
     def _find(self, key: bytes) -> KeyValue | None:
         replica = self._replica()
@@ -127,7 +133,7 @@ class Mirror(KeyMapping, runtime.Startable):
         """Return the loaded state. In a forked child, a blocking mirror starts again first."""
         forks.notice()
         if not self._has_started:
-            runtime.Startable.__init__(self)
+            self._restart()
         if not self._has_started:
             raise RuntimeError("the mirror has not been loaded yet: it must be awaited")
         return self._updater.replica
@@ -135,12 +141,20 @@ class Mirror(KeyMapping, runtime.Startable):
     def _start(self) -> Self:
         forks.notice()
         self._note_use()
-        self._starting.acquire(None)
-        try:
+        if self._updater.replica.revision:
+            return self._start_in_turn()
+        return self._start_first()
+
+    @drops_on_error
+    def _start_first(self) -> Self:
+        return self._start_in_turn()
+
+    def _start_in_turn(self) -> Self:
+        turn = Turn(self._starters)
+        with Finally(turn.leave):
+            turn.wait(Deadline())
             if not self._has_started:
                 (self._resume() if self._updater.replica.revision else self._load())
-        finally:
-            self._starting.release()
         return self
 
     def _load(self) -> None:
@@ -185,7 +199,7 @@ class Mirror(KeyMapping, runtime.Startable):
         inherited = self._updater.replica
         if not inherited.ended.is_set():
             self._updater = MirrorUpdater(self._client, self._prefix, self._page_size, inherited.hand_over())
-            self._starting, self._has_started = runtime.Mutex(), False
+            self._starters, self._has_started = [], False
             self._on_change = self._on_connected = None
 
 
@@ -205,4 +219,4 @@ def _warn_of_fork() -> None:
                 )
 
 
-os.register_at_fork(before=_warn_of_fork)
+forks._register(before=_warn_of_fork)

@@ -37,6 +37,7 @@ class MirrorUpdater:
     def __init__(self, client: _PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
         self.replica = replica
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
+        self._is_running = False
         self._listener: Listener | None = None
         self._client = client
         self._prefix = prefix
@@ -60,19 +61,15 @@ class MirrorUpdater:
 
     def start(self, timeout: float | None) -> None:
         """Open the watch, and load the keys for the first time."""
-        try:
-            while not self.replica.revision:
-                with suppress(errors.FutureRevision):  # a restore between two pages
-                    self._open(timeout)
-        except BaseException:
-            self._close_feed()
-            raise
+        while not self.replica.revision:
+            with suppress(errors.FutureRevision):  # a restore between two pages
+                self._open(timeout)
 
     def stop(self) -> None:
         self.replica.ended.set()
         self.replica.wake_readers()
         self.has_tried.set()
-        self._close_feed()
+        self.close_feed()
 
     def wait_revision(self, revision: int, deadline: Deadline) -> bool:
         """Wait for `revision`. While disconnected, the replica's may be one that a restore has undone."""
@@ -101,26 +98,32 @@ class MirrorUpdater:
         self.has_tried.set()
 
     def _open(self, timeout: float | None = None) -> Feed:
-        self._close_feed()
-        feed = self._feed = Feed(
+        self.close_feed()
+        feed = self._feed = runtime._unstarted(
+            Feed,
             self._client._connection,
             self._span,
             timeout,
             on_news=self._note_connection,
             on_outage=self.has_tried.set,
         )
+        feed._start()
         link = feed.link
         self._load(timeout)
         self._trust(link)
         return feed
 
-    def _close_feed(self) -> None:
-        feed, self._feed, self._checked_link = self._feed, None, None
-        if feed is not None:
-            feed.close()
+    def close_feed(self) -> None:
+        if (feed := self._feed) is not None:
+            feed._close()
+        self._feed = self._checked_link = None
 
     def run(self) -> None:
-        """Apply changes until the mirror is closed."""
+        """Apply changes until the mirror is closed. A second call, after an interruption, does nothing."""
+        with self.replica.lock:
+            if self._is_running:
+                return
+            self._is_running = True
         ended = self.replica.ended
         attempts = Attempts(ended, f"the mirror of {self._prefix!r}")
         try:
@@ -135,11 +138,11 @@ class MirrorUpdater:
             while not (feed.closed or self.replica.ended.is_set()):
                 self._step(feed)
         except Exception:
-            self._close_feed()
+            self.close_feed()
             self._note_connection()
             self.has_tried.set()
             raise
-        self._close_feed()
+        self.close_feed()
 
     def _step(self, feed: Feed) -> None:
         passed_revision = max(feed.revision, self.replica.revision)

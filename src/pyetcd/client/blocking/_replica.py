@@ -7,8 +7,8 @@ the application, while holding that lock, so no reader can hold the mirror up.
 
 from __future__ import annotations
 
+from _thread import RLock
 from collections.abc import Callable
-from threading import RLock
 from typing import Self
 from weakref import WeakSet
 

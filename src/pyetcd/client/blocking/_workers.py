@@ -7,11 +7,12 @@ a cluster that is away delays no work for another.
 
 from __future__ import annotations
 
+from _thread import RLock
 from collections.abc import Callable
+from functools import partial
 from heapq import heappop, heappush
 from itertools import count
 from math import inf
-from threading import RLock
 from time import monotonic
 from weakref import WeakValueDictionary
 
@@ -54,17 +55,17 @@ class _Workers:
         self._queue: list[tuple[float, int, Job]] = []  # a heap; an entry counts while its job is due then
         self._numbers = count()
         self._idle: list[runtime.Bell] = []
-        self._size = 0
+        self._all: set[runtime.Bell] = set()  # one for each worker
         self._size_max: float = runtime._WORKERS_MAX
 
     def schedule(self, job: Job, due_at: float) -> None:
         with self._lock:
             if due_at >= job.due_at:
                 return
-            job.due_at = due_at
             if job.is_running:  # its worker queues it afterwards
+                job.due_at = due_at
                 return
-            self._enqueue(job)
+            self._enqueue(job, due_at)
         self._call_worker()
 
     def allow_for(self, share: float) -> None:
@@ -75,35 +76,36 @@ class _Workers:
         for bell in self._idle.copy():
             bell.ring()
 
-    def _enqueue(self, job: Job) -> None:
-        heappush(self._queue, (job.due_at, next(self._numbers), job))
+    def _enqueue(self, job: Job, due_at: float) -> None:
+        heappush(self._queue, (due_at, next(self._numbers), job))
+        job.due_at = due_at  # last: after an interruption, the job's former entry still counts
 
     def _call_worker(self) -> None:
         """Have a worker look at the queue, unless all are busy."""
-        with self._lock:
-            is_needed = bool(self._queue) and not self._idle and self._size < self._size_max
-            self._size += is_needed
-        self.wake_idle()
-        if is_needed:
-            try:
-                runtime.spawn(self._work, self._name)  # gevent switches here, so hold no lock
-            except RuntimeError as error:  # no thread can start; the next call tries again
-                with self._lock:
-                    self._size -= 1
-                if not self._size:
-                    logger().warning("%s cannot start: %s", self._name, error)
-
-    def _work(self) -> None:
         bell = runtime.Bell()
+        try:
+            with self._lock:
+                if self._queue and not self._idle and len(self._all) < self._size_max:
+                    self._all.add(bell)
+            self.wake_idle()
+            if bell in self._all:
+                runtime.spawn(partial(self._work, bell), self._name)  # gevent switches here, so hold no lock
+        except BaseException as error:
+            self._all.discard(bell)
+            if not isinstance(error, RuntimeError):
+                raise
+            if not self._all:  # no thread can start; the next call tries again
+                logger().warning("%s cannot start: %s", self._name, error)
+
+    def _work(self, bell: runtime.Bell) -> None:
         try:
             while job := self._next_job(bell):
                 self._call_worker()
                 self._run(job)
-        except BaseException as error:
-            if runtime.is_cancellation(error):  # later jobs must not count on this worker
-                self._idle = [each for each in self._idle if each is not bell]
-                self._size -= 1
-            raise
+        finally:  # later jobs must not count on a worker that was cancelled
+            self._all.discard(bell)
+            if bell in self._idle:
+                self._idle.remove(bell)
 
     def _run(self, job: Job) -> None:
         try:
@@ -114,7 +116,7 @@ class _Workers:
             with self._lock:
                 job.is_running = False
                 if job.due_at < inf:
-                    self._enqueue(job)
+                    self._enqueue(job, job.due_at)
 
     def _next_job(self, bell: runtime.Bell) -> Job | None:
         """Wait for a job that is due. Return None if this worker must end."""
@@ -128,7 +130,7 @@ class _Workers:
                     job.due_at, job.is_running = inf, True
                     return job
                 if seconds == inf or len(self._idle) >= IDLE_MAX:
-                    self._size -= 1
+                    self._all.discard(bell)
                     self.wake_idle()  # its last job may be due before the one that they wait for
                     return None
                 self._idle.append(bell)

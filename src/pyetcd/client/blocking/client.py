@@ -320,21 +320,22 @@ class Client(runtime.Startable):
     ) -> Watch:
         """Watch a key, a prefix or a range, from now on or from `start_revision`."""
         span = to_span(key, prefix, end)
-        return Watch(self._connection, span, start_revision, previous, only)._expect_use("watch")
+        watch = runtime._unstarted(Watch, self._connection, span, start_revision, previous, only)
+        return watch._hand_over("watch")
 
     def list_and_watch(
         self, prefix: Data = "", *, previous: bool = False
     ) -> tuple[builtins.list[KeyValue], Watch]:
         """Return the keys that start with `prefix`, and a watch of exactly the changes that follow."""
         pages = list(self.pages(prefix))
-        watch = self.watch(prefix, prefix=True, start_revision=pages[0].revision + 1, previous=previous)
-        return [item for page in pages for item in page.items], watch
+        items, after = [item for page in pages for item in page.items], pages[0].revision + 1
+        return items, self.watch(prefix, prefix=True, start_revision=after, previous=previous)
 
     def lease(self, ttl: int, *, on_lost: OnLost | None = None) -> Lease:
         """Grant a lease and keep it alive. Its keys outlive this process by at most `ttl` seconds."""
         from pyetcd.client.blocking.leases import Lease
 
-        return Lease(self._connection, ttl, on_lost)._expect_use("lease")
+        return runtime._unstarted(Lease, self._connection, ttl, on_lost)._hand_over("lease")
 
     def lock(
         self,
@@ -402,7 +403,8 @@ class Client(runtime.Startable):
         """
         from pyetcd.client.blocking._mirror import Mirror
 
-        return Mirror(self, prefix, on_change, page_size, timeout, on_connected)._expect_use("mirror")
+        mirror = runtime._unstarted(Mirror, self, prefix, on_change, page_size, timeout, on_connected)
+        return mirror._hand_over("mirror")
 
     def register(
         self,
@@ -422,8 +424,10 @@ class Client(runtime.Startable):
         """
         from pyetcd.client.blocking._registration import Registration
 
-        registration = Registration(self, key, value, ttl, timeout, on_connected, on_registered)
-        return registration._expect_use("register")
+        registration = runtime._unstarted(
+            Registration, self, key, value, ttl, timeout, on_connected, on_registered
+        )
+        return registration._hand_over("register")
 
     # Administration
 

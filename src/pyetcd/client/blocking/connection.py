@@ -11,12 +11,14 @@ After a restore, it may never get there. So a silent call also makes the client 
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client import causes, errors, forks, policy
+from pyetcd.client._blocks import Finally
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
@@ -48,6 +50,7 @@ END_SECONDS = 0.1
 ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
 _CLEANUP_SECONDS = 2.0  # how long all cleanups together wait for a cluster that does not answer
 _OUTAGE_SECONDS = 10.0  # how long after that the cluster still counts as down
+_IDLE_LOGIN_SECONDS = 3.0  # between logins for the sake of probes, in case the password has changed
 _NO_LOGIN = "none"  # a token that is never valid
 _RAW_OLD_REVISION = "auth: revision in header is old"  # etcd 3.5.1 refuses a JWT so, with the code Unknown
 
@@ -96,11 +99,12 @@ class Connection:
         self._token = None if config.user else config.token  # None: a login is due
         self._login: runtime.Flag | None = None  # present while one is under way
         self._held_token: str | None = None  # a member has answered no call that carries it
-        self._next_token_check = Deadline(0)
+        self._next_token_check = self._next_idle_login = Deadline(0)
         self._cleanup_ends_at = NEVER
         password = config.options.get("password")
         if callable(password) and not runtime.can_invoke(password):
             raise TypeError("password may be a coroutine function only with asyncio")
+        self._probe_with(self._token or "")
         _connections.add(self)
 
     def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:
@@ -207,7 +211,10 @@ class Connection:
         unsettled = needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
         if unsettled or now - endpoint.passed_at(needs) > QUIET_SECONDS:
             probing = Rpc(needs.path, needs, repeatable=True)
-            reply = self.send(endpoint, probing, needs.request, "", deadline)
+            token = endpoint._token_for(needs)
+            reply = self.send(endpoint, probing, needs.request, token, deadline)
+            if token and reply[2] == UNAUTHENTICATED:  # it shows nothing about the member
+                return 0, None, reply[2], reply[3], True
             # A proxy may pass on etcd's methods but not the probe's.
             if not (policy.is_healthy(reply) or policy.was_turned_away(reply[3])):
                 return 0, None, reply[2], reply[3], True
@@ -267,15 +274,22 @@ class Connection:
                 if not login.wait(deadline.cap(policy.PAUSE_SECONDS_MAX)) and deadline.passed():
                     raise errors.Unavailable("etcd is unavailable: the login has not finished", UNAVAILABLE)
                 continue
-            login = self._login = runtime.Flag()
-            try:
-                self._token = self._log_in(deadline)
+            login = runtime.Flag()
+            with Finally(partial(self._end_login, login)):
+                if self._login is not None:
+                    continue
+                self._login = login
+                token = self._log_in(deadline)
+                self._probe_with(token)
+                self._token = token
                 if self._token == self._held_token:  # two logins can give the same JWT
                     self._held_token = None
-            finally:
-                self._login = None
-                login.set()
         return token
+
+    def _end_login(self, login: runtime.Flag) -> None:
+        if self._login is login:
+            self._login = None
+        login.set()
 
     def _log_in(self, deadline: Deadline) -> str:
         user, password = self.config.user, self._password()
@@ -319,6 +333,26 @@ class Connection:
         """Log in before the next call, unless `token` has been replaced already."""
         if self.config.user and self._token == token:
             self._token = None
+
+    def _probe_with(self, token: str) -> None:
+        if self.config.options.get("cert"):
+            for endpoint in self.balancer.endpoints:
+                endpoint._probe_token = token
+
+    def _renew_refused_token(self, endpoint: Endpoint) -> None:
+        """Log in in the background if a probe's token has expired. An idle watch makes no call that would."""
+        token, endpoint._refused_token = endpoint._refused_token, None
+        if token is None or not (self.config.user and self._next_idle_login.passed()):
+            return
+        self._next_idle_login = Deadline(_IDLE_LOGIN_SECONDS)
+        self.discard_token(token)
+
+        def log_in() -> None:
+            with suppress(errors.EtcdError):  # the next call reports it
+                self.token(self.deadline())
+
+        with suppress(RuntimeError):  # no thread can start
+            runtime.spawn(log_in, "pyetcd-login")
 
     def _suspect_token(self, endpoint: Endpoint, token: str) -> None:
         """Check in the background whether `token` is why a call is unanswered, and if so discard it.

@@ -13,16 +13,19 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import Self
+from functools import partial
+from typing import Literal, Self, overload
 
 from pyetcd.client import errors, forks, txn
+from pyetcd.client._blocks import Block, Finally, entered_block, guarded_exit
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_span, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._feed import Feed
+from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import REVOKE_SECONDS_MIN, Lease, OnLost, to_callback
 from pyetcd.client.blocking.observer import Observer
-from pyetcd.client.blocking.watch import WAIT_SECONDS
+from pyetcd.client.blocking.watch import RANGE, WAIT_SECONDS
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
@@ -32,31 +35,38 @@ from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
 _READ = Rpc("KV/Txn", repeatable=True)
+_NAMES_SHOWN_MAX = 5
+_NAME_BYTES_SHOWN_MAX = 100
 
 
-class _Waiter:
-    """One call of `acquire`. The callers that share a lock object take turns, in the order of `queue`."""
+class _Contender(Turn):
+    """One call of `acquire`, until its release. Those that share a lock object take turns."""
 
-    def __init__(self, queue: list[_Waiter], owner: object) -> None:
-        self.owner = owner
+    def __init__(self, lock: Lock, block: Block | None) -> None:
+        super().__init__(lock._queue(), lock._size)
+        self.owner = runtime.current_task()
+        self.block = block
         self.claim: _Claim | None = None
         self.error: errors.EtcdError | None = None  # why the wait was cancelled
-        self._queue = queue
-        self._woken = runtime.Flag()
+        self.is_deposed = False  # it has lost the lock and its turn, but its owner has not released it
+        self._lock = lock
         self._undecided = [True]  # popping is atomic, and needs no lock that a signal handler could wait for
 
     def is_cancelled(self) -> bool:
         return self.error is not None
 
-    def wait_for_turn(self, deadline: Deadline) -> bool:
-        if self._queue[0] is not self:
-            self._woken.wait(deadline.left())
-        return self._queue[0] is self and not self.is_cancelled()
+    def drop(self) -> None:
+        """Give up all that it has, from any state. The lease is revoked in the background."""
+        self._lock._holders.pop(self, None)
+        self.step_aside()
+        if self.block is not None:
+            self.block.dismiss()
 
-    def leave(self) -> None:
-        with suppress(ValueError, IndexError):
-            self._queue.remove(self)
-            self._queue[0]._woken.set()
+    def step_aside(self) -> None:
+        if (claim := self.claim) is not None:
+            claim._drop()
+            self._lock._remember_if_unrevoked(claim)
+        self.leave()
 
     def decide(self) -> bool:
         """Return True only the first time. This settles a race between winning and being cancelled."""
@@ -69,7 +79,7 @@ class _Waiter:
         """Make the call raise `error`. Return False if it has already got the lock."""
         if self.decide():
             self.error = error
-            self._woken.set()
+            self.wake()
             if self.claim is not None:
                 self.claim._ended.set()
         return self.is_cancelled()
@@ -92,10 +102,8 @@ class _Claim(Lease):
         self._prefix, self._size, self._title = lock._prefix, lock._size, lock._title
         self._watch: Feed | None = None
         self.revision = 0
-        self.owner: object = runtime.current_task()
         self.reporter: object = None  # the thread or task that calls `on_lost`
-        self.turn: list[_Waiter] = []  # whoever pops the holder's turn ends it
-        self.in_block = self._was_held = False
+        self._was_held = False
         super().__init__(lock._client._connection, lock._ttl)
 
     @property
@@ -121,7 +129,7 @@ class _Claim(Lease):
                 return True
             if deadline.passed():
                 break
-            self._wait_for_deletion({item.key for item in ahead.items}, ahead.revision, deadline)
+            self._wait_behind(ahead, deadline)
         return False
 
     def hold(self, on_lost: OnLost | None) -> None:
@@ -156,16 +164,21 @@ class _Claim(Lease):
             self._lose("its key was deleted")
         return result[read]._replace(revision=result.revision)
 
+    def _wait_behind(self, ahead: RangeResult, deadline: Deadline) -> None:
+        """Wait until it is worth reading the queue again."""
+        self._wait_for_deletion({item.key for item in ahead.items}, ahead.revision, deadline)
+
     def _wait_for_deletion(self, keys: set[bytes], after: int, deadline: Deadline) -> bool:
         """Return True if one of `keys` is deleted after that revision, and False if the wait ends otherwise.
 
         A reconnection ends it too. The cluster may have been restored, and the watch then skips a deletion.
         """
         span = (min(keys), b"") if len(keys) == 1 else to_span(self._prefix, True, None)
+        # Older servers drop a deletion at the compacted revision. Starting early makes that an error.
+        watch = runtime._unstarted(Feed, self._connection, span, start_revision=after, only="delete")
+        self._watch = watch
         try:
-            # Older servers drop a deletion at the compacted revision. Starting early makes that an error.
-            with Feed(self._connection, span, start_revision=after, only="delete") as watch:
-                self._watch = watch
+            with watch:
                 while not (
                     self._ended.is_set() or watch.closed or watch.has_reconnected or deadline.passed()
                 ):
@@ -202,8 +215,12 @@ class _Claim(Lease):
         try:
             super()._keep_alive()
         finally:
-            if self._watch is not None:  # wakes the waiter or the monitor
-                self._watch.close()
+            self._wake()
+
+    def _wake(self) -> None:
+        """End the wait of the contender or the monitor."""
+        if self._watch is not None:
+            self._watch._close()
 
     def _error(self) -> errors.LockLost:
         what = self._title if self._was_held else f"the place in the queue of {self._title}"
@@ -212,6 +229,16 @@ class _Claim(Lease):
 
 def _title(kind: str, name: bytes) -> str:
     return f"{kind} {name.decode(errors='backslashreplace')!r}"
+
+
+def _naming(holders: list[KeyValue]) -> str:
+    """Return the end of a message that names the holders, or "" if none has a name."""
+    names = [item.value[:_NAME_BYTES_SHOWN_MAX] for item in holders if item.value][:_NAMES_SHOWN_MAX]
+    if not names:
+        return ""
+    listed = ", ".join(repr(name.decode(errors="backslashreplace")) for name in names)
+    others = len(holders) - len(names)
+    return f": it is held by {listed}" + (f" and {others} more" if others else "")
 
 
 class Lock:
@@ -223,6 +250,7 @@ class Lock:
     """
 
     _size = 1  # how many may hold it
+    _admits_owner_again = False
 
     def __init__(
         self,
@@ -240,16 +268,15 @@ class Lock:
         self._ttl = to_integer(ttl, "ttl", 1)
         self._timeout = to_wait(timeout)
         self._on_lost = to_callback(on_lost)
-        self._claim: _Claim | None = None
+        self._holders: dict[_Contender, _Claim] = {}  # until they release, even if lost; the oldest is first
         self._unrevoked: _Claim | None = None  # its key may outlast an outage
-        self._deposed: dict[object, _Claim] = {}  # lost claims that were not released, by their owner
-        self._queues: dict[int, list[_Waiter]] = {}  # by process, because a fork copies the waiters
+        self._queues: dict[int, list[Turn]] = {}  # by process, because a fork copies the contenders
 
     @property
     def held(self) -> bool:
         """Whether the lock was acquired, and is neither released nor known to be lost. This makes no call."""
-        claim = self._own_claim()
-        return claim is not None and not claim.lost
+        claims = self._own_holders().values()
+        return bool(claims) and not any(claim.lost for claim in claims)
 
     @property
     def revision(self) -> int:
@@ -278,50 +305,29 @@ class Lock:
         """Return the key of whoever holds the lock now. Its value is the name that the holder gave."""
         return (self._oldest()).first
 
-    def acquire(self, timeout: float | None = None) -> int:
+    @overload
+    def acquire(self, timeout: float | None = None, *, blocking: Literal[True] = True) -> int: ...
+    @overload
+    def acquire(self, timeout: None = None, *, blocking: Literal[False]) -> bool: ...
+    @overload
+    def acquire(self, timeout: float | None = None, *, blocking: bool) -> int: ...
+    def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> int:
         """Wait for the lock and return its fencing revision.
 
         Raise LockTimeout after `timeout` seconds, which default to those of the lock. An outage is waited out
         for as long, and then raises Unavailable. So does a cluster that this client has never reached.
-        Raise Cancelled after a call of `cancel`.
+        Raise Cancelled after a call of `cancel`. With `blocking=False`, this is `try_acquire()`.
         """
-        timeout = self._timeout if timeout is None else timeout
-        if not self.try_acquire(timeout):
-            cause = f"{self._title} was not acquired within {timeout} s"
-            raise errors.LockTimeout(cause, DEADLINE_EXCEEDED_CODE)
-        return self.revision
+        if blocking:
+            timeout = self._timeout if timeout is None else timeout
+            return self._take(_Contender(self, None), timeout, must_win=True)
+        if timeout is not None:
+            raise ValueError("acquire takes no timeout with blocking=False")
+        return self.try_acquire()
 
     def try_acquire(self, timeout: float | None = 0) -> bool:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
-        forks.notice()
-        seconds, claim = to_wait(timeout), self._claim
-        owner: object = runtime.current_task()
-        lost = None
-        if claim is not None and not claim._inherited:
-            if claim.lost and not claim.in_block:
-                lost = claim
-                self._depose(claim)
-                if owner is claim.reporter:  # `on_lost` acts for the former holder
-                    owner = claim.owner
-            elif claim.owner is owner:
-                raise RuntimeError(f"{self._title} is not reentrant: release it first")
-        waiter = _Waiter(self._queue(), owner)
-        deadline = CancellableDeadline(seconds, waiter.is_cancelled)
-        claim = None
-        try:
-            self._queue().append(waiter)
-            if lost is not None:
-                self._end(lost, errors.LockLost)
-            self._client._connection.adopt(waiter)
-            if waiter.wait_for_turn(deadline):
-                claim = self._contend(waiter, deadline)
-        finally:
-            if claim is None:
-                waiter.leave()
-        is_acquired = claim is not None and self._hold(claim, waiter)
-        if waiter.error is not None:
-            raise waiter.error
-        return is_acquired
+        return self._take(_Contender(self, None), timeout, must_win=False) > 0
 
     def cancel(self) -> bool:
         """Make the calls that are waiting to acquire this object raise Cancelled. Return whether any was.
@@ -330,94 +336,145 @@ class Lock:
         """
         cause = f"the wait for {self._title} was cancelled"
         # The last goes first, so that none gets its turn meanwhile.
-        ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in self._queue()[::-1]]
+        ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in self._contenders()[::-1]]
         return any(ended)
 
     def release(self) -> None:
         """Release the lock. Raise LockLost if it was lost before. If etcd is unreachable, it expires."""
-        if self._acquired().in_block:  # it would go on without the lock, and then release the next holder's
-            raise RuntimeError(f"{self._title} is held by a `with` block: leave that to release it")
-        self.__exit__(None)
+        holder = None
+        try:
+            while not self._release(holder := self._releasable(), None):
+                pass
+        except BaseException as error:
+            self._finish_release(holder, error)
+            raise
 
     def __enter__(self) -> Self:
-        self.acquire()
-        self._acquired().in_block = True
-        return self
+        block = entered_block(self)
+        contender = _Contender(self, block)
+        try:
+            block.exit = partial(self._leave_block, contender)
+            block.guard(contender.drop)
+            self._take(contender, self._timeout, must_win=True)
+            return self
+        except BaseException:
+            contender.drop()
+            raise
 
+    @guarded_exit
     def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
-        claim = self._acquired()
-        self._deposed.pop(runtime.current_task(), None)
-        self._end(claim, kind)
+        """End a block of an `ExitStack` or the like. A `with` statement calls `_leave_block` instead."""
+        while not self._release(self._choose(in_block=True) or self._releasable(), kind):
+            pass
 
-    def _queue(self) -> list[_Waiter]:
+    def _queue(self) -> list[Turn]:
         return self._queues.setdefault(os.getpid(), [])
 
-    def _hold(self, claim: _Claim, waiter: _Waiter) -> bool:
-        """Make a claim that has won the holder. If its wait was cancelled first, end it and return False."""
-        claim.turn.append(waiter)
-        self._deposed.pop(waiter.owner, None)
-        claim.owner, self._claim = waiter.owner, claim
-        if not waiter.decide():
-            self._end(claim, errors.Cancelled)
-            return False
-        claim.hold(self._on_lost)
-        return True
+    def _contenders(self) -> list[_Contender]:
+        return [turn for turn in self._queue().copy() if isinstance(turn, _Contender)]
 
-    def _depose(self, claim: _Claim) -> None:
-        self._deposed[claim.owner] = claim
-        for owner in filter(runtime.has_ended, list(self._deposed)):
-            self._deposed.pop(owner, None)
+    # Taking it
 
-    def _end(self, claim: _Claim, kind: type[BaseException] | None) -> None:
-        turn = None
-        with suppress(IndexError):
-            turn = claim.turn.pop()
-            self._claim = None
-        if not claim._inherited:
-            try:
-                claim.__exit__(kind)
-            finally:
-                if turn is not None:
-                    self._remember_if_unrevoked(claim)
-                    turn.leave()
-
-    def _contend(self, waiter: _Waiter, deadline: Deadline) -> _Claim | None:
-        """Return a claim that has won. A waiter that loses its place joins the queue again."""
-        claim, won, has_warned = None, False, False
+    def _take(self, contender: _Contender, timeout: float | None, *, must_win: bool) -> int:
+        """Return the revision at which `contender` holds the lock. After `timeout`, return 0 or raise."""
         try:
-            while True:
-                try:
-                    claim = claim or self._new_claim(waiter.is_cancelled)
-                    waiter.claim = claim
-                    self._revoke_leftover()
-                    won = claim.win(self._value, deadline)
-                    if won or deadline.passed():
-                        return claim if won else None
-                except errors.Unavailable as error:
-                    if waiter.is_cancelled():
-                        return None
-                    if deadline.passed() or not self._client._connection.has_been_served:
-                        raise
-                    if not has_warned:
-                        has_warned = True
-                        logger().warning("still waiting for %s: %s", self._title, error)
-                    runtime.sleep(deadline.cap(PAUSE_SECONDS_MAX))
-                if claim is not None and claim.lost:
-                    lost, claim = claim, None
-                    self._give_up(lost)
+            if revision := self._win_or_leave(contender, to_wait(timeout)):
+                return revision
+            if contender.error is not None:
+                raise contender.error
+            if must_win:
+                raise self._timeout_error(timeout)
+            return 0
+        except BaseException:
+            contender.drop()
+            raise
+
+    def _win_or_leave(self, contender: _Contender, seconds: float | None) -> int:
+        """Return the revision, or else wait for the key's removal, since the program may end next."""
+        revision = 0
+        try:
+            revision = self._win(contender, CancellableDeadline(seconds, contender.is_cancelled))
         finally:
-            if claim is not None and not won:
-                self._give_up(claim)
+            if not revision:
+                self._holders.pop(contender, None)
+                if contender.claim is not None:
+                    contender.claim._discard()
+                contender.drop()
+        return revision
+
+    def _win(self, contender: _Contender, deadline: Deadline) -> int:
+        forks.notice()
+        contender.join()
+        self._clear_way(contender)
+        self._client._connection.adopt(contender)
+        if not contender.wait(deadline) or contender.is_cancelled():
+            return 0
+        if (claim := self._contend(contender, deadline)) is None:
+            return 0
+        for holder in self._holders.copy():
+            if holder.is_deposed and (holder.owner is contender.owner or runtime.has_ended(holder.owner)):
+                self._holders.pop(holder, None)
+        self._holders[contender] = claim
+        if not contender.decide():
+            return 0
+        claim.hold(self._on_lost)
+        return claim.revision
+
+    def _clear_way(self, contender: _Contender) -> None:
+        """End the turns of the holders that will not end them by themselves."""
+        for holder, claim in self._holders.copy().items():
+            if claim._inherited:
+                holder.is_deposed = True
+            elif claim.lost and holder.block is None:
+                if contender.owner is claim.reporter:  # `on_lost` acts for the former holder
+                    contender.owner = holder.owner
+                if not holder.is_deposed:
+                    with Finally(holder.step_aside):
+                        holder.is_deposed = True
+                        claim._discard()
+            elif holder.owner is contender.owner and not self._admits_owner_again:
+                raise RuntimeError(f"{self._title} is not reentrant: release it first")
+
+    def _contend(self, contender: _Contender, deadline: Deadline) -> _Claim | None:
+        """Return a claim that has won. A contender that loses its place joins the queue again."""
+        has_warned = False
+        while True:
+            claim = contender.claim = contender.claim or self._new_claim(contender.is_cancelled)
+            try:
+                claim._start()
+                self._revoke_leftover()
+                if claim.win(self._value, deadline):
+                    return claim
+                if deadline.passed():
+                    return None
+            except errors.Unavailable as error:
+                if contender.is_cancelled():
+                    return None
+                if deadline.passed() or not self._client._connection.has_been_served:
+                    raise
+                if not has_warned:
+                    has_warned = True
+                    logger().warning("still waiting for %s: %s", self._title, error)
+                runtime.sleep(deadline.cap(PAUSE_SECONDS_MAX))
+            if claim.lost:
+                claim._discard()
+                self._remember_if_unrevoked(claim)
+                contender.claim = None
 
     def _new_claim(self, is_cancelled: Callable[[], bool]) -> _Claim:
-        return _Claim(self, is_cancelled)
+        return runtime._unstarted(_Claim, self, is_cancelled)
 
-    def _give_up(self, claim: _Claim) -> None:
-        claim._discard()
-        self._remember_if_unrevoked(claim)
+    def _timeout_error(self, timeout: float | None) -> errors.LockTimeout:
+        """Return the error, with the names of the holders if the cluster tells them soon."""
+        cause, connection = f"{self._title} was not acquired within {timeout} s", self._client._connection
+        read = txn.get(self._prefix, prefix=True, limit=self._size, sort_by="create_revision")
+        with suppress(errors.EtcdError):
+            holders = read.decode(connection.call(RANGE, read.request, connection.cleanup_deadline()))
+            cause += _naming(holders.items)
+        return errors.LockTimeout(cause, DEADLINE_EXCEEDED_CODE)
 
     def _remember_if_unrevoked(self, claim: _Claim) -> None:
-        if claim.revision and not claim._is_revoked:
+        if claim.revision and claim._needs_revoking():
             self._unrevoked = claim
 
     def _revoke_leftover(self) -> None:
@@ -430,18 +487,64 @@ class Lock:
     def _oldest(self) -> RangeResult:
         return self._client.range(self._prefix, prefix=True, limit=1, sort_by="create_revision")
 
-    def _own_claim(self) -> _Claim | None:
-        """Return the caller's claim. A deposed holder must not use or release that of another thread."""
+    # Giving it up
+
+    def _leave_block(self, holder: _Contender, kind: type[BaseException] | None, *_: object) -> None:
+        self._release(holder, kind)
+
+    def _release(self, holder: _Contender, kind: type[BaseException] | None) -> bool:
+        """Release what `holder` has. Return False if another caller has been faster."""
+        with Finally(holder.drop):
+            if claim := self._holders.pop(holder, None):
+                claim._leave_block(has_raised=kind is not None)
+            return claim is not None
+
+    def _finish_release(self, holder: _Contender | None, error: BaseException) -> None:
+        """Drop the holder of a release that has raised, perhaps before it had found that holder."""
+        was_refused = type(error) is RuntimeError  # another thread may have acquired it since
+        if holder is None and not was_refused:
+            holder = self._choose(in_block=False)
+        if holder is not None:
+            holder.drop()
+
+    # Finding the caller's claim
+
+    def _own_holders(self) -> dict[_Contender, _Claim]:
+        """Return what the caller has acquired, or else what others hold.
+
+        A deposed holder must not use or release the claim of another thread, unless that has ended.
+        """
         forks.notice()
-        claim = self._claim
-        if self._deposed and (claim is None or not runtime.has_ended(claim.owner)):
-            claim = self._deposed.get(runtime.current_task(), claim)
-        return claim
+        holders, caller = self._holders.copy(), runtime.current_task()
+        current = [each for each in holders if not each.is_deposed]
+        own = [each for each in holders if each.owner is caller]
+        if caller is not None:  # `on_lost` acts for its holder
+            own += [each for each in current if holders[each].reporter is caller]
+        if all(each.is_deposed for each in own):
+            own = [each for each in current if own and runtime.has_ended(each.owner)] or own
+        return {each: holders[each] for each in own or current}
+
+    def _choose(self, *, in_block: bool) -> _Contender | None:
+        """Return the holder that the caller would release. Those whose thread or task has ended go first."""
+        fitting = [each for each in reversed(self._own_holders()) if (each.block is not None) == in_block]
+        return max(fitting, key=lambda each: runtime.has_ended(each.owner), default=None)
+
+    def _releasable(self) -> _Contender:
+        if holder := self._choose(in_block=False):
+            return holder
+        if self._own_holders():  # the block would go on without the lock
+            raise RuntimeError(f"{self._title} is held by a `with` block: leave that to release it")
+        raise RuntimeError(f"{self._title} is not acquired")
 
     def _acquired(self) -> _Claim:
-        if (claim := self._own_claim()) is None:
+        holders = self._own_holders()
+        if not holders:
             raise RuntimeError(f"{self._title} is not acquired")
-        return claim
+        if len({each.owner for each in holders}) > 1:
+            raise RuntimeError(
+                f"{self._title} has several holders: ask in the thread or task that acquired it"
+            )
+        return holders.popitem()[1]
 
 
 class Election(Lock):
@@ -452,12 +555,21 @@ class Election(Lock):
 
     def resign(self) -> None:
         """Give up the leadership as `release` does, or else end a waiting `campaign` as `cancel` does."""
-        claim, caller = self._own_claim(), runtime.current_task()
-        leads = claim is not None and claim is self._claim
+        holder = None
+        try:
+            if not self._ends_campaign():
+                self._release(holder := self._releasable(), None)
+        except BaseException as error:
+            self._finish_release(holder, error)
+            raise
+
+    def _ends_campaign(self) -> bool:
+        """Cancel the waiting campaigns unless the caller leads. Return whether there were any."""
+        holders, caller = self._own_holders(), runtime.current_task()
+        if not all(each.is_deposed for each in holders):
+            return False
         # A deposed leader must not end the campaign of another thread.
-        may_cancel = claim is None or any(waiter.owner is caller for waiter in self._queue().copy())
-        if leads or not may_cancel or not self.cancel():
-            self.release()
+        return (not holders or any(each.owner is caller for each in self._contenders())) and self.cancel()
 
     def proclaim(self, value: Data) -> None:
         """Change the published value without a new election. Raise LockLost if we no longer lead."""

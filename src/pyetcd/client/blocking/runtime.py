@@ -1,49 +1,101 @@
 """How the blocking client waits. `aio.runtime` has the same interface for asyncio.
 
 A unary call polls a descriptor of its own, so its reply needs no second Python thread. Streams share one
-reactor thread instead of holding a descriptor each. All waits use the standard library, so signals interrupt
-them and gevent can patch them.
+reactor thread instead of holding a descriptor each. Signals interrupt all waits, and under gevent they let
+other greenlets run.
 """
 
 from __future__ import annotations
 
 import atexit
 import os
-import queue
 import select
+import sys
 import threading
-import time
+from _queue import Empty, SimpleQueue
+from _thread import RLock
 from collections.abc import Callable, Sequence
-from typing import Self, TypeVar
+from contextlib import suppress
+from functools import partial
+from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from pyetcd._native import Calls, Channel, Wake
-from pyetcd.client import forks
+from pyetcd.client import _green, forks
+from pyetcd.client._blocks import enters_result
 from pyetcd.client.policy import Reply, failure
 from pyetcd.net.dialing import Deadline
 
 T = TypeVar("T")
+_P = ParamSpec("_P")
+_Resource = TypeVar("_Resource", bound="Startable")
 DRAIN_MAX = 1024
 IDLE_POLLERS_MAX = 64
 _WORKERS_MAX = 4  # threads that share one kind of background work
 POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
 
-current_task = threading.current_thread
 at_exit = atexit.register
+
+
+class _Inbox(Generic[T]):
+    """A queue with one reader. Any thread, greenlet or signal handler may put into it."""
+
+    def __init__(self) -> None:
+        self._items: SimpleQueue[T | None] = SimpleQueue()  # gevent replaces the one in `queue`
+        self._wake_greenlet: Callable[[], object] | None = None
+
+    def put(self, item: T) -> None:
+        self._items.put(item)
+        self._wake()
+
+    def interrupt(self) -> None:
+        """Make a waiting `get`, or else the next one, return at once."""
+        if self._items.empty():
+            self._items.put(None)
+        self._wake()
+
+    def get(self, seconds: float | None) -> T | None:
+        """Return the next item, or None after `seconds`."""
+        if self._items.empty() and (hub := _green.hub()) is not None:
+            self._wait_in(hub, Deadline(seconds))
+            seconds = 0
+        try:
+            return self._items.get(timeout=seconds)
+        except Empty:
+            return None
+
+    def _wake(self) -> None:
+        if wake := self._wake_greenlet:
+            wake()
+
+    def _wait_in(self, hub: Any, deadline: Deadline) -> None:
+        woken = _green.gevent("event").Event()
+        self._wake_greenlet = partial(hub.loop.run_callback_threadsafe, woken.set)
+        while self._items.empty():
+            woken.clear()
+            woken.wait(deadline.cap(POLL_SECONDS_MAX))  # without a timer, an idle hub raises LoopExit
+            if deadline.passed():
+                break
+        self._wake_greenlet = None
 
 
 class _Poller:
     """A table of native calls, and the descriptor that signals their replies."""
 
     def __init__(self) -> None:
+        _green.refuse_eventlet()
         self._wake = Wake()
         self.calls = Calls(self._wake)
-        self._poll = select.poll()
+        self._poll = _green.unpatched("select", "poll")()
         self._poll.register(self._wake.fileno(), select.POLLIN)
         self._pid = os.getpid()
 
     def wait(self, seconds: float | None) -> bool:
         """Return whether replies were signalled in time. A forked child leaves the signal to its parent."""
-        if not self._poll.poll(None if seconds is None else min(seconds, POLL_SECONDS_MAX) * 1000):
+        poll = self._poll
+        if _green.hub() is not None:
+            poll = _green.gevent("select").poll()
+            poll.register(self._wake.fileno(), select.POLLIN)
+        if not poll.poll(None if seconds is None else min(seconds, POLL_SECONDS_MAX) * 1000):
             return False
         if os.getpid() != self._pid:  # a greenlet has survived the fork, and must not spin
             sleep(POLL_SECONDS_MAX if seconds is None else min(seconds, POLL_SECONDS_MAX))
@@ -57,21 +109,25 @@ class _Reactor:
 
     def __init__(self) -> None:
         self.idle_pollers: list[_Poller] = []
-        self.inboxes: dict[int, queue.SimpleQueue[Reply | None]] = {}
+        self.inboxes: dict[int, _Inbox[Reply]] = {}
         # Keeps a reply from arriving before its inbox is registered. A signal handler may take it again.
-        self.lock = threading.RLock()
+        self.lock = RLock()
         self._poller: _Poller | None = None
+        self._has_thread = False
 
     def stream_calls(self) -> Calls:
         """Return the table of streams, and start its thread if necessary."""
         with self.lock:
-            if self._poller is not None:
-                return self._poller.calls
-            poller = self._poller = _Poller()
-        spawn(lambda: self._deliver(poller), "pyetcd-streams")  # gevent switches here, so hold no lock
+            poller = self._poller = self._poller or _Poller()
+        if not self._has_thread:
+            spawn(lambda: self._deliver(poller), "pyetcd-streams")  # gevent switches here, so hold no lock
         return poller.calls
 
     def _deliver(self, poller: _Poller) -> None:
+        with self.lock:
+            if self._has_thread:
+                return
+            self._has_thread = True  # here, because whoever starts the thread may be interrupted
         while self is _reactor:  # a greenlet, unlike a thread, survives a fork
             with self.lock:
                 while replies := poller.calls.drain(DRAIN_MAX):
@@ -113,6 +169,7 @@ class Call:
         metadata: Sequence[tuple[str, str]],
         timeout: float | None,
     ) -> None:
+        _green.refuse_eventlet()
         self._pool = _reactor.idle_pollers
         try:
             self._poller = self._pool.pop()
@@ -142,7 +199,7 @@ class Stream:
         self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]], timeout: float | None = None
     ) -> None:
         self._reactor = _reactor
-        self._inbox: queue.SimpleQueue[Reply | None] = queue.SimpleQueue()
+        self._inbox: _Inbox[Reply] = _Inbox()
         self._calls = _reactor.stream_calls()
         with _reactor.lock:
             self._number = self._calls.open(channel, path, metadata, timeout)
@@ -159,18 +216,14 @@ class Stream:
         """Return the next reply, or None after `seconds`. A reply without a message ends the stream."""
         if self._reactor is not _reactor:
             return failure("the stream belongs to the parent process")
-        try:
-            reply = self._inbox.get(timeout=seconds)
-        except queue.Empty:
-            return None
+        reply = self._inbox.get(seconds)
         if reply is not None:
             self._calls.read(self._number, 1)
         return reply
 
     def interrupt(self) -> None:
         """Make a waiting `receive`, or else the next one, return at once."""
-        if self._inbox.empty():
-            self._inbox.put(None)
+        self._inbox.interrupt()
 
     def close(self) -> None:
         self._cancel()
@@ -189,17 +242,13 @@ class Bell:
     """Wakes one waiting thread, or else the next one that waits."""
 
     def __init__(self) -> None:
-        self._rings: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._rings: _Inbox[None] = _Inbox()
 
     def ring(self) -> None:
-        if self._rings.empty():
-            self._rings.put(None)
+        self._rings.interrupt()
 
     def receive(self, seconds: float | None) -> None:
-        try:
-            self._rings.get(timeout=seconds)
-        except queue.Empty:
-            pass
+        self._rings.get(seconds)
 
 
 class Flag:
@@ -231,48 +280,27 @@ class Flag:
         return self._is_set
 
 
-class Mutex:
-    """A lock whose `acquire` has a timeout.
-
-    It may be older than gevent's patches, which gunicorn applies after its fork. Waiting on the lock itself
-    would then stop all greenlets, so each waiter makes a bell.
-    """
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._bells: list[Bell] = []
-
-    def acquire(self, seconds: float | None) -> bool:
-        if self._lock.acquire(blocking=False):
-            return True
-        bell, deadline = Bell(), Deadline(seconds)
-        self._bells.append(bell)
-        try:
-            while not self._lock.acquire(blocking=False):
-                if deadline.passed():
-                    return False
-                bell.receive(deadline.left())
-        finally:
-            self._bells.remove(bell)
-        return True
-
-    def _release(self) -> None:
-        self._lock.release()
-        for bell in self._bells.copy():
-            bell.ring()
-
-    release = _release  # earlier releases had it as an attribute
-
-
 class Startable:
     """A resource that starts when it is created. A subclass calls this constructor last."""
 
-    def __init__(self) -> None:
-        self._start()
+    _starts_later = False
 
-    def _expect_use(self, method: str) -> Self:
-        """Do nothing, because there is no `await` to forget."""
-        return self
+    def __init__(self) -> None:
+        if not self._starts_later:
+            self._start()
+
+    def _hand_over(self, method: str) -> Self:
+        """Start it, and return it from the client's `method`.
+
+        In a `with` statement, leave the start to `__enter__`. An exception between the two calls would
+        otherwise leave it running without an owner.
+        """
+        caller = sys._getframe(1).f_back
+        return self if caller is not None and enters_result(caller) else self._start()
+
+    def _restart(self) -> None:
+        """Start it again, in a forked child."""
+        self._start()
 
     def _note_use(self) -> None:
         pass
@@ -282,12 +310,27 @@ class Startable:
         return self
 
 
+def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options: _P.kwargs) -> _Resource:
+    """Create a resource without starting it."""
+    resource: Any = object.__new__(cast(type, kind))
+    resource._starts_later = True
+    resource.__init__(*arguments, **options)
+    return cast(_Resource, resource)
+
+
 def sleep(seconds: float) -> None:
-    time.sleep(seconds)  # looked up on each call, because gevent may patch it after our import
+    if _green.hub() is None:
+        _green.unpatched("time", "sleep")(seconds)
+    else:
+        _green.gevent("hub").sleep(seconds)
+
+
+def current_task() -> object:
+    return _green.spawned_greenlet() or threading.current_thread()
 
 
 def has_ended(task: object) -> bool:
-    return isinstance(task, threading.Thread) and not task.is_alive()
+    return not task.is_alive() if isinstance(task, threading.Thread) else getattr(task, "dead", False)
 
 
 def is_cancellation(error: BaseException) -> bool:
@@ -301,27 +344,53 @@ def _must_propagate(error: BaseException) -> bool:
 
 
 class _Thread(threading.Thread):
-    """A daemon thread that ends quietly in a forked child.
+    """A daemon thread that ends quietly under gevent.
 
-    Under gevent it is a greenlet, which survives a fork. But `threading` forgets it, and raises a KeyError
-    when it starts or ends in the child. That happens outside `run`, so no public method can catch it.
+    `threading` raises a KeyError for a greenlet that has survived a fork, and for a thread that is older than
+    the patches. That happens outside `run`, so no public method can catch it.
     """
 
     def __init__(self, work: Callable[[], None], name: str) -> None:
         super().__init__(target=work, name=name, daemon=True)
-        self._pid = os.getpid()
 
     def _bootstrap(self) -> None:
-        try:
+        with suppress(KeyError):
             super()._bootstrap()  # type: ignore[misc]
-        except KeyError:
-            if os.getpid() == self._pid:
-                raise
 
 
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
-    _Thread(work, name).start()
+    _green.refuse_eventlet()
+    if _green.threads_are_greenlets():
+        if _green.is_main_thread():
+            _Thread(work, name).start()
+        else:  # in gevent's thread pool, a greenlet would stand still between two tasks
+            _green.unpatched("_thread", "start_new_thread")(work, ())
+    elif threading.get_ident() == threading.main_thread().ident:
+        _start_beyond_signals(_Thread(work, name))
+    else:
+        _Thread(work, name).start()
+
+
+def _start_beyond_signals(thread: _Thread) -> None:
+    """Start a thread from a bare one, where no signal handler runs.
+
+    If a handler raises within `Thread.start`, the thread may hang, or a RuntimeError may hide the exception.
+    """
+    outcome: SimpleQueue[Exception | None] = SimpleQueue()
+
+    def start() -> None:
+        try:
+            thread.start()
+            outcome.put(None)
+        except Exception as error:
+            outcome.put(error)
+
+    if sys.is_finalizing():  # Python 3.11 would start it, and never run it
+        raise RuntimeError("cannot start a thread while the interpreter ends")
+    _green.unpatched("_thread", "start_new_thread")(start, ())
+    if error := outcome.get():
+        raise error
 
 
 def shielded(cleanup: Callable[[], None]) -> None:

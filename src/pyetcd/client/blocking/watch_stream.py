@@ -64,7 +64,15 @@ def reports_progress_in_order(version: str) -> bool:
 class Subscription:
     """One watch's place on a stream."""
 
-    def __init__(self, connection: Connection, token: str, request: bytes, start_revision: int = 0) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        token: str,
+        request: bytes,
+        start_revision: int = 0,
+        *,
+        _joins_later: bool = False,
+    ) -> None:
         self.request = request
         self.resume_at = start_revision  # no earlier event is still to come
         self.cluster_id: int | None = None  # until a member has created it
@@ -80,7 +88,8 @@ class Subscription:
         else:
             self.stream = _stream_for(connection, token)
         self.buffer = unread.Buffer(connection.unread)
-        self.stream.order(self)
+        if not _joins_later:
+            self.stream.order(self)
 
     def put(self, response: codec.WatchResponse, *, wake: bool = True) -> None:
         if response.canceled or response.compact_revision:
@@ -313,8 +322,11 @@ class WatchStream:
             self._send()
             if self._moving:
                 self._move()
-            if self._may_leave or (self._was_used and not self.size):
+            # Whoever has opened the stream may be interrupted before it orders its watch.
+            expects_first = not self._was_used and monotonic() - self._opened_at < IDLE_SECONDS
+            if self._may_leave or not (self.size or expects_first):
                 return MOVED
+            self._connection._renew_refused_token(self.endpoint)
             seconds = min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
             if self.endpoint.watch_pause_seconds and (self._unsent or (self._deferred and not self._waiting)):
                 seconds = self._pause.cap(seconds)
@@ -506,9 +518,7 @@ def _stream_for(connection: Connection, token: str) -> WatchStream:
         rivals = sorted(
             (each for each in rivals if each.end is None), key=lambda each: each.size, reverse=True
         )
-        stream = WatchStream(connection, token)
-        _newest[key] = _streams[id(stream)] = stream
-        _started(stream)
+        stream = _started(WatchStream(connection, token), key)
         for smallest in rivals[STREAMS_MAX - 1 :]:  # last, so that their watches find the new stream
             smallest.evict()
         for smallest in rivals[STREAMS_WITHOUT_PROGRESS_MAX - 1 :]:
@@ -516,10 +526,15 @@ def _stream_for(connection: Connection, token: str) -> WatchStream:
     return stream
 
 
-def _started(stream: WatchStream) -> WatchStream:
+def _started(stream: WatchStream, key: object = None) -> WatchStream:
+    """Start a stream's pump. With a `key`, offer the stream to other watches."""
     try:
+        if key is not None:
+            _newest[key] = _streams[id(stream)] = stream
         runtime.spawn(stream.pump, "pyetcd-watches")
-    except RuntimeError:  # no thread can start
+    except BaseException:  # no thread can start, or the caller is interrupted
         stream.takes_more, stream.end = False, MOVED
+        for subscription in stream._orders.copy():
+            subscription.give_up()
         raise
     return stream

@@ -1,0 +1,48 @@
+"""Uses one client from greenlets and the thread pool: `client_gevent_patches.py URL UNPATCHED MOMENT`."""
+
+import sys
+
+import gevent
+import gevent.monkey
+
+LONG = 600
+PATIENCE = 60
+
+
+def patch(unpatched):
+    gevent.monkey.patch_all(**dict.fromkeys(filter(None, unpatched.split(",")), False))
+
+
+def main(url, unpatched, moment):
+    if moment == "first":
+        patch(unpatched)
+    import pyetcd
+
+    client = pyetcd.connect(url, timeout=PATIENCE)
+    if moment != "first":
+        client.lock("early", ttl=LONG).acquire()
+        patch(unpatched)
+    shared, inside, pool = client.lock("shared", ttl=LONG), [], gevent.get_hub().threadpool
+
+    def work():
+        for _ in range(4):
+            with client.semaphore("pool", 2, ttl=LONG), shared:
+                inside.append(None)
+                gevent.sleep(0.002)
+                assert len(inside) == 1
+                inside.pop()
+
+    gevent.joinall([spawn(work) for spawn in (pool.spawn, gevent.spawn) * 3], raise_error=True)
+    assert client.count("pool/") == client.count("shared/") == 0
+
+    pool.apply(shared.acquire)  # its background work must go on while that thread is idle
+    gevent.spawn(client.delete, shared.key)
+    assert shared.wait_lost(PATIENCE)
+    print("done")
+
+
+if __name__ == "__main__":
+    import logging
+
+    logging.getLogger("pyetcd.client").setLevel(logging.ERROR)
+    main(*sys.argv[1:])
