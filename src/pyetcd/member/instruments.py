@@ -15,7 +15,7 @@ from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
-from pyetcd.metrics import Histogram, Row
+from pyetcd.metrics import Row
 from pyetcd.storage import schema
 from pyetcd.storage.backend import CommitTimes
 from pyetcd.storage.snap import Saved
@@ -56,7 +56,8 @@ class Instruments:
         for family in (times.apply_duration, times.request_duration, times.range_duration):
             metrics.registry.add(family)
         peers = PeerMetrics(metrics.registry, member.id, member.transport.counters)
-        metrics.gatherers += [self._gather, times.fold, peers.gather]
+        metrics.gatherers += [self._gather, peers.gather]
+        metrics.registry.on_scrape(times.fold)  # in between, each turn bounds these samples
         ttls = metrics.histogram("etcd_debugging_lease_ttl_total")
         member.connect_metrics(self._committed, self._saved, ttls.observe)
 
@@ -206,24 +207,22 @@ class Instruments:
 
     def _gather(self) -> None:
         """Move the collected durations into the histograms."""
-        histogram = self._metrics.histogram
         member = self._member
-        histogram("etcd_disk_wal_fsync_duration_seconds").observe_many(self._log.sync_seconds())
-        histogram("etcd_disk_wal_write_duration_seconds").observe_many(self._log.write_seconds())
-        _take(member.incoming.sync_seconds, histogram("etcd_snap_db_fsync_duration_seconds"))
-        _take(member.incoming.save_seconds, histogram("etcd_snap_db_save_total_duration_seconds"))
-        _take(member.upkeep.snapshot_seconds, histogram("etcd_disk_backend_snapshot_duration_seconds"))
-        _take(member.upkeep.defragmentation.seconds, histogram("etcd_disk_backend_defrag_duration_seconds"))
-        _take(member.upkeep.hash_seconds, histogram("etcd_mvcc_hash_duration_seconds"))
-        _take(member.upkeep.hash_revision_seconds, histogram("etcd_mvcc_hash_rev_duration_seconds"))
-        compactions = member.store.compactions
-        milliseconds = "etcd_debugging_mvcc_{}_duration_milliseconds"
-        _take(compactions.pauses, histogram(milliseconds.format("db_compaction_pause")), 1000)
-        _take(compactions.totals, histogram(milliseconds.format("db_compaction_total")), 1000)
-        _take(compactions.index_pauses, histogram(milliseconds.format("index_compaction_pause")), 1000)
-
-
-def _take(seconds: list[float], histogram: Histogram, scale: int = 1) -> None:
-    if seconds:
-        histogram.observe_many(value * scale for value in seconds)
-        seconds.clear()
+        upkeep, compactions = member.upkeep, member.store.compactions
+        for seconds, name in (
+            (self._log.sync_seconds(), "etcd_disk_wal_fsync_duration_seconds"),
+            (self._log.write_seconds(), "etcd_disk_wal_write_duration_seconds"),
+            (member.incoming.sync_seconds, "etcd_snap_db_fsync_duration_seconds"),
+            (member.incoming.save_seconds, "etcd_snap_db_save_total_duration_seconds"),
+            (upkeep.snapshot_seconds, "etcd_disk_backend_snapshot_duration_seconds"),
+            (upkeep.defragmentation.seconds, "etcd_disk_backend_defrag_duration_seconds"),
+            (upkeep.hash_seconds, "etcd_mvcc_hash_duration_seconds"),
+            (upkeep.hash_revision_seconds, "etcd_mvcc_hash_rev_duration_seconds"),
+            (compactions.pauses, "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds"),
+            (compactions.totals, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds"),
+            (compactions.index_pauses, "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds"),
+        ):
+            if seconds:
+                values = [1000 * each for each in seconds] if name.endswith("_milliseconds") else seconds
+                self._metrics.histogram(name).observe_many(values)
+                seconds.clear()

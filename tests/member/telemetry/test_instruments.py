@@ -18,12 +18,14 @@ from pyetcd.member.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
 from pyetcd.metrics import Registry
+from pyetcd.peer.counters import Counters
 from pyetcd.proto.rpc_pb2 import CompactionRequest, LeaseGrantRequest, PutRequest
 from pyetcd.storage.files import OsFiles, Volume
 from tests.member.driven_members import Log, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run, stand_still
 from tests.member.whole_members import ask, configured, put, serving, voting
+from tests.support.counted_work import Work
 from tests.support.metrics import exposed
 
 
@@ -40,6 +42,20 @@ def value(registry: Registry, name: str) -> float:
     """The sum of the samples with this name."""
     families = text_string_to_metric_families(exposed(registry).decode())
     return sum(sample.value for family in families for sample in family.samples if sample.name == name)
+
+
+def test_gathering_makes_no_call_for_a_histogram_without_samples(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            metrics, clock = MemberMetrics(Registry()), asyncio.get_running_loop().time
+            member.transport.counters = {2: Counters(), 3: Counters()}
+            Instruments(metrics, member, SimpleNamespace(sync_seconds=list, write_seconds=list), clock, clock)
+            counted = Work()
+            with counted.step():
+                metrics.gather()
+            assert counted.calls <= 10
+
+    run(work())
 
 
 def test_the_gauges_follow_the_free_space(tmp_path: Path) -> None:

@@ -37,7 +37,8 @@ def bind_wire(metrics: MemberMetrics, message_bytes: Callable[[], tuple[int, int
             else:
                 controls.observe(sent.seconds / sent.messages, sent.messages)
         hub.send_times.clear()
-        progress.observe_many(hub.progress_seconds)
-        hub.progress_seconds.clear()
+        if hub.progress_seconds:
+            progress.observe_many(hub.progress_seconds)
+            hub.progress_seconds.clear()
 
     metrics.gatherers.append(gather)

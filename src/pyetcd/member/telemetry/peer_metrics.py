@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
-from pyetcd.metrics import HistogramVec, Registry, Row, exponential
+from pyetcd.metrics import Registry, Row, exponential
 from pyetcd.peer.counters import Counters
 
 _SNAPSHOT: Final = exponential(0.1, 2, 10)
@@ -131,10 +131,14 @@ class PeerMetrics:
     def gather(self) -> None:
         """Move the collected samples into the histograms."""
         for id, of in self._counters.items():
-            label = f"{id:x}"
-            _take(of.snapshot_send_seconds, self._sent, label)
-            _take(of.snapshot_receive_seconds, self._received, label)
-            _take(of.round_trip_seconds, self._round_trips, label)
+            for seconds, histograms in (
+                (of.snapshot_send_seconds, self._sent),
+                (of.snapshot_receive_seconds, self._received),
+                (of.round_trip_seconds, self._round_trips),
+            ):
+                if seconds:
+                    histograms.cell(f"{id:x}").observe_many(seconds)
+                    seconds.clear()
 
     def _rows(self, count: _Count, has_risen: _Count) -> Iterable[Row]:
         return [((f"{id:x}",), count(of)) for id, of in self._counters.items() if has_risen(of)]
@@ -145,9 +149,3 @@ class PeerMetrics:
     def _disconnected(self) -> Iterable[Row]:
         counters = self._counters.items()
         return [((self._local, f"{id:x}"), of.disconnected) for id, of in counters if of.disconnected]
-
-
-def _take(seconds: list[float], into: HistogramVec, label: str) -> None:
-    if seconds:
-        into.cell(label).observe_many(seconds)
-        seconds.clear()
