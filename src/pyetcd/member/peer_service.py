@@ -93,6 +93,11 @@ class PeerService:
             self._member.turn.soon()
         return renewal.ttl
 
+    def _renew_without_waiting(self, lease_id: int) -> int | None:
+        # An earlier message of this turn may have ended the leadership, which the lessor learns only later.
+        is_leader = self._member.consensus.node.is_leader
+        return self._member.renewals._renew_without_waiting(lease_id) if is_leader else None
+
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
         # A leader that is cut off lacks its successor's grants and renewals.

@@ -126,6 +126,9 @@ class Serving(Protocol):
     def renew_at_once(self, lease_id: int) -> int:
         """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or ASK_ALONE."""
 
+    def _renew_without_waiting(self, lease_id: int) -> int | None:
+        """Renew a lease and return its TTL, or None. Unlike `renew_at_once`, it then begins nothing."""
+
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         """Look up a lease. Raises LEASE_NOT_FOUND or NotPrimary."""
 
@@ -196,6 +199,19 @@ class PeerHandlers:
         if path.startswith(PROMOTE):
             return await self.promote(request, meta)
         return _error(404, "404 page not found")
+
+    def _shortcut(self, request: HttpRequest) -> Response | None:
+        """Answer a renewal that succeeds without waiting, and leave anything else to `handle`.
+
+        That saves a task, which is about a quarter of the loop's work for the renewal.
+        """
+        if request.target != LEASES:
+            return None
+        asked = _lease_request(request, LeaseKeepAliveRequest)
+        if isinstance(asked, tuple):
+            return None
+        ttl = self._serving._renew_without_waiting(asked.ID)
+        return None if ttl is None else _renewed(asked.ID, ttl)
 
     async def members(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "GET":
@@ -290,7 +306,7 @@ class PeerHandlers:
             return _error(400, NOT_PRIMARY)
         except EtcdError as error:
             return _error(400, error.message)
-        return 200, (_PROTOBUF,), LeaseKeepAliveResponse(ID=asked.ID, TTL=ttl).SerializeToString()
+        return _renewed(asked.ID, ttl)
 
     async def renew_many(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
@@ -339,14 +355,9 @@ class PeerHandlers:
 
     async def _asked_of_lessor(self, request: HttpRequest, kind: type[M]) -> M | Response:
         """Parse a lease request and wait for the log to be applied. Return it, or an error response."""
-        if request.method != "POST":
-            return _error(405, "Method Not Allowed")
-        if len(request.body) > LEASE_REQUEST_BYTES_MAX:
-            return _error(413, "request body too large")
-        try:
-            asked = strict.parse(kind, request.body)
-        except DecodeError:
-            return _error(400, "error unmarshalling request")
+        asked = _lease_request(request, kind)
+        if isinstance(asked, tuple):
+            return asked
         return asked if await self._has_caught_up() else _error(408, LEASE_BEHIND)
 
     async def _has_caught_up(self) -> bool:
@@ -402,6 +413,22 @@ class PeerHandlers:
 def path_of(request: HttpRequest) -> str:
     """Return a request's decoded path, without the query."""
     return unquote(request.target.partition("?")[0])
+
+
+def _lease_request(request: HttpRequest, kind: type[M]) -> M | Response:
+    """Parse a lease request. Return it, or an error response."""
+    if request.method != "POST":
+        return _error(405, "Method Not Allowed")
+    if len(request.body) > LEASE_REQUEST_BYTES_MAX:
+        return _error(413, "request body too large")
+    try:
+        return strict.parse(kind, request.body)
+    except DecodeError:
+        return _error(400, "error unmarshalling request")
+
+
+def _renewed(lease_id: int, ttl_seconds: int) -> Response:
+    return 200, (_PROTOBUF,), LeaseKeepAliveResponse(ID=lease_id, TTL=ttl_seconds).SerializeToString()
 
 
 def _header(request: HttpRequest, name: str) -> str | None:

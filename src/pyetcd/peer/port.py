@@ -34,7 +34,10 @@ _log = logs.get("peer")
 
 
 class PeerPort:
-    """Routes the wire's requests from construction on. `handlers` match exactly, `prefixes` by prefix."""
+    """Routes the wire's requests from construction on. `handlers` match exactly, `prefixes` by prefix.
+
+    `shortcut` may return the response that the handler would give, which saves its task.
+    """
 
     def __init__(
         self,
@@ -43,10 +46,12 @@ class PeerPort:
         handlers: Mapping[str, Handler],
         prefixes: Mapping[str, Handler],
         guard: Guard = lambda path, request, meta: None,
+        shortcut: Callable[[HttpRequest], Response | None] = lambda request: None,
     ) -> None:
         self._wire = wire
         self._transport = transport
         self._guard = guard
+        self._shortcut = shortcut
         self._handlers = handlers
         self._prefixes = sorted(prefixes.items(), key=lambda item: -len(item[0]))
         self._tasks: set[asyncio.Task[None]] = set()
@@ -78,6 +83,8 @@ class PeerPort:
             replies.not_found(self._wire.server, call)
         elif len(self._tasks) >= TASKS_MAX:
             replies.error(self._wire.server, call, 503, "too many requests")
+        elif (response := self._shortcut(request)) is not None:
+            self._wire.server.http_reply(call, *response)
         else:
             task = asyncio.get_running_loop().create_task(self._answer(call, request, meta, handler))
             self._tasks.add(task)

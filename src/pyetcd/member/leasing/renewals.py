@@ -93,6 +93,13 @@ class Renewals:
         else:
             self._catch_up(lease_id, self._waiting(requester))
 
+    def _renew_without_waiting(self, lease_id: int) -> int | None:
+        """Renew a lease and return its TTL, or do nothing if any case of the table might apply."""
+        if not (self._member.is_certain and self._leases.is_applied):
+            return None
+        ttl = self._leases.lessor.renew(lease_id)
+        return None if isinstance(ttl, NotRenewed) else ttl
+
     def _waiting(self, requester: Requester) -> Requester:
         return requester if isinstance(requester, _Waiting) else _Waiting(self._leases, requester)
 

@@ -1,0 +1,107 @@
+"""A leader answers a forwarded renewal without a task only where its handler would answer the same."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from pyetcd.member.member import Member
+from pyetcd.member.peer_service import PeerService
+from pyetcd.peer.calls import LEASES, LEASES_INTERNAL
+from pyetcd.peer.endpoints import PeerHandlers, Response
+from pyetcd.peer.port import PeerPort
+from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest
+from pyetcd.raft import Message, MessageType
+from tests.member.virtual_time import run, stand_still
+from tests.member.whole_members import ELECTION_MS, Voters, ask, voting
+from tests.peer.fake_calls import Meta, Request
+
+LEASE, TTL_SECONDS = 7, 60
+RENEWAL = Request("POST", LEASES, body=LeaseKeepAliveRequest(ID=LEASE).SerializeToString())
+
+
+@asynccontextmanager
+async def granted(directory: Path) -> AsyncIterator[tuple[Member, Voters]]:
+    async with voting(directory) as voters:
+        leader = await voters.led()
+        await ask(leader, LeaseGrantRequest(ID=LEASE, TTL=TTL_SECONDS))
+        await asyncio.sleep(2)
+        yield leader, voters
+
+
+def shortcut(member: Member, request: Request = RENEWAL) -> Response | None:
+    return PeerHandlers(PeerService(member))._shortcut(request)
+
+
+def test_a_renewal_is_answered_in_the_turn_in_which_it_arrives(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, _):
+            handlers, wire, lessor = PeerHandlers(PeerService(leader)), mock.Mock(), leader.leases.lessor
+            port = PeerPort(wire, None, {}, {"/": handlers.handle}, shortcut=handlers._shortcut)
+            wire.on_request(1, RENEWAL, Meta())
+            assert not port._tasks
+            assert lessor.remaining_seconds(lessor.lookup(LEASE)) == pytest.approx(TTL_SECONDS, abs=0.01)
+            wire.server.http_reply.assert_called_once_with(1, *await handlers.handle(RENEWAL, Meta()))
+
+    run(work())
+
+
+def test_any_other_request_is_left_to_its_handler(tmp_path: Path) -> None:
+    async def work() -> None:
+        unknown = LeaseKeepAliveRequest(ID=LEASE + 1).SerializeToString()
+        async with granted(tmp_path) as (leader, voters):
+            for other in (
+                {"body": unknown},
+                {"body": b"\xff"},
+                {"method": "GET"},
+                {"target": LEASES_INTERNAL},
+            ):
+                assert shortcut(leader, replace(RENEWAL, **other)) is None, other
+            assert shortcut(voters.others(leader)[0]) is None
+            assert leader.leases.lessor.renewed == 0
+
+    run(work())
+
+
+def test_a_leader_that_was_suspended_takes_no_shortcut(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, _):
+            stand_still(2 * ELECTION_MS / 1000)
+            assert leader.consensus.node.is_leader
+            assert shortcut(leader) is None
+
+    run(work())
+
+
+def test_a_leader_that_was_deposed_in_this_turn_takes_no_shortcut(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, voters):
+            node, successor = leader.consensus.node, voters.others(leader)[0]
+            assert shortcut(leader) is not None
+            node.step(Message(MessageType.MsgHeartbeat, to=node.id, from_=successor.id, term=node.term + 1))
+            assert leader.leases.lessor.is_primary
+            assert shortcut(leader) is None
+
+    run(work())
+
+
+def test_a_leader_that_has_yet_to_apply_a_revocation_takes_no_shortcut(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, voters):
+            node = leader.consensus.node
+            voters.network.isolated.add(leader.id)
+            revoking = asyncio.create_task(ask(leader, LeaseRevokeRequest(ID=LEASE)))
+            await asyncio.sleep(0.01)
+            assert shortcut(leader) is not None
+            sender, last = voters.others(leader)[0].id, node.last_index
+            node.step(Message(MessageType.MsgAppResp, to=node.id, from_=sender, term=node.term, index=last))
+            assert shortcut(leader) is None
+            await revoking
+
+    run(work())
