@@ -56,7 +56,8 @@ class ReturningCalls:
         remaining = meta.timeout_seconds
         deadline = 0 if remaining is None else round((now + remaining) / DEADLINE_STEP_SECONDS)
         identity = hash((meta.peer.rpartition(":")[0], method, payload, meta.token, deadline))
-        self.by_identity[identity] = self.by_identity.pop(identity, None) or Attempts(self._timeout_seconds)
+        known = self.by_identity.pop(identity, None)
+        self.by_identity[identity] = known or Attempts(self._timeout_seconds)
         if len(self.by_identity) > CALLS_MAX:
             self.by_identity.popitem(last=False)
         return self.by_identity[identity]
