@@ -143,6 +143,7 @@ async def renewals_at_two_leaders(stage: Stage) -> None:
         assert leader.member is not None
         assert heir.member is not None
         await stage.revision(heir)
+        await stage.revision(leader)  # its heartbeats make the leader certain
         links = [(other.name, leader.name) for other in stage.others(leader)]
         stage.cluster.network.cut(links)
         leader.member.consensus.node.transfer_leader(heir.member.id)
