@@ -25,6 +25,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from pyetcd._native import Map, fallocate, write_back
+from pyetcd.storage import _linux_cache
 
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
@@ -244,6 +245,15 @@ class OsFiles:
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
         write_back(fd, offset, length)
+
+    def drop_cached(self, path: str, length: int) -> None:
+        """Drop from Linux's cache the first `length` bytes of a synced file, and all that was never written.
+
+        Pages stay if another process has mapped them. Raise OSError if those first bytes then differ from the
+        disk. Other `Files` need not have this.
+        """
+        if sys.platform == "linux":
+            _linux_cache.drop_cached(path, length)
 
     def mmap(self, fd: int, length: int) -> Map:
         return Map(fd, length)

@@ -81,8 +81,7 @@ def renew(files: Files, cert_file: str, key_file: str, years: int, now_seconds: 
         extensions=list(old.extensions),
     )
     certificate = builder.not_valid_before(begin).not_valid_after(_end(now, years)).sign(key, hashes.SHA256())
-    _write(files, cert_file + ".tmp", certificate.public_bytes(serialization.Encoding.PEM), sync=True)
-    files.rename(cert_file + ".tmp", cert_file)
+    _write(files, cert_file, certificate.public_bytes(serialization.Encoding.PEM))
     return True
 
 
@@ -123,14 +122,16 @@ def _names(hosts: Sequence[str]) -> list[x509.GeneralName]:
     return names
 
 
-def _write(files: Files, path: str, data: bytes, *, sync: bool = False) -> None:
-    fd = files.open(path, create=True, truncate=True)
+def _write(files: Files, path: str, data: bytes) -> None:
+    """Write a file that gets its name only once it is on the disk, because a start trusts that name."""
+    fd = files.open(path + ".tmp", create=True, truncate=True)
     try:
         files.pwrite(fd, data, 0)
-        if sync:
-            files.fsync(fd)
+        files.fsync(fd)
     finally:
         files.close(fd)
+    files.rename(path + ".tmp", path)
+    files.fsync_dir(path.rpartition("/")[0] or ".")
 
 
 def _stamp(moment: datetime) -> str:

@@ -17,7 +17,8 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.defrag import defragment_now
 from pyetcd.storage.files import Files
 from pyetcd.storage.schema import AUTH, AUTH_REVISION, create_buckets, uint64
-from pyetcd.storage.wal import read_only
+from pyetcd.storage.wal import read_only, segments
+from pyetcd.storage.wal._last_segment import open_as_on_disk
 
 _log = logs.get("member")
 
@@ -90,6 +91,11 @@ class DatabaseOpener:
 
         `applied` is the current database's index. Raises DataDirError if the needed one is missing.
         """
+        last = segments.list_segments(self.files, self.place.wal)[-1]
+        try:
+            open_as_on_disk(self.files, last)
+        finally:
+            segments.close(self.files, last)
         marker = read_only(self.files, self.place.wal, entry=Entry).marker
         if marker.index <= applied:
             return None

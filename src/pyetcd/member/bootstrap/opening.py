@@ -257,6 +257,7 @@ class _Opening:
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
+        self.files.fsync_dir(self.place.member)  # a marker may have come or gone without a sync
         side_files.clear_outdated(self.files, self.place, wal, is_forced=is_forced)
         if beginning is not None:
             return self._begin(beginning, wal, backend)

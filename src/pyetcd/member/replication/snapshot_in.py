@@ -228,8 +228,8 @@ class Installer:
         """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
         self._backend.database.close_checksums()
         place_received(self._files, self._data_dir, self._data_dir.received_database(snapshot.index))
-        sync = not self._config.unsafe_no_fsync
-        fresh = Backend.open(self._files, self._data_dir.database, None, sync=sync, rest=rest)
+        fresh = Backend.open(self._files, self._data_dir.database, None, sync=False, rest=rest)
+        fresh.database.sync = not self._config.unsafe_no_fsync  # only now, because the file is synced already
         try:
             check_contents(fresh)
             members = Membership(fresh, 0, 0)

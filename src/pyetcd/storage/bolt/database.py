@@ -22,6 +22,7 @@ from traceback import clear_frames
 from typing import NamedTuple
 
 from pyetcd._native import sums_of
+from pyetcd.storage._page_cache import match_disk
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.checksums import SumFile, SumWrites
@@ -131,6 +132,8 @@ class Database:
         try:
             if not files.flock(fd, shared=read_only):
                 raise DatabaseLocked(path)
+            if sync and not read_only and files.size(fd):
+                _match_disk(files, fd, path)
             if not read_only and _is_unborn(files, fd):
                 _create(files, fd, path, sync)
             sums = SumFile(files, path + ".sum") if checksums else None
@@ -561,6 +564,21 @@ def _bucket_value(bucket: Bucket) -> bytes:
     if bucket.inline is None:
         return value
     return value + page.encode_leaf(0, bucket.inline.keys, bucket.inline.values, None, 0)
+
+
+def _match_disk(files: Files, fd: int, path: str) -> None:
+    """Leave nothing that an interrupted or failed commit has written only to the page cache.
+
+    A meta page is written after its pages are synced, so those may stay cached. That keeps a restart quick.
+    """
+    match_disk(files, fd, path, 2 * PAGE_SIZE)
+    if files.exists(path + ".sum"):
+        sums = files.open(path + ".sum")
+        try:
+            match_disk(files, sums, path + ".sum")
+        finally:
+            files.close(sums)
+    files.fsync_dir(path.rpartition("/")[0] or ".")
 
 
 def _choose_meta(files: Files, fd: int, path: str, file_size: int) -> Meta:

@@ -27,6 +27,7 @@ from typing import Protocol, TypeVar
 from pyetcd import logs
 from pyetcd.storage.files import Files, is_stale, named
 from pyetcd.storage.wal import segments as seg
+from pyetcd.storage.wal._last_segment import open_as_on_disk
 from pyetcd.storage.wal.errors import WalLocked
 from pyetcd.storage.wal.frames import (
     SNAPSHOT,
@@ -195,6 +196,8 @@ class Wal:
         """
         segments = seg.list_segments(files, directory)
         try:
+            if fsync:
+                open_as_on_disk(files, segments[-1])
             log = read_log(files, segments, seg.locker(files), entry, marker, durable, accept, repair=True)
         except BaseException:
             for segment in segments:
@@ -219,14 +222,6 @@ class Wal:
         for name in self._files.listdir(self._directory):
             if name in seg.LEFTOVER_NAMES:
                 self._files.unlink(f"{self._directory}/{name}")
-        segment = self._segments[-1]
-        if self._fsync:
-            try:
-                # A killed process may have left its writes only in the page cache, and this one relies on
-                # them.
-                self._files.fdatasync(segment.fd)
-            except OSError as error:
-                raise named(error, segment.path) from None
         self.had_secret = bool(log.secret)
         self._offset = log.end
         self._last_index = log.last_index
