@@ -416,7 +416,7 @@ class Backend:
         """
         assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
-        self._database.close()
+        self._database.close(self._executor)
         self._database = fresh._database
         self._last_key = fresh._last_key
         self._active = WriteBuffer()
@@ -438,7 +438,7 @@ class Backend:
         """
         assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
-        self._database.close()
+        self._database.close(self._executor)
         self._database = copy
         self.commits += 1  # sizes have changed
 

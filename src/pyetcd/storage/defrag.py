@@ -122,9 +122,7 @@ class Defragmentation:
             except _Replaced:
                 continue
             finally:
-                copy.close()
-                if copy.replaced is not None:
-                    await in_thread(self._executor, partial(self._files.close, copy.replaced))
+                await copy.close()
         took = asyncio.get_running_loop().time() - began
         self.seconds.append(took)
         after = backend.size_bytes, backend.size_in_use_bytes
@@ -133,9 +131,7 @@ class Defragmentation:
     def _next_path(self) -> str:
         self._count += 1
         directory = self._backend.path.rpartition("/")[0] or "."
-        path = f"{directory}/{PREFIX}{self._count}"
-        _remove(self._files, path)
-        return path
+        return f"{directory}/{PREFIX}{self._count}"
 
 
 class _Copy:
@@ -157,9 +153,6 @@ class _Copy:
         self._removed_bytes = 0  # from the part that was copied already, where they leave gaps
         self._took_the_place = False
         self._is_usable = False  # under the database's name
-        # The last descriptor of the old file. Closing it frees the file's pages, which takes a third of a
-        # second per gigabyte, so a thread closes it.
-        self.replaced: int | None = None
         backend.on_committed = self._committed
 
     def _committed(self, buffer: WriteBuffer) -> None:
@@ -186,21 +179,24 @@ class _Copy:
 
     def _open(self) -> Database:
         """Create the copy. `close` finds it even if the task is cancelled meanwhile."""
+        _remove(self._files, self._path)
         self._copy = Database.open(self._files, self._path, sync=False)
         return self._copy
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Release the pin, and remove the copy unless it has replaced the database."""
         self._backend.on_committed = None
         self._pin.close()
-        if self._is_usable:
-            return
+        if not self._is_usable:
+            await in_thread(self._executor, self._discard)
+
+    def _discard(self) -> None:
         try:
+            if self._copy is not None:
+                self._copy.close()  # first, because the map would free a deleted file while it holds the GIL
+        finally:
             for path in (self._path, self._path + ".sum"):
                 _remove(self._files, path)
-        finally:
-            if self._copy is not None:
-                self._copy.close()  # last, because a large map frees its file in a thread
 
     def _check(self) -> None:
         if self._backend.database is not self._source:
@@ -301,7 +297,6 @@ class _Copy:
         files, path = self._files, self._source.path
         self._source.close_checksums()
         copy.close_checksums()
-        self.replaced = files.open(path)
         rename_over(files, self._path, path)
         self._took_the_place = True
         copy.renamed(path)

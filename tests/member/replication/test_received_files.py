@@ -135,11 +135,12 @@ def test_a_file_is_not_closed_under_a_write_whose_sender_has_gone(tmp_path: Path
             await asyncio.gather(writing, return_exceptions=True)
             sink.abort()
             again = incoming.receive(snapshot(7))  # the same one, at once
+            writing = asyncio.ensure_future(again.write(BEGINNING))
             await asyncio.sleep(0.05)
-            assert not [what for what in files.done if what.startswith("close")]
+            assert [what.split()[0] for what in files.done] == ["open"], "nor is a second file begun"
             files.stops = lambda what: False
             files.gate.set()
-            await again.write(BEGINNING)
+            await writing
             await until(lambda: len(list((tmp_path / "member" / "snap").iterdir())) == 1)
             [left] = (tmp_path / "member" / "snap").iterdir()
             assert left.read_bytes() == BEGINNING

@@ -16,7 +16,8 @@ while there is no leader or the leadership is moving. A leader batches forwarded
   return the member to the old membership, where it might wait forever for the vote of a removed member.
 * A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
   index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
-  Nothing else is appended while its file is being written.
+  Nothing else is appended while its file is being written. As in etcd, no heartbeat is answered until it is
+  durable, so that a leader sends no second snapshot to a member whose log hangs.
 * Proposals wait while `is_full` or `is_paused` says so. Callers bound their own by `backlog_bytes`.
 * A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
   applied.
@@ -45,6 +46,7 @@ from pyetcd.raft import (
     InvariantBroken,
     MemoryStorage,
     Message,
+    MessageType,
     Node,
     ProposalDropped,
     ReadState,
@@ -517,6 +519,10 @@ class Consensus:
             self._window.leadership_changed()
             self._on_leadership()
         ready.hold_vote_requests()
+        if self.node.restoring_index:
+            ready.messages = [
+                each for each in ready.messages if each.type is not MessageType.MsgHeartbeatResp
+            ]
         if ready.messages:
             self._send(ready.messages)
         if ready.snapshot is not None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
+from functools import partial
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
@@ -35,7 +36,7 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
 from pyetcd.storage.paging import Paging
 from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
-from pyetcd.storage.threads import in_thread, rest
+from pyetcd.storage.threads import rest
 
 BAD_REQUEST = 400
 FAILED = 500
@@ -49,7 +50,7 @@ class Incoming:
     def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
         self._files = files
         self._data_dir = place
-        self._executor = executor
+        self._operations = _Operations(executor)
         self._attempts = 0
         self.chunks = 0  # written so far
         self.finishing = 0  # databases that are being synced and verified
@@ -61,32 +62,67 @@ class Incoming:
         if message.snapshot is None or not message.snapshot.index:
             raise PeerRefusal(BAD_REQUEST, "snapshot message without a snapshot")
         self._attempts += 1
+        index = message.snapshot.index
+        create = partial(ReceivedDatabase, self._files, self._data_dir.snap, index, self._attempts)
+        return _Sink(create, self._operations, self)
+
+
+class _Operations:
+    """Runs the file operations of all transfers in the executor, one at a time and in order.
+
+    A cancelled one goes on in its thread, and a descriptor closed under it could be reused for another file.
+    And while the disk hangs, each of the leader's attempts would take another thread, and leave another file.
+    """
+
+    def __init__(self, executor: Executor) -> None:
+        self._executor = executor
+        self._running: asyncio.Future[None] | None = None
+        self._cleanups: list[Callable[[], None]] = []
+
+    async def run(self, work: Callable[[], None]) -> None:
+        """Run `work` after the earlier operations. Raises PeerRefusal if it fails."""
+        while self._running is not None:
+            await asyncio.wait([self._running])
         try:
-            received = ReceivedDatabase(
-                self._files, self._data_dir.snap, message.snapshot.index, self._attempts
-            )
-        except OSError as error:
+            await asyncio.shield(self._start(work))
+        except (OSError, NotTheSnapshot) as error:
             raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
-        return _Sink(received, self._executor, self)
+
+    def clean_up(self, work: Callable[[], None]) -> None:
+        """Run `work` next, without waiting for it. The next start removes what it fails to."""
+        if self._running is None:
+            self._start(work)
+        else:
+            self._cleanups.append(work)
+
+    def _start(self, work: Callable[[], None]) -> asyncio.Future[None]:
+        self._running = asyncio.get_running_loop().run_in_executor(self._executor, work)
+        self._running.add_done_callback(self._ended)
+        return self._running
+
+    def _ended(self, work: asyncio.Future[None]) -> None:
+        if not work.cancelled():
+            work.exception()  # retrieve it, since its transfer may be gone
+        self._running = None
+        if self._cleanups:
+            self._start(self._cleanups.pop(0))
 
 
 class _Sink:
-    """Writes one received database to its file, as a `peer.seams.SnapshotSink`.
+    """Writes one received database to its file, as a `peer.seams.SnapshotSink`."""
 
-    File operations never overlap: a cancelled one continues in its thread, and a descriptor closed under it
-    could be reused for another file.
-    """
-
-    def __init__(self, received: ReceivedDatabase, executor: Executor, incoming: Incoming) -> None:
-        self._received = received
-        self._executor = executor
+    def __init__(
+        self, create: Callable[[], ReceivedDatabase], operations: _Operations, incoming: Incoming
+    ) -> None:
+        self._create = create
+        self._operations = operations
         self._incoming = incoming
         self._loop = asyncio.get_running_loop()
         self._began = self._loop.time()
-        self._work: asyncio.Future[None] | None = None  # the latest file operation
+        self._received: ReceivedDatabase | None = None
 
     async def write(self, chunk: bytes) -> None:
-        await self._run(lambda: self._received.write(chunk))
+        await self._operations.run(lambda: self._file().write(chunk))
         self._incoming.chunks += 1
 
     async def finish(self) -> None:
@@ -94,33 +130,26 @@ class _Sink:
         incoming, sync_began = self._incoming, self._loop.time()
         incoming.finishing += 1
         try:
-            await self._run(self._received.sync)
+            await self._operations.run(lambda: self._file().sync())
             incoming.sync_seconds.append(self._loop.time() - sync_began)
-            await self._run(self._received.keep)
+            await self._operations.run(lambda: self._file().keep())
         finally:
             incoming.finishing -= 1
         incoming.save_seconds.append(self._loop.time() - self._began)
 
     def abort(self) -> None:
         """Remove the file, once the operation in progress has ended."""
-        if self._work is None or self._work.done():
-            self._drop()
-        else:
-            self._work.add_done_callback(self._drop)
+        self._operations.clean_up(self._drop)
 
-    def _drop(self, work: asyncio.Future[None] | None = None) -> None:
-        if work is not None and not work.cancelled():
-            work.exception()  # retrieve it, since nobody awaits the work any more
-        self._loop.run_in_executor(self._executor, self._received.drop)
+    def _file(self) -> ReceivedDatabase:
+        """Return the file, which the first operation creates in its thread."""
+        if self._received is None:
+            self._received = self._create()
+        return self._received
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        """Run a file operation in the executor. Raises PeerRefusal if it fails."""
-        self._work = self._loop.run_in_executor(self._executor, work)
-        try:
-            await asyncio.shield(self._work)
-        except (OSError, NotTheSnapshot) as error:
-            self._work = None  # it holds the error, whose traceback holds this sink and the chunk
-            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
+    def _drop(self) -> None:
+        if self._received is not None:
+            self._received.drop()
 
 
 class Installer:
@@ -189,10 +218,7 @@ class Installer:
                 await self._backend.quiesce()
                 fresh = await self._open_in_executor(snapshot)
                 loaded = await self._load(fresh)
-                replaced = [self._backend.database.pages.map]
                 self._adopt(loaded, snapshot)
-                # The last reference frees the file and its map: a third of a second for a gigabyte.
-                await in_thread(self._executor, replaced.clear)
         except FAILURES as error:  # it may be half installed; the next start recovers from the log
             self._backend.pause_commits()  # nothing more may reach either database
             self._on_failure(error)

@@ -17,6 +17,8 @@ may follow.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import replace
 from traceback import clear_frames
 from typing import NamedTuple
@@ -84,6 +86,7 @@ class Database:
         self._files = files
         self._fd = fd
         self._is_closed = False
+        self._closer: Executor | None = None
         self._sums = sums
         self._grow_bytes = grow_bytes
         self._file_size = files.size(fd)
@@ -170,7 +173,7 @@ class Database:
         """Record that a pin of this transaction was closed."""
         self.free.remove_reader(txid)
         self._count_size()
-        self._unmap_if_unused()
+        self._release_if_unused()
 
     # Committing
 
@@ -313,19 +316,29 @@ class Database:
         if self._sums is not None:
             self._sums.close()
 
-    def close(self) -> None:
-        """Close the file and release its lock. Open pins stay readable, and the last one unmaps it."""
+    def close(self, executor: Executor | None = None) -> None:
+        """Close the file and release its lock. Open pins stay readable, and the last one unmaps it.
+
+        On the loop, pass an `executor` for a file that has been deleted. Its last descriptor frees its space,
+        which takes a third of a second per gigabyte, and for ever on a frozen file system.
+        """
         if self._is_closed:
             return
         self._is_closed = True
+        self._closer = executor
         self._files.funlock(self._fd)
-        self._files.close(self._fd)
+        if executor is None:
+            self._files.close(self._fd)
         self.close_checksums()
-        self._unmap_if_unused()
+        self._release_if_unused()
 
-    def _unmap_if_unused(self) -> None:
-        if self._is_closed and not self.free.readers:
-            self.pages.close()
+    def _release_if_unused(self) -> None:
+        if not self._is_closed or self.free.readers:
+            return
+        self.pages.close()  # first, because the map has a descriptor too
+        if self._closer is not None:
+            with suppress(RuntimeError):  # the member has stopped before the last pin was closed
+                self._closer.submit(self._files.close, self._fd)
 
 
 class Commit:
