@@ -8,6 +8,7 @@ the code: if the text that it replaces is gone, the proof stops.
 from tests.simulator.defects import (
     archive,
     autopilot,
+    bad_disks,
     decisions,
     failover,
     follower_reads,
@@ -26,6 +27,7 @@ from tests.simulator.defects import (
 AREAS = (
     archive,
     autopilot,
+    bad_disks,
     decisions,
     failover,
     follower_reads,

@@ -18,7 +18,7 @@ from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
 from pyetcd.raft import Message, MessageType
 from tests.simulator.world.client import Stream
 from tests.simulator.world.cluster import CLIENTS, MACHINES, Cluster
-from tests.simulator.world.disk import PLENTY_BYTES
+from tests.simulator.world.disk import PARTS, PLENTY_BYTES
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
 
@@ -42,6 +42,7 @@ LOST_SHARE = 0.2  # the share of the jumbled messages that never arrive
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
 SLOW_TURN_SECONDS = 1e-3
+SYNCED_FILES = (".wal", ".wal", "/db", "/db", ".sum", "")  # by the endings of their paths
 GARBAGE = b"garbage!" * 1024  # covers both meta pages of a database
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 LEADER = -1  # among a fault's machines
@@ -75,6 +76,7 @@ class Faults:
         self._cluster = cluster
         self._clients = clients
         self._operator = operator
+        self.last_until = 0.0  # the run must not end a long fault before this time
         self._is_on = True
         self._is_quiet = False  # no fault begins during a lull
         for fault in schedule:
@@ -401,20 +403,64 @@ class Faults:
     # Disks
 
     def hang_disk(self, fault: Fault) -> None:
-        """Block all syncs, for longer than a leader waits for its disk."""
+        """A part of a disk hangs for longer than a leader waits for it."""
+        self.hang_briefly(replace(fault, seconds=5 + 3 * fault.seconds))
+
+    def hang_briefly(self, fault: Fault) -> None:
+        self._hang(fault, PARTS[int(fault.amount * len(PARTS))])
+
+    def hang_for_minutes(self, fault: Fault) -> None:
+        """The same beyond all timeouts, and mostly for the log alone. The run lasts that much longer."""
+        self.last_until = self._cluster.world.now + fault.seconds
+        parts = ("log", "log", "log", *PARTS)
+        self._hang(fault, parts[int(fault.amount * len(parts))])
+
+    def _hang(self, fault: Fault, part: str) -> None:
         disk = self._victim(fault).disk
-        disk.hangs = True
-        self._after(5 + 3 * fault.seconds, lambda: setattr(disk, "hangs", False))
+        disk.hang(part)
+        self._undo(fault, disk.end_hang)
+
+    def delay_logs(self, fault: Fault) -> None:
+        """Some syncs of each log are slow, while the databases stay quick."""
+        for machine in self._machines(fault):
+            machine.disk.log_delay_seconds = 0.1 + 0.5 * fault.amount
+            self._undo(fault, partial(setattr, machine.disk, "log_delay_seconds", 0.0))
+
+    def fail_sync(self, fault: Fault) -> None:
+        """One sync fails. The member restarts on its page cache, and later loses power."""
+        machine, chance = self._victim(fault), self._cluster.world.random
+        machine.disk.failing_sync = chance.choice(SYNCED_FILES), chance.randrange(4)
+        self._mend_later(fault, "failing_sync", None)
+        self._lose_cache_later(fault, machine)
+
+    def fail_write_back(self, fault: Fault) -> None:
+        """The same, but the member is killed while its sync hangs, and so never sees the error."""
+        machine = self._victim(fault)
+        machine.disk.hang("log")
+
+        def kill() -> None:
+            machine.kill()
+            machine.disk.fail_write_back()
+            machine.disk.end_hang()
+            self._start(machine)
+
+        self._undo(fault, kill)
+        self._lose_cache_later(fault, machine)
+
+    def _lose_cache_later(self, fault: Fault, machine: Machine) -> None:
+        places = (self._cluster.pool.index(machine), *fault.machines)
+        cut = replace(fault, kind="power lost in a write", machines=places, seconds=1.0)
+        self._after(fault.seconds + 3 * fault.amount, partial(self._strike, cut))
 
     def lose_power_ahead(self, fault: Fault) -> None:
         """A disk, or only the log's, hangs while its member goes on applying. Then the power fails."""
         machine = self._victim(fault)
-        machine.disk.hangs, machine.disk.spares_database = True, fault.amount < 0.5
+        machine.disk.hang("log" if fault.amount < 0.5 else "disk")
 
         def cut() -> None:
             if machine.is_up:
                 machine.lose_power()
-            machine.disk.hangs = machine.disk.spares_database = False
+            machine.disk.end_hang()
             self._after(2 * fault.amount, lambda: self._start(machine))
 
         self._undo(fault, cut)
@@ -475,7 +521,12 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "leader moved": (0, Faults.move_leader),
     "proposals jumbled": (0, Faults.jumble_proposals),
     "ports refuse": (0, Faults.reject),
-    "power lost ahead of the disk": (0, Faults.lose_power_ahead),  # `plan` adds it
+    "power lost ahead of the disk": (0, Faults.lose_power_ahead),  # `plan` adds these six
+    "disk hangs briefly": (0, Faults.hang_briefly),
+    "disk hangs for minutes": (0, Faults.hang_for_minutes),
+    "logs erratic": (0, Faults.delay_logs),
+    "sync fails": (0, Faults.fail_sync),
+    "write-back fails": (0, Faults.fail_write_back),
     "stutters": (4, Faults.stutter),
     "starved": (8, Faults.starve),
     "applying stalls": (6, Faults.stall),

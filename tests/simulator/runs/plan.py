@@ -46,6 +46,7 @@ SHORT_LOG = {
     "member.replication.snapshot_out.HOLD_SECONDS": 0.5,
 }
 OF_LEADERS = ("kill -9", "leader moved", "leader moved", "ports refuse", "release switched", "suspended")
+OF_DISKS = ("logs erratic", "disk hangs briefly", "sync fails", "write-back fails")
 GATES = (
     "CompactHashCheck",
     "FastLeaseKeepAlive",
@@ -137,7 +138,30 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = replace(plan, loads=plan.loads | {"Go's client"})
     if plan.size >= 3 and not settings["unsafe_no_fsync"] and choice.random() < 0.5:
         plan = _ahead_of_disks(plan, choice, seconds)
+    if not settings["unsafe_no_fsync"] and choice.random() < 0.5:
+        plan = _on_bad_disks(plan, choice, seconds)
     return plan
+
+
+def _on_bad_disks(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world with fewer other faults, in which logs, databases and file systems stall and fail.
+
+    In some, a last hang outlasts all other faults, and takes up to three times as long as the rest.
+    """
+    added = [
+        injection.Fault(choice.random() * seconds, "logs erratic", _order(choice), 15.0, choice.random())
+    ]
+    for kind in choice.choices(OF_DISKS, k=6):
+        at, length, moment = (
+            choice.random() * seconds,
+            3 * choice.random(),
+            choice.choice(("", "", "snapshot")),
+        )
+        added.append(injection.Fault(at, kind, _order(choice), length, choice.random(), moment))
+    if choice.random() < 0.25:
+        at, length = 0.999 * seconds, choice.uniform(1.2, 3) * seconds
+        added.append(injection.Fault(at, "disk hangs for minutes", _order(choice), length, choice.random()))
+    return replace(plan, loads=plan.loads | {"clients"}, schedule=[*plan.schedule[::2], *added])
 
 
 def _ahead_of_disks(plan: Plan, choice: random.Random, seconds: float) -> Plan:

@@ -205,6 +205,7 @@ class Run:
         while self.world.now < until:
             self.world.advance(min(self.world.now + STEP_SECONDS, until))
             self.raise_failures()
+            until = max(until, faults.last_until)
         faults.stop()
 
     def _watched(self) -> int:

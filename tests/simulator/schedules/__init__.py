@@ -17,6 +17,7 @@ MODULES = (
     "moved_streams",
     "ahead_of_disks",
     "stalled_disks",
+    "bad_disks",
     "archive",
     "healing",
     "healing_limits",

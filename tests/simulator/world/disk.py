@@ -6,6 +6,8 @@ unsynced changes of names. A power loss reverts a random part of these. Rules th
 * Any subset of a file's unsynced sectors may survive, with either the old or the new length.
 * A prefix of a directory's unsynced changes survives, as in a journal.
 * After `cut_after` more changes the power fails, in the middle of whatever is going on.
+* A failed sync leaves some sectors *unwritten*, as Linux does. They still read as new, and later syncs skip
+  them. They revert when the power fails, or when they are dropped from the cache.
 * A disk with a size refuses growth beyond it. It has no sparse files.
 * A dead process changes nothing: its `SimulatedFiles` raise `PowerCut`.
 
@@ -30,6 +32,7 @@ from tests.simulator.world.pages import WarmMap
 
 SECTOR: Final = 512
 PLENTY_BYTES: Final = 1 << 40
+PARTS: Final = ("disk", "log", "database", "file system")
 SYNC_SECONDS_MAX: Final = 0.2  # a slower disk counts as unhealthy
 
 
@@ -68,6 +71,7 @@ class Disk:
         self._trash = root / "trash"
         self._random = rnd
         self._files: dict[str, _File] = {}  # files with unsynced changes, by current path
+        self._unwritten: dict[str, dict[int, bytes]] = {}  # what the disk has instead, by path and sector
         self._names: dict[str, list[_Change]] = {}  # by directory
         self._count = 0
         self.sync_seconds: Callable[[], float] = _quick
@@ -80,6 +84,10 @@ class Disk:
         self.is_full = False
         self.hangs = False  # no sync ends
         self.spares_database = False  # only the log thread's syncs hang, as if the log had its own disk
+        self.spares_log = False  # all syncs but those hang
+        self.is_frozen = False  # writes and changes of names hang too
+        self.log_delay_seconds = 0.0  # some of the log thread's syncs take up to this much longer
+        self.failing_sync: tuple[str, int] | None = None  # an ending of paths, and how many succeed before it
         self.is_broken = False  # every write fails
         self.is_smb_share = False  # a rename onto an open file fails, and deletes that file
 
@@ -90,7 +98,7 @@ class Disk:
 
     @property
     def is_slow(self) -> bool:
-        return self.sync_seconds() > SYNC_SECONDS_MAX
+        return self.sync_seconds() + self.log_delay_seconds > SYNC_SECONDS_MAX
 
     @property
     def is_small(self) -> bool:
@@ -115,6 +123,19 @@ class Disk:
     def be_quick(self) -> None:
         self.sync_seconds = _quick
 
+    def hang(self, part: str) -> None:
+        """Let one of the `PARTS` hang, and no other."""
+        self.hangs = True
+        self.spares_database, self.spares_log = part == "log", part == "database"
+        self.is_frozen = part == "file system"
+
+    def end_hang(self) -> None:
+        self.hangs = self.spares_database = self.spares_log = self.is_frozen = False
+
+    def log_sync_seconds(self) -> float:
+        is_delayed = self.log_delay_seconds > 0 and self._random.random() < 0.5
+        return self.sync_seconds() + (self.log_delay_seconds * self._random.random() if is_delayed else 0.0)
+
     def step(self) -> None:
         """Call before each change. It raises if the disk is broken or the power fails now."""
         if self.is_broken:
@@ -132,8 +153,43 @@ class Disk:
     def file(self, path: str) -> _File:
         return self._files.get(path) or self._files.setdefault(path, _File())
 
-    def synced(self, path: str) -> None:
-        self._files.pop(path, None)
+    def sync(self, path: str) -> None:
+        """Make a file's changes durable. Raise OSError if this is the `failing_sync`."""
+        if self.failing_sync is not None and path.endswith(self.failing_sync[0]):
+            ending, before = self.failing_sync
+            self.failing_sync = (ending, before - 1) if before else None
+            if not before:
+                self._write_back(path, self._random.choice((0.5, 1.0)))
+                raise OSError(errno.EIO, os.strerror(errno.EIO))
+        self._write_back(path, 0.0)
+
+    def fail_write_back(self) -> None:
+        """Fail to write what a killed process has left unsynced. Nobody gets the error."""
+        for path in list(self._files):
+            self._write_back(path, self._random.choice((0.5, 1.0)))
+
+    def _write_back(self, path: str, lost: float) -> None:
+        """Leave each changed sector unwritten with the probability `lost`."""
+        file = self._files.pop(path, None)
+        if file is None or not (lost or self._unwritten.get(path)):
+            return
+        unwritten = self._unwritten.setdefault(path, {})
+        for sector, old in sorted(file.sectors().items()):
+            if self._random.random() < lost:
+                unwritten.setdefault(sector, old)
+            else:
+                unwritten.pop(sector, None)
+
+    def drop_cached(self, path: str, length: int) -> None:
+        """Revert the unwritten sectors among a file's first `length` bytes."""
+        unwritten = self._unwritten.get(path)
+        if not unwritten:
+            return
+        size = os.path.getsize(path)
+        with open(path, "r+b") as opened:
+            for sector in [each for each in unwritten if each * SECTOR < min(length, size)]:
+                opened.seek(sector * SECTOR)
+                opened.write(unwritten.pop(sector).ljust(SECTOR, b"\0")[: size - sector * SECTOR])
 
     def renamed(self, directory: str, undo: Callable[[str], object]) -> None:
         self._count += 1
@@ -146,6 +202,8 @@ class Disk:
         """Move the records of a path, and of everything below it, to a new path."""
         for path in [path for path in self._files if path == old or path.startswith(old + "/")]:
             self._files[new + path[len(old) :]] = self._files.pop(path)
+        for path in [path for path in self._unwritten if path == old or path.startswith(old + "/")]:
+            self._unwritten[new + path[len(old) :]] = self._unwritten.pop(path)
         for path in [path for path in self._names if path == old or path.startswith(old + "/")]:
             self._names[new + path[len(old) :]] = self._names.pop(path)
         for path in [path for path in self.locks if path == old or path.startswith(old + "/")]:
@@ -164,6 +222,8 @@ class Disk:
         rnd = self._random
         for path, file in self._files.items():
             self._revert(path, file, rnd.random())
+        for path in self._unwritten:
+            self.drop_cached(path, PLENTY_BYTES)
         lost: list[tuple[int, str, _Change]] = []
         for directory, changes in self._names.items():
             survive = rnd.randint(0, len(changes))
@@ -195,6 +255,7 @@ class Disk:
     def forget(self) -> None:
         """Treat the current state as durable."""
         self._files.clear()
+        self._unwritten.clear()
         self._names.clear()
         self.cut_after = -1
         for path in self._trash.iterdir():
@@ -227,7 +288,8 @@ class SimulatedFiles(OsFiles):
         self._fds: dict[int, str] = {}
         self._maps: dict[int, mmap.mmap | None] = {}  # by descriptor; None after its first write
         self.spent = 0.0
-        self.on_sync: Callable[[], object] = lambda: None
+        self.changes = 0
+        self.on_wait: Callable[[], object] = lambda: None  # before each call that may hang
         self.dead = False
         self.seen_free: list[int] = []  # the result of each measurement
 
@@ -239,6 +301,8 @@ class SimulatedFiles(OsFiles):
     def _step(self) -> None:
         if self.dead:
             raise PowerCut
+        self.changes += 1
+        self.on_wait()
         self._disk.step()
 
     def open(
@@ -252,6 +316,7 @@ class SimulatedFiles(OsFiles):
     ) -> int:
         if self.dead:
             raise PowerCut
+        self.on_wait()
         is_new = create and not os.path.lexists(path)
         if is_new or truncate:
             self._step()
@@ -362,12 +427,14 @@ class SimulatedFiles(OsFiles):
 
     def fdatasync(self, fd: int) -> None:
         self._step()
-        self.on_sync()
         self.spent += self._disk.sync_seconds()
-        self._disk.synced(self._fds[fd])
+        self._disk.sync(self._fds[fd])
 
     def fsync(self, fd: int) -> None:
         self.fdatasync(fd)
+
+    def drop_cached(self, path: str, length: int) -> None:
+        self._disk.drop_cached(path, length)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
         """A hint; nothing is promised."""
@@ -396,7 +463,9 @@ class SimulatedFiles(OsFiles):
         super().rename(old, new)
         disk.move(old, new)
         for fd, path in self._fds.items():
-            if path == old or path.startswith(old + "/"):
+            if path == new and replaced is not None:
+                self._fds[fd] = replaced
+            elif path == old or path.startswith(old + "/"):
                 self._fds[fd] = new + path[len(old) :]
 
         def undo(directory: str) -> None:
@@ -427,6 +496,5 @@ class SimulatedFiles(OsFiles):
 
     def fsync_dir(self, path: str) -> None:
         self._step()
-        self.on_sync()
         self.spent += self._disk.sync_seconds()
         self._disk.directory_synced(path)

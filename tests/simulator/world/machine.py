@@ -126,6 +126,7 @@ class Machine:
             and (self.stutters or not around.loop.suspended)
             and not (disk.is_full or disk.is_small or disk.is_broken or disk.hangs or disk.is_slow)
             and disk.cut_after < 0
+            and disk.failing_sync is None
             and around.slow_syncs_end <= around.world.now
         )
 
@@ -238,7 +239,9 @@ class Machine:
     def heal(self) -> None:
         """End all faults of this machine. A member that is down stays down."""
         disk = self.disk
-        disk.is_full = disk.is_broken = disk.hangs = disk.spares_database = False
+        disk.is_full = disk.is_broken = False
+        disk.end_hang()
+        disk.failing_sync, disk.log_delay_seconds = None, 0.0
         disk.cut_after = -1
         disk.size_bytes = PLENTY_BYTES
         disk.be_quick()

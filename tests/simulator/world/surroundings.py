@@ -56,7 +56,7 @@ class Surroundings(Process):
             process=self,
         )
         self.files = SimulatedFiles(machine.disk)
-        self.files.on_sync = self._synced
+        self.files.on_wait = self._note_wait
         self.is_aside = False  # a simulated thread is running, not the loop
         self.slow_syncs_end = 0.0  # a thread's syncs stay slow though the disk has recovered meanwhile
         self.servers: list[Server] = []
@@ -84,11 +84,11 @@ class Surroundings(Process):
             self.loop.hold_up(self.files.spent)
             self.files.spent = 0.0
 
-    def _synced(self) -> None:
+    def _note_wait(self) -> None:
         if self.is_aside or not self.machine.is_ready:
             return
         if not self.machine.is_closing:  # blocking is harmless at shutdown
-            self.machine.waits.append(f"{self.world.now:.3f}:\n{''.join(traceback.format_stack(None, 7))}")
+            self.machine.waits.append(f"{self.world.now:.3f}:\n{''.join(traceback.format_stack(None, 9))}")
 
     def new_descriptor(self) -> int:
         self._descriptors += 1
@@ -101,7 +101,7 @@ class Surroundings(Process):
         """Record a log line. It blocks the writer for one disk sync, unless a thread does the logging."""
         self.on_line(level, line)
         if not self.logs_aside:
-            self._synced()
+            self._note_wait()
             self.files.spent = max(self.files.spent, self.machine.disk.sync_seconds())
 
     def later(self, seconds: float, work: Callable[..., object], *args: Any) -> None:

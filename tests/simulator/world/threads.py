@@ -46,7 +46,7 @@ class Threads(DirectExecutor):
             return
         around = self._around
         around.world.set_running_loop(None)
-        paid = around.files.spent
+        paid, changes = around.files.spent, around.files.changes
         around.files.spent = 0.0
         result, failure = None, None
         later_steps: tuple[Any, ...] = ()
@@ -61,6 +61,8 @@ class Threads(DirectExecutor):
         took, around.files.spent = around.files.spent, paid
         if around.machine.disk.is_slow:
             around.slow_syncs_end = max(around.slow_syncs_end, around.world.now + took)
+        if around.machine.disk.is_frozen and around.files.changes > changes:
+            took += START_SECONDS
         after = around.later if around.machine.disk.spares_database else around.once_synced
         if later_steps and failure is None:
             after(took, self._work, future, work, later_steps)
@@ -111,6 +113,10 @@ class Appender:
         return self._appended
 
     def _write(self) -> None:
+        disk = self._around.machine.disk
+        if disk.is_frozen:
+            self._around.once_synced(START_SECONDS, self._write)
+            return
         queue, self._queue = self._queue, []
         files = self._around.files
         try:
@@ -122,9 +128,12 @@ class Appender:
             self._fail(error)
             return
         synced = {fd: None for fd, _, _, sync in queue if sync}
-        seconds = self._around.machine.disk.sync_seconds() if synced else 0.0
+        seconds = disk.log_sync_seconds() if synced else 0.0
         self._syncing = list(synced)
-        self._around.once_synced(seconds, self._sync, len(queue))
+        if disk.spares_log:
+            self._around.later(seconds, self._sync, len(queue))
+        else:
+            self._around.once_synced(seconds, self._sync, len(queue))
 
     def _sync(self, count: int) -> None:
         synced, self._syncing = self._syncing, []
@@ -167,8 +176,11 @@ class Appender:
         files = self._around.files
         if self._failure is None and not files.dead:
             queue, self._queue = self._queue, []
-            for fd, offset, data, _ in queue:
-                files.pwrite(fd, data, offset)
-            for fd in dict.fromkeys([*synced, *[fd for fd, _, _, sync in queue if sync]]):
-                files.fdatasync(fd)
-            self._completed = self._appended
+            try:
+                for fd, offset, data, _ in queue:
+                    files.pwrite(fd, data, offset)
+                for fd in dict.fromkeys([*synced, *[fd for fd, _, _, sync in queue if sync]]):
+                    files.fdatasync(fd)
+                self._completed = self._appended
+            except OSError as error:
+                self._failure = error
