@@ -142,7 +142,6 @@ class _Watcher:
         self._on_read_state, consensus._on_read_state = consensus._on_read_state, self._told_read_index
         self._ask, reads._ask = reads._ask, self._asking
         self._ahead, self._backend, self._first_applied = member._ahead, member.backend, 0
-        self._on_commit, member.backend.on_commit = member.backend.on_commit, self._committed_database
         log.before_write, log.on_state, log.on_replaced = self._look, self._state_written, self._replaced
         self._check_start()
 
@@ -238,7 +237,9 @@ class _Watcher:
             self._fail(f"applies an entry before it is committed: {index}")
         if not self._log.holds(index, entry.term) and (entry.type or not self._ahead.is_allowed):
             self._fail(f"applies an entry before it is durable here: {index}")
-        self._first_applied = self._first_applied or index
+        if not self._first_applied:  # only now, because the start has set this hook for the metrics
+            self._on_commit, self._backend.on_commit = self._backend.on_commit, self._committed_database
+            self._first_applied = index
         if (committed := self._history.entries.setdefault(index, fingerprint)) != fingerprint:
             self._fail(f"applies another entry than was committed at {index}: {fingerprint}, not {committed}")
         return self._apply(entry)
@@ -248,7 +249,7 @@ class _Watcher:
         with closing(self._backend.pin()) as pin:
             index, term = schema.position(pin)
         self._log.catch_up()
-        is_own = 0 < self._first_applied <= index and self._history.entries.get(index, (0,))[0] == term
+        is_own = self._first_applied <= index and self._history.entries.get(index, (0,))[0] == term
         if is_own and (not self._log.holds(index, term) or self._log.term < term):
             self._fail(f"commits its database beyond its durable log: entry {index} of term {term}")
         self._on_commit(times)
