@@ -148,8 +148,10 @@ def _on_bad_disks(plan: Plan, choice: random.Random, seconds: float) -> Plan:
 
     In some, a last hang outlasts all other faults, and takes up to three times as long as the rest.
     """
-    added = [
-        injection.Fault(choice.random() * seconds, "logs erratic", _order(choice), 15.0, choice.random())
+    at, places, amount = 0.75 * choice.random() * seconds, _order(choice), choice.random()
+    added = [  # after each pause, one append has both committed entries and newer ones
+        injection.Fault(at, "logs erratic", places, 15.0, amount),
+        injection.Fault(at, "stutters", places, 1.69, amount),
     ]
     for kind in choice.choices(OF_DISKS, k=6):
         at, length, moment = (
