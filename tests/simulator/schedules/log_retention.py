@@ -63,7 +63,7 @@ async def received_databases_outlast_a_purge(stage: Stage) -> None:
     limits.apply(LIMITS | limits.tiny("member.replication.snapshot_out.HOLD_SECONDS"))
     leader = await stage.leader()
     slow = stage.others(leader)[0]
-    slow.stall_applying()
+    await slow.member.backend.exchanging.acquire()  # as the last step of a defragmentation does
     await stage.put(slow, KEY)
     for _ in range(2):
         links = stage.cut_off(slow)
@@ -75,7 +75,7 @@ async def received_databases_outlast_a_purge(stage: Stage) -> None:
     assert len(received) == 2
     await asyncio.sleep(limits.real()[RETENTION + "PURGE_SECONDS"])
     assert all(path.exists() for path in received), "a database is purged before it is installed"
-    slow.apply_again()
+    slow.around.loop.call_soon(slow.member.backend.exchanging.release)
     assert await stage.revision(slow) == revision
 
 
