@@ -51,16 +51,4 @@ ROWS = [
         only_go="fails|is silent",
         only_ours="503 linearizable_read|ends with status 14: etcdserver: request timed out",
     ),
-    Row(
-        what="If too many followers' logs hang for a quorum, the leader stays, and passes `endpoint health`. "
-        "No watch, write, Status or metric reports `no leader`. In etcd, the leader steps down.",
-        reason="**A fault.** The leader [stays](failures.md#the-leader) because an election would need the "
-        "same disks, but programs that wait for `no leader` are not told. `/readyz` and `/health` do fail.",
-        remains_without_gates=True,
-        faults="leader-peers-logs",
-        bystanders="check: (/health|Status|etcd_server_has_leader|endpoint health)"
-        "|.* that requires a leader|unknown client: put",
-        only_go="(?i).*no leader|0|fails|.*context deadline exceeded",
-        only_ours="1|names a leader|passes|503 false RANGE ERROR|is silent|times out|.*request timed out",
-    ),
 ]

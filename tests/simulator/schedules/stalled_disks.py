@@ -168,10 +168,17 @@ async def a_sound_member_is_unhealthy_while_nothing_commits(stage: Stage) -> Non
     stopped.kill()
     mend = _hang_log(hung)
     await _keep_writing(stage, leader, 5.5)
-    assert await _probe(stage, leader, READINESS, 7.2) == FAIL
+    timing_out = asyncio.create_task(_probe(stage, leader, READINESS, 7.2))
+    await asyncio.sleep(3.5)
     await _check_lives(stage, leader)
     _check_undisturbed(stage)
+    assert await timing_out == FAIL
+    await asyncio.sleep(5.0)
+    assert not leader.member.leader, "it steps down at the limit"
+    assert await _probe(stage, leader, LIVENESS) == PASS
+    assert not leader.member.stranding.sends_clients_on
     mend()
+    await stage.leader(leader, hung)
     assert await _probe(stage, leader, READINESS, 0.5) == PASS
 
 

@@ -1,8 +1,8 @@
 """Asks the other voters for their stalls and links, to learn whether they would do better than this member.
 
 Raft cannot tell, because a member answers heartbeats while its disk hangs. So a member keeps asking while its
-own disk hangs, or while it leads and gets no writes through. A healthy cluster sends nothing. A voter that
-does not report its stalls, such as Go etcd, counts as sound.
+own disk hangs, or while it follows nobody and gets no writes through. A healthy cluster sends nothing. A
+voter that does not report its stalls, such as Go etcd, counts as sound.
 """
 
 from __future__ import annotations
@@ -55,8 +55,9 @@ class PeerDisks:
     def tick(self) -> None:
         """Begin a round of questions if one is due, or forget the answers if the trouble is over."""
         stalls = self._stalls
-        leads_in_vain = self._node.is_leader and (stalls.commits.hangs or stalls.proposals.hangs)
-        if not stalls.disk.hangs and not leads_in_vain:
+        follows_nobody = self._node.is_leader or not self._node.lead
+        is_stuck = follows_nobody and (stalls.commits.hangs or stalls.proposals.hangs)
+        if not stalls.disk.hangs and not is_stuck:
             self._has_asked, self._reports, self._links = False, {}, {}
         elif self._clock() >= self._next_round_at:
             self._next_round_at = math.inf
@@ -68,8 +69,7 @@ class PeerDisks:
 
     def could_lead(self, id: int) -> bool:
         """Return whether a voter's disks work, and it reaches a quorum of working logs."""
-        hang_seconds = self._stalls.hang_seconds
-        hung = {each for each, report in self._reports.items() if report.log_seconds >= hang_seconds}
+        hung = self._hung_logs()
         if self._stalls.log.hangs:
             hung.add(self._node.id)
         return self._has_quorum_without(id, hung)
@@ -85,6 +85,14 @@ class PeerDisks:
             each for each, progress in node.progress().items() if progress.match <= node.committed_index
         }
         return id not in lagging and self._has_quorum_without(id, lagging & {node.id, *self._reports})
+
+    def leave_no_quorum(self) -> bool:
+        """Return whether this member and the connected voters whose logs work are too few to commit."""
+        working = {self._node.id, *(each.id for each in self._connected_voters())} - self._hung_logs()
+        return len(working) < quorum_of(len(self._node.config.voters.ids()))
+
+    def _hung_logs(self) -> set[int]:
+        return {id for id, report in self._reports.items() if report.log_seconds >= self._stalls.hang_seconds}
 
     async def hung_voters(self) -> Set[int]:
         """Ask now, and return the voters whose log or database hangs, including this member."""

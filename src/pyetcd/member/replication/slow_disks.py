@@ -9,7 +9,8 @@ continue during a write, so the leader hands over by itself:
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
 
 If nobody takes over within an election timeout, it steps down. If nobody could, it keeps leading, so that
-reads work on, and writes resume with the disks.
+reads work on, and writes resume with the disks. But if its followers' logs stop all commits up to the stall
+limit, it steps down as in etcd, because programs wait for `no leader` to give up their own roles.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ class _Rivals(Protocol):
 
     def could_lead(self, id: int) -> bool: ...
     def could_commit(self, id: int) -> bool: ...
+    def leave_no_quorum(self) -> bool: ...
 
 
 class SlowDisks:
@@ -48,6 +50,7 @@ class SlowDisks:
         self._choose = choose
         self._stalls = stalls or Stalls(node)
         self._rivals = rivals
+        self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
 
     @property
@@ -58,6 +61,7 @@ class SlowDisks:
         """Count one tick. `write` is the sequence number of the oldest unfinished log write, or 0. `is_full`
         means that the database accepts no more writes."""
         self._stalls.log.tick(write)
+        self._sound_ticks = 0 if self._stalls.log.hangs else self._sound_ticks + 1
         self._stalls.proposals.tick(int(is_full))
         if self._node.is_leader and not self._node.transferee:
             self._resign_if_due()
@@ -72,11 +76,20 @@ class SlowDisks:
         elif has_waited:
             reason = f"the {'log' if stalls.log.hangs else 'database'} is waiting for its disk"
             self._resign(reason, self._best_transferee(self._could_lead))
+        elif self._is_stopped_by_followers():
+            fields = {"local-member-id": f"{self._node.id:x}"}
+            _log.warn("too many followers' logs are waiting for their disks; stepping down", fields)
+            self._node.step_down()
         elif stalls.commits.hangs and self._rivals is not None:
             reason = "it reaches too few working disks to commit"
             self._resign(reason, self._best_transferee(self._rivals.could_commit))
         else:
             self._handed_over_in = 0
+
+    def _is_stopped_by_followers(self) -> bool:
+        """Whether only their logs keep it from committing. Disks that hung together may return together."""
+        is_due = self._stalls.commits.is_over_limit and self._sound_ticks >= 2 * self._node.election_ticks
+        return is_due and self._rivals is not None and self._rivals.leave_no_quorum()
 
     def _could_lead(self, id: int) -> bool:
         return self._rivals is None or self._rivals.could_lead(id)
