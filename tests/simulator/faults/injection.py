@@ -14,7 +14,7 @@ from functools import partial
 from itertools import permutations
 
 from pyetcd.config.features import FeatureGates
-from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
+from pyetcd.proto.rpc_pb2 import MoveLeaderRequest, PutRequest
 from pyetcd.raft import Message, MessageType
 from tests.simulator.world.client import Stream
 from tests.simulator.world.cluster import CLIENTS, MACHINES, Cluster
@@ -45,6 +45,8 @@ SLOW_TURN_SECONDS = 1e-3
 SYNCED_FILES = (".wal", ".wal", "/db", "/db", ".sum", "")  # by the endings of their paths
 GARBAGE = b"garbage!" * 1024  # covers both meta pages of a database
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
+PUT = "/etcdserverpb.KV/Put"
+WRITE_PAUSE_SECONDS = 0.07
 LEADER = -1  # among a fault's machines
 
 
@@ -412,6 +414,7 @@ class Faults:
     def hang_for_minutes(self, fault: Fault) -> None:
         """The same beyond all timeouts, and mostly for the log alone. The run lasts that much longer."""
         self.last_until = self._cluster.world.now + fault.seconds
+        self._write_meanwhile(1.0)
         parts = ("log", "log", "log", *PARTS)
         self._hang(fault, parts[int(fault.amount * len(parts))])
 
@@ -420,11 +423,32 @@ class Faults:
         disk.hang(part)
         self._undo(fault, disk.end_hang)
 
+    def hang_all_logs(self, fault: Fault) -> None:
+        """They hang while a follower pauses. So one of its appends has committed entries, and newer ones."""
+        cluster, machines = self._cluster, self._machines(fault)
+        follower = next((each for each in machines if each is not cluster.leader()), machines[0])
+        self.suspend(replace(fault, machines=(cluster.pool.index(follower),), seconds=0.7 * fault.seconds))
+        self._write_meanwhile(fault.seconds)
+        for machine in machines:
+            self._after(0.35 * fault.seconds, partial(machine.disk.hang, "log"))
+            self._undo(fault, machine.disk.end_hang)
+
     def delay_logs(self, fault: Fault) -> None:
-        """Some syncs of each log are slow, while the databases stay quick."""
-        for machine in self._machines(fault):
+        """Some syncs of one log or of all are slow, while the databases stay quick."""
+        self._write_meanwhile(fault.seconds / 4)
+        for machine in self._machines(fault)[: None if fault.amount < 0.25 else 1]:
             machine.disk.log_delay_seconds = 0.1 + 0.5 * fault.amount
             self._undo(fault, partial(setattr, machine.disk, "log_delay_seconds", 0.0))
+
+    def _write_meanwhile(self, seconds: float) -> None:
+        """Keep writing through the leader, because the loads may leave a stalled disk idle."""
+
+        def put() -> None:
+            if (leader := self._cluster.leader()) is not None and not self._is_quiet:
+                Stream(self._operator, leader.client_address, PUT, (), PutRequest(key=b"probe"))
+
+        for at in range(int(seconds / WRITE_PAUSE_SECONDS)):
+            self._after(at * WRITE_PAUSE_SECONDS, put)
 
     def fail_sync(self, fault: Fault) -> None:
         """One sync fails. The member restarts on its page cache, and later loses power."""
@@ -521,9 +545,10 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "leader moved": (0, Faults.move_leader),
     "proposals jumbled": (0, Faults.jumble_proposals),
     "ports refuse": (0, Faults.reject),
-    "power lost ahead of the disk": (0, Faults.lose_power_ahead),  # `plan` adds these six
+    "power lost ahead of the disk": (0, Faults.lose_power_ahead),  # `plan` adds these seven
     "disk hangs briefly": (0, Faults.hang_briefly),
     "disk hangs for minutes": (0, Faults.hang_for_minutes),
+    "all logs hang": (0, Faults.hang_all_logs),
     "logs erratic": (0, Faults.delay_logs),
     "sync fails": (0, Faults.fail_sync),
     "write-back fails": (0, Faults.fail_write_back),

@@ -149,10 +149,11 @@ def _on_bad_disks(plan: Plan, choice: random.Random, seconds: float) -> Plan:
     In some, a last hang outlasts all other faults, and takes up to three times as long as the rest.
     """
     at, places, amount = 0.75 * choice.random() * seconds, _order(choice), choice.random()
-    added = [  # after each pause, one append has both committed entries and newer ones
-        injection.Fault(at, "logs erratic", places, 15.0, amount),
-        injection.Fault(at, "stutters", places, 1.69, amount),
-    ]
+    added = [injection.Fault(at, "logs erratic", places, 15.0, amount)]
+    for fifth in range(1, 5):
+        added.append(
+            injection.Fault((at + fifth * seconds / 5) % seconds, "all logs hang", places, 2.0, amount)
+        )
     for kind in choice.choices(OF_DISKS, k=6):
         at, length, moment = (
             choice.random() * seconds,

@@ -459,7 +459,8 @@ async def power_cuts_on_an_smb_share(stage: Stage) -> None:
         path = "/etcdserverpb.Maintenance/Defragment"
         with suppress(CallFailed):
             await stage.ask(victim, path, DefragmentRequest(), DefragmentResponse, 1.0)
-            break
+            if victim.is_up:  # the cut may hit the next commit while the response travels
+                break
         lacked_database |= not os.path.exists(f"{victim.data_dir}/member/snap/db")
     victim.disk.cut_after = -1
     assert victim.is_up, "no defragmentation has succeeded"
