@@ -368,12 +368,12 @@ def test_a_member_that_serves_ahead_of_a_hanging_disk_does_not_count_towards_the
     assert not problems(*three()[:2], member(3, "pyetcd_log_stall_seconds 0.6"))
 
 
-def test_a_hanging_database_is_judged_by_the_limit_of_its_member() -> None:
+def test_a_hanging_database_is_reported_whatever_the_limit_of_its_member() -> None:
     stall = "pyetcd_database_stall_seconds 3\npyetcd_disk_stall_limit_seconds "
     finding = only(*three()[:2], member(3, stall + "10"))
     assert finding.evidence == ("m3 cannot write its database, because its disk hangs",)
     assert only(member(1, stall + "10")).summary == "The disk of m1 hangs."
-    assert not problems(*three()[:2], member(3, stall + "60"))
+    assert only(*three()[:2], member(3, stall + "600")) == finding
 
 
 def without_reads(id: int, metrics: str = "", *, links: int = 2) -> Seen:

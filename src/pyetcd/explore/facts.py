@@ -19,7 +19,6 @@ from pyetcd.proto.errors import DOES_NOT_VOTE
 
 CROWDED_SHARE = 0.8  # of the quota
 PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
-_REPORTED_STALL_SHARE = 0.2  # of a member's limit, so that the operator hears of it before the probes fail
 _STRANDED_BECAUSE = {  # by the label `cause`
     "no-leader": "it knows no leader",
     "hung-log": "its disk hangs",
@@ -121,9 +120,9 @@ class Seen:
         return "cannot write its database, because its disk hangs" if self._hangs("database") else ""
 
     def _hangs(self, part: str) -> bool:
-        limit = self.metrics.value("pyetcd_disk_stall_limit_seconds")  # 0.5.0 has none
+        limit = self.metrics.value("pyetcd_disk_stall_limit_seconds") or math.inf  # 0.5.0 has none
         seconds = self.metrics.value(f"pyetcd_{part}_stall_seconds") or 0.0
-        is_stalled = seconds >= (_REPORTED_STALL_SHARE * limit if limit else PROMPT_SECONDS)
+        is_stalled = seconds >= min(PROMPT_SECONDS, limit / 2)
         return is_stalled or bool(self.metrics.whole("pyetcd_stranded", cause=f"hung-{part}"))
 
     @property

@@ -51,7 +51,7 @@ class StallGuard:
     def tick(self) -> None:
         """Count the stalls of the database and of the commit index, and halt or resume the member."""
         node, stalls = self._node, self._stalls
-        stalls.database.tick(self._backend.awaited_step)
+        stalls.database.tick(self._backend.awaited_step or self._installer._file_steps)
         stalls.commits.tick(node.committed_index + 1 if node.last_index > node.committed_index else IDLE)
         if not node.restoring_index:  # raft's index includes a snapshot that is still being saved
             self.synced_index = node.stable_index
@@ -80,7 +80,7 @@ class StallGuard:
         them all, so the leader's window does not bound them."""
         if self._installer.in_progress and self._log_cache.size_bytes > self._backlog_bytes_max:
             return True
-        return self._stalls.database.hangs and self._backend.full
+        return self._stalls.database.hangs and self._backend._is_overfull
 
     def _set_halted(self, is_halted: bool) -> None:
         self.is_halted = self._ahead.is_halted = is_halted

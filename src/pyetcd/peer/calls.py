@@ -568,7 +568,7 @@ class Calls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""
 
         async def ask(url: Url) -> Response:
-            return await self._ask(url, "GET", MEMBERS, timeout_seconds=timeout_seconds)
+            return await self._ask(url, "GET", MEMBERS + "?stalls", timeout_seconds=timeout_seconds)
 
         response = await self._anywhere(member, MEMBERS, ask)
         return PeerStalls(_seconds(response, LOG_STALL), _seconds(response, DATABASE_STALL))

@@ -57,6 +57,7 @@ PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the most while commits are paused, whatev
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
 ROWS_PORTION = 2048  # rows of a `Rows` built in one step of about 2 ms
 WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
+_ROW_BYTES = 200  # of memory, apart from the value
 _LOG_POLL_SECONDS = (0.001, 0.05)  # the first pause and the longest, while a commit waits for the log
 
 Pinned = Pin
@@ -343,6 +344,11 @@ class Backend:
     def is_behind(self) -> bool:
         """Whether a commit is due and has not begun. The buffer may be `full` soon."""
         return self._bytes >= COMMIT_BYTES
+
+    @property
+    def _is_overfull(self) -> bool:
+        """Whether the buffer is `full`, and its rows also take FULL_BYTES of memory."""
+        return self.full and self._bytes + _ROW_BYTES * self._writes >= FULL_BYTES
 
     @property
     def is_held(self) -> bool:

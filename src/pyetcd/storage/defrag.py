@@ -165,6 +165,8 @@ class _Copy:
             if self._place == _END and self._changed.count <= LAST_STEP_CHANGES:
                 break
             await self._advance(copy)
+        if self._sync:  # while commits go on, so that they show a dead disk, and their pause is short
+            await in_thread(self._executor, partial(self._files.fdatasync, copy.fd))
         async with self._backend.exchanging:
             self._check()
             await self._backend.quiesce()

@@ -50,7 +50,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: entries pile up before a hung database",
-        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend.full", "False"),
+        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend._is_overfull", "False"),
         schedule="a_hung_database_with_a_full_buffer_takes_no_more_entries",
     ),
     defect(

@@ -21,7 +21,8 @@ from pyetcd.proto.rpc_pb2 import (
     StatusResponse,
 )
 from pyetcd.raft import Message, MessageType
-from tests.simulator.schedules.stage import MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.schedules.stage import LIMITS, MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.world import limits
 from tests.simulator.world.client import GO_CLIENT
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.threads import Threads
@@ -197,6 +198,33 @@ async def a_slow_disk_that_keeps_up_passes_all_checks(stage: Stage) -> None:
     await defragmenting
 
 
+async def a_defragmentation_hides_no_dead_disk(stage: Stage) -> None:
+    leader, follower, _ = await _settled(stage)
+    follower.disk.hang("database")
+    request = stage.ask(follower, MAINTENANCE + "Defragment", DefragmentRequest(), DefragmentResponse, 60.0)
+    defragmenting = asyncio.create_task(request)
+    await asyncio.sleep(1.0)
+    await _keep_writing(stage, leader, 6.0)
+    assert await _probe(stage, follower, READINESS, 7.2) == FAIL
+    follower.disk.end_hang()
+    await defragmenting
+
+
+async def a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member(stage: Stage) -> None:
+    leader, follower, _ = await _settled(stage)
+    links = stage.cut_off(follower)
+    for _ in range(150):
+        await stage.put(leader, KEY)
+    async with follower.member.backend.exchanging:
+        stage.heal(follower, links)
+        await stage.until(lambda: follower.member.installer.in_progress > 0, "it gets no snapshot")
+        follower.disk.hang("database")
+    await _keep_writing(stage, leader, 11.0)
+    assert follower.member.stranding.cause.name == "HUNG_DATABASE"
+    follower.disk.end_hang()
+    await stage.all_alike()
+
+
 async def the_status_of_a_stalled_log_shows_what_it_has_synced(stage: Stage) -> None:
     leader, follower, _ = await _settled(stage)
     before = await _status(stage, follower)
@@ -251,7 +279,8 @@ async def a_removal_does_not_count_on_a_hung_disk(stage: Stage) -> None:
         mend()
         await stage.all_alike()
     _hang_log(hung)
-    await _keep_writing(stage, leader, 1.5)
+    await _keep_writing(stage, leader, 15.0)
+    assert await remove(sound, leader) == errors.UNHEALTHY.message, "also once it has stopped applying"
     assert await remove(hung, leader) == ""
 
 
@@ -261,6 +290,9 @@ async def a_hung_database_with_a_full_buffer_takes_no_more_entries(stage: Stage)
     await _keep_writing(stage, leader, 1.5)
     while not follower.member.backend.full:
         await stage.put_many(leader, range(100))
+    await asyncio.sleep(0.2)
+    assert not follower.member.consensus.node.drops_appends, "so few rows take little memory"
+    limits.apply(LIMITS | limits.tiny("storage.backend.FULL_BYTES"))
     await asyncio.sleep(0.2)
     last_index = follower.member.consensus.node.last_index
     assert await failure_of(stage.put(follower, KEY, seconds=2.0)) == TURNED_AWAY
@@ -313,6 +345,11 @@ SCHEDULES = (
     Schedule(members_whose_disks_all_stay_hung_keep_their_clients_and_leader),
     Schedule(a_sound_member_is_unhealthy_while_nothing_commits),
     Schedule(a_slow_disk_that_keeps_up_passes_all_checks),
+    Schedule(a_defragmentation_hides_no_dead_disk),
+    Schedule(
+        a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member,
+        settings={"snapshot_catchup_entries": 5},
+    ),
     Schedule(the_status_of_a_stalled_log_shows_what_it_has_synced),
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
     Schedule(slow_disks_cause_no_election),

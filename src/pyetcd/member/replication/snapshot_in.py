@@ -36,7 +36,7 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
 from pyetcd.storage.paging import Paging
 from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
-from pyetcd.storage.threads import rest
+from pyetcd.storage.threads import in_thread, rest
 
 BAD_REQUEST = 400
 FAILED = 500
@@ -186,6 +186,7 @@ class Installer:
         self._on_failure = on_failure
         self.paging: Paging | None = None  # if set, page reads do not block the loop
         self.in_progress = 0
+        self._file_steps = 0  # under way; a sound disk ends each within a few syncs
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
         """Write the snapshot's `.snap` file in the background, and then call `saved`."""
@@ -194,13 +195,19 @@ class Installer:
     async def _save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
         conf_state = encode_conf_state(snapshot.metadata.conf_state)
         file = snap.Snapshot(snapshot.index, snapshot.term, conf_state, snapshot.data)
-        loop = asyncio.get_running_loop()
         try:
-            await loop.run_in_executor(self._executor, lambda: self._snapshots.save(file))
+            await self._on_disk(lambda: self._snapshots.save(file))
         except FAILURES as error:  # fatal, because the log would stay blocked
             self._on_failure(error)
             return
         saved()
+
+    async def _on_disk(self, step: Callable[[], object]) -> None:
+        self._file_steps += 1
+        try:
+            await in_thread(self._executor, step)
+        finally:
+            self._file_steps -= 1
 
     def install(self, snapshot: Snapshot) -> None:
         """Switch the member to the snapshot's database, in the background."""
@@ -216,6 +223,7 @@ class Installer:
         try:
             async with self._backend.exchanging:
                 await self._backend.quiesce()
+                await self._on_disk(lambda: self._put_in_place(snapshot))
                 fresh = await self._open_in_executor(snapshot)
                 loaded = await self._load(fresh)
                 self._adopt(loaded, snapshot)
@@ -250,10 +258,12 @@ class Installer:
             fresh.discard()
             raise
 
-    def _open(self, snapshot: Snapshot) -> Backend:
-        """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
+    def _put_in_place(self, snapshot: Snapshot) -> None:
         self._backend.database.close_checksums()
         place_received(self._files, self._data_dir, self._data_dir.received_database(snapshot.index))
+
+    def _open(self, snapshot: Snapshot) -> Backend:
+        """Open the new database, in the executor. Check it so that `adopt` cannot fail halfway."""
         fresh = Backend.open(self._files, self._data_dir.database, None, sync=False, rest=rest)
         fresh.database.sync = not self._config.unsafe_no_fsync  # only now, because the file is synced already
         try:

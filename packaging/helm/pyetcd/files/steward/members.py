@@ -17,12 +17,13 @@ from rules import Member, Pod, View
 
 ANSWER_SECONDS = 5.0
 STALL_SECONDS = 2.0
+STALL_HEADERS = ("X-Pyetcd-Log-Stall-Seconds", "X-Pyetcd-Database-Stall-Seconds")
 OWN_URL = os.environ["ETCD_INITIAL_ADVERTISE_PEER_URLS"].partition(",")[0]
 
 
 class _Answer(NamedTuple):
     body: bytes
-    log_stall_seconds: float
+    stall_seconds: float
 
 
 def urls_of(pods: Iterable[str]) -> dict[str, str]:
@@ -65,9 +66,9 @@ def listed_at(url: str) -> list[Member]:
 
 
 def is_stalled(url: str) -> bool:
-    """Whether this peer's log waits for its disk. Such a member is ready, but no write can count on it."""
-    answer = _get(url, "/members")
-    return answer is not None and answer.log_stall_seconds >= STALL_SECONDS
+    """Whether this peer waits for a disk. It may still be ready, but no write can count on it."""
+    answer = _get(url, "/members?stalls")
+    return answer is not None and answer.stall_seconds >= STALL_SECONDS
 
 
 def lists(urls: Mapping[str, str]) -> dict[str, list[Member]]:
@@ -97,7 +98,7 @@ def _get(url: str, path: str) -> _Answer | None:
         with closing(_connection(url)) as connection:
             connection.request("GET", path)
             answer = connection.getresponse()
-            stall_seconds = float(answer.getheader("X-Pyetcd-Log-Stall-Seconds", "0"))
+            stall_seconds = max(float(answer.getheader(name, "0")) for name in STALL_HEADERS)
             return _Answer(answer.read(), stall_seconds) if answer.status == 200 else None
     except (OSError, HTTPException):
         return None
