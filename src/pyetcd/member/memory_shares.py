@@ -25,7 +25,8 @@ class MemoryShares:
         self.pending_writes = max(budget_bytes // 2, 32 << 20)
         self.all_connections = max(4 * budget_bytes, 1 << 30)
         # Of the log, beyond which a member waits for its disk. With its copies, it takes a quarter too.
-        self.unsynced_log = budget_bytes // 4 // REQUEST_COPIES
+        # It stays well below the log thread's queue of 256 MiB, which blocks the loop when it is full.
+        self.unsynced_log = min(budget_bytes // 4 // REQUEST_COPIES, 64 << 20)
         # While commits are paused, and while a follower receives a snapshot.
         self.paused_writes = budget_bytes
         self.log_for_snapshot = 2 * budget_bytes
