@@ -24,7 +24,7 @@ ONCE_THERE = (
     ),
     defect(
         "bad disks: a member whose log hangs gets one snapshot after another",
-        ("member/replication/consensus.py", "if self.node.restoring_index:", "if False:"),
+        ("member/replication/consensus.py", "self.node.restoring_index > 0 or ", ""),
         schedule="a_member_whose_log_hangs_gets_one_snapshot",
     ),
 )

@@ -67,6 +67,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "stalls: a member that drops entries behind a snapshot is sent a second one",
+        ("member/replication/consensus.py", " or (self._busy and self.node.drops_appends)", ""),
+        schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",
+    ),
+    defect(
         "stalls: clients are sent to members that stall too",
         ("member/_stranding.py", " if not self._peer_disks.stalls_too(id)]", "]"),
         schedule="members_whose_disks_all_stay_hung_keep_their_clients_and_leader",

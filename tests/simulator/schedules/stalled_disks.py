@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from pyetcd._native import RESPONSE
 from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN
@@ -25,7 +24,6 @@ from tests.simulator.schedules.stage import LIMITS, MEMBERS, Schedule, Stage, fa
 from tests.simulator.world import limits
 from tests.simulator.world.client import GO_CLIENT
 from tests.simulator.world.machine import Machine
-from tests.simulator.world.threads import Threads
 from tests.simulator.world.wire import Server, Wake
 
 KEY = b"key"
@@ -38,26 +36,13 @@ Mend = Callable[[], None]
 
 
 def _hang_log(machine: Machine) -> Mend:
-    machine.disk.hangs = True
-    return partial(setattr, machine.disk, "hangs", False)
+    machine.disk.hang("log")
+    return machine.disk.end_hang
 
 
 def _hang_database(machine: Machine) -> Mend:
-    """Hold the commits' calls to the disk back, while the log works on."""
-    backend, held = machine.member.backend, []
-    threads = backend._executor
-
-    class Hung(Threads):
-        def start(self, *call: Any) -> None:
-            held.append(call)
-
-    def mend() -> None:
-        backend._executor = threads
-        for call in held:
-            threads.start(*call)
-
-    backend._executor = Hung(machine.around)
-    return mend
+    machine.disk.hang("database")
+    return machine.disk.end_hang
 
 
 async def _settled(stage: Stage) -> list[Machine]:
@@ -305,18 +290,24 @@ async def a_hung_database_with_a_full_buffer_takes_no_more_entries(stage: Stage)
 
 async def entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed(stage: Stage) -> None:
     leader, follower, _ = await _settled(stage)
-    mend = _hang_database(follower)
-    await _keep_writing(stage, leader, 0.5)
+    exchanging = follower.member.backend.exchanging
+    await exchanging.acquire()  # as a defragmentation does whose last step hangs
     links = stage.cut_off(follower)
     for _ in range(150):
         await stage.put(leader, KEY)
     stage.heal(follower, links)
     await stage.until(lambda: follower.member.installer.in_progress > 0, "it gets no snapshot")
+    chunks = follower.member.incoming.chunks
     for _ in range(40):
         await stage.put(leader, KEY, bytes(1 << 20))
         await asyncio.sleep(0.1)
     assert follower.member.log_cache.size_bytes < 2 * MEMORY_BUDGET_BYTES_MIN + (3 << 20)
-    mend()
+    await asyncio.sleep(2.0)  # until the leader has noticed its silence
+    for _ in range(150):
+        await stage.put(leader, KEY, bytes(100_000))
+    await asyncio.sleep(1.0)
+    assert follower.member.incoming.chunks == chunks, "it is sent a second snapshot"
+    follower.around.loop.call_soon(exchanging.release)
     await stage.until(lambda: follower.member.applied_index == leader.member.applied_index, "it stays behind")
 
 

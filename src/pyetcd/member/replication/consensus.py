@@ -519,7 +519,7 @@ class Consensus:
             self._window.leadership_changed()
             self._on_leadership()
         ready.hold_vote_requests()
-        if self.node.restoring_index:
+        if self._could_not_install_snapshot():
             ready.messages = [
                 each for each in ready.messages if each.type is not MessageType.MsgHeartbeatResp
             ]
@@ -535,6 +535,10 @@ class Consensus:
             self._phases.committed(ready.committed[-1].index)
         for state in ready.read_states:
             self._on_read_state(state)
+
+    def _could_not_install_snapshot(self) -> bool:
+        """Return whether one is not durable yet, or applying is stuck and no more entries fit behind it."""
+        return self.node.restoring_index > 0 or (self._busy and self.node.drops_appends)
 
     def _append(self, ready: Ready, sync: bool) -> None:
         self._storage.append(ready.entries)
