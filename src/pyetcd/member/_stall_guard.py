@@ -51,12 +51,12 @@ class StallGuard:
     def tick(self) -> None:
         """Count the stalls of the database and of the commit index, and halt or resume the member."""
         node, stalls = self._node, self._stalls
-        stalls.database.tick(self._backend.awaited_step or self._installer._file_steps)
+        stalls.database.tick(self._backend._awaited_step or self._installer._file_steps)
         stalls.commits.tick(node.committed_index + 1 if node.last_index > node.committed_index else IDLE)
         if not node.restoring_index:  # raft's index includes a snapshot that is still being saved
             self.synced_index = node.stable_index
-        node.drops_appends = self._lacks_room_for_entries()
-        is_halted = stalls.disk.is_over_limit or (stalls.disk.hangs and self._ahead.is_at_bound)
+        node._drops_appends = self._lacks_room_for_entries()
+        is_halted = stalls.disk.is_over_limit or (stalls.disk.hangs and self._ahead._is_at_bound)
         if is_halted != self.is_halted:
             self._set_halted(is_halted)
 

@@ -175,7 +175,7 @@ class Stranding:
         """Return whether a new leader, which answers no read before it has committed, may be waiting for
         disks that are as slow as this one."""
         node = self._node
-        is_writing = self._consensus.oldest_write != 0 or node.drops_appends
+        is_writing = self._consensus.oldest_write != 0 or node._drops_appends
         return (
             is_writing and not self._contact.is_lost and not node.has_entry(node.committed_index, node.term)
         )

@@ -10,9 +10,9 @@ from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import (
+    _DATABASE_STALL,
+    _LOG_STALL,
     DATABASE_BYTES,
-    DATABASE_STALL,
-    LOG_STALL,
     LOG_WAITS,
     TOKEN_HASH,
     PeerHash,
@@ -56,8 +56,8 @@ class PeerService:
             *member.incarnation_guard.headers(),
             (TOKEN_HASH, token_hash(token)),
             (DATABASE_BYTES, str(member.backend.size_bytes)),
-            (LOG_STALL, f"{member.stalls.log.seconds:.1f}"),
-            (DATABASE_STALL, f"{member.stalls.database.seconds:.1f}"),
+            (_LOG_STALL, f"{member.stalls.log.seconds:.1f}"),
+            (_DATABASE_STALL, f"{member.stalls.database.seconds:.1f}"),
         )
 
     def versions(self) -> Versions:

@@ -70,8 +70,8 @@ INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
 DATABASE_BYTES: Final = "X-Pyetcd-Database-Bytes"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
-LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"
-DATABASE_STALL: Final = "X-Pyetcd-Database-Stall-Seconds"
+_LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"
+_DATABASE_STALL: Final = "X-Pyetcd-Database-Stall-Seconds"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
 SHORT_ANSWER_BYTES_MAX: Final = 64 << 10
@@ -219,7 +219,7 @@ class PeerHash(NamedTuple):
     hash_revision: int
 
 
-class PeerStalls(NamedTuple):
+class _PeerStalls(NamedTuple):
     """For how long a member's log and database have not advanced. What it does not tell is 0."""
 
     log_seconds: float
@@ -564,14 +564,14 @@ class Calls:
             raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
         return Survey(why_unfit, _round_trips(found.get("seconds")), log_hangs)
 
-    async def stalls(self, member: Member, timeout_seconds: float) -> PeerStalls:
+    async def stalls(self, member: Member, timeout_seconds: float) -> _PeerStalls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""
 
         async def ask(url: Url) -> Response:
             return await self._ask(url, "GET", MEMBERS + "?stalls", timeout_seconds=timeout_seconds)
 
         response = await self._anywhere(member, MEMBERS, ask)
-        return PeerStalls(_seconds(response, LOG_STALL), _seconds(response, DATABASE_STALL))
+        return _PeerStalls(_seconds(response, _LOG_STALL), _seconds(response, _DATABASE_STALL))
 
     async def answers_probe(self, member: Member, timeout_seconds: float) -> bool:
         """Send etcd's probe to a member's best URL, and return whether it is answered."""

@@ -15,7 +15,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: nobody watches the database",
-        ("member/_stall_guard.py", "self._backend.awaited_step", "IDLE"),
+        ("member/_stall_guard.py", "self._backend._awaited_step", "IDLE"),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
@@ -25,7 +25,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a sole member with a dead disk serves reads",
-        ("member/client_requests/reads.py", " and not self._reads.are_held", ""),
+        ("member/client_requests/reads.py", " and not self._reads._are_held", ""),
         schedule="a_sole_member_with_a_dead_disk_times_out",
     ),
     defect(
@@ -68,7 +68,7 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "stalls: a member that drops entries behind a snapshot is sent a second one",
-        ("member/replication/consensus.py", " or (self._busy and self.node.drops_appends)", ""),
+        ("member/replication/consensus.py", " or (self._busy and self.node._drops_appends)", ""),
         schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",
     ),
     defect(

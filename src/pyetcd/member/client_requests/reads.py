@@ -99,7 +99,7 @@ class Reads:
         slow_requests: SlowRequests,
     ) -> None:
         self.are_current = False  # reads need not wait at all
-        self.are_held = False
+        self._are_held = False
         self.slow = 0  # rounds that timed out, or were answered too late
         self.failed = 0
         self._clock = clock
@@ -197,7 +197,7 @@ class Reads:
 
     def applied(self) -> None:
         """Run the reads whose index has now been applied."""
-        while self._confirmed and self._confirmed[0].index <= self._applied() and not self.are_held:
+        while self._confirmed and self._confirmed[0].index <= self._applied() and not self._are_held:
             round = self._confirmed.popleft()
             for read in round.reads:
                 read.run()
@@ -331,7 +331,9 @@ class ImmediateReads:
         """Decide anew: the leader or the term has changed, or a membership change is proposed or applied."""
         node, state = self._node, self._state
         is_alone = is_sole_voter(node) and not node.config.learners
-        may_be = node.is_leader and state.position.term == node.term and is_alone and not self._reads.are_held
+        may_be = (
+            node.is_leader and state.position.term == node.term and is_alone and not self._reads._are_held
+        )
         needed = node.pending_change_index
         if not self._reads.are_current:
             needed = max(needed, node.committed_index)
@@ -345,7 +347,7 @@ class ImmediateReads:
 
     def hold(self, are_held: bool) -> None:
         """Make all linearizable reads wait, or let them go on."""
-        self._reads.are_held = are_held
+        self._reads._are_held = are_held
         self.decide()
         self._reads.applied()
 

@@ -17,7 +17,7 @@ from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member._stalls import Stalls
-from pyetcd.peer.calls import CallFailed, Calls, PeerStalls
+from pyetcd.peer.calls import CallFailed, Calls, _PeerStalls
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import Node
 
@@ -48,7 +48,7 @@ class PeerDisks:
         self._clock = clock
         self._next_round_at = -math.inf
         self._has_asked = False
-        self._reports: dict[int, PeerStalls] = {}  # of the voters that have answered the last round
+        self._reports: dict[int, _PeerStalls] = {}  # of the voters that have answered the last round
         self._links: dict[int, Set[int]] = {}  # whom each of them reaches, if it tells
         self._hung_at: dict[int, float] = {}  # when each voter last reported a hang of either disk
 
@@ -121,8 +121,8 @@ class PeerDisks:
         finally:
             self._next_round_at = self._clock() + self._stalls.hang_seconds / 2
 
-    async def _ask_for_stalls(self) -> dict[int, PeerStalls]:
-        reports: dict[int, PeerStalls] = {}
+    async def _ask_for_stalls(self) -> dict[int, _PeerStalls]:
+        reports: dict[int, _PeerStalls] = {}
 
         async def ask(voter: Member) -> None:
             with suppress(CallFailed):

@@ -538,7 +538,7 @@ class Consensus:
 
     def _could_not_install_snapshot(self) -> bool:
         """Return whether one is not durable yet, or applying is stuck and no more entries fit behind it."""
-        return self.node.restoring_index > 0 or (self._busy and self.node.drops_appends)
+        return self.node.restoring_index > 0 or (self._busy and self.node._drops_appends)
 
     def _append(self, ready: Ready, sync: bool) -> None:
         self._storage.append(ready.entries)
