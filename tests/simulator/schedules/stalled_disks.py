@@ -302,7 +302,7 @@ async def entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed(stag
         await stage.put(leader, KEY, bytes(1 << 20))
         await asyncio.sleep(0.1)
     assert follower.member.log_cache.size_bytes < 2 * MEMORY_BUDGET_BYTES_MIN + (3 << 20)
-    await asyncio.sleep(2.0)  # until the leader has noticed its silence
+    await asyncio.sleep(35.0)  # until the leader no longer keeps its log for the first snapshot
     for _ in range(150):
         await stage.put(leader, KEY, bytes(100_000))
     await asyncio.sleep(1.0)
