@@ -5,21 +5,24 @@ A signal handler can raise at the start of any Python function, before a `try` i
 calls `__enter__`, and holds the result until it is over, where no traceback can keep it. If each lookup makes
 a new object, the end of that object is the end of the block.
 
-`ExitStack` looks the method up on the class, so its blocks have no such guard.
+Any other lookup, such as that of `ExitStack`, gets the ordinary method and no guard, because its result may
+be dropped or used twice. So does a statement whose bytecode is unknown.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from functools import partial
 from opcode import opname
 from threading import local
-from types import FrameType
+from types import FrameType, MethodType
 from typing import Any, TypeVar, cast
 from weakref import ref
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 
+_WITH_LOOKUPS = ("BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL")  # the last since 3.14
 _latest = local()  # `exit` refers weakly to the result of this thread's last lookup
 
 
@@ -59,10 +62,16 @@ class _GuardedExit:
     def __get__(self, manager: object, kind: type | None = None) -> Callable[..., object]:
         if manager is None:
             return self._method
+        if not _is_starting_block(sys._getframe().f_back):
+            return MethodType(self._method, manager)
         block = Block(manager, partial(self._method, manager))
         held = partial(Block.leave, block)  # unlike a bound method, it lives until its call returns
         block._statement = _latest.exit = ref(held)
         return held
+
+
+def _is_starting_block(frame: FrameType | None) -> bool:
+    return frame is not None and opname[frame.f_code.co_code[frame.f_lasti]] in _WITH_LOOKUPS
 
 
 def guarded_exit(method: Method) -> Method:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import Literal, Self, overload
 
@@ -34,6 +35,7 @@ from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
 _READ = Rpc("KV/Txn", repeatable=True)
+_reported: ContextVar[_Claim | None] = ContextVar("pyetcd_reported", default=None)  # set for `on_lost`
 _NAMES_SHOWN_MAX = 5
 _NAME_BYTES_SHOWN_MAX = 100
 
@@ -44,6 +46,10 @@ class _Contender(Turn):
     def __init__(self, lock: AsyncLock, block: Block | None) -> None:
         super().__init__(lock._queue(), lock._size)
         self.owner = runtime.current_task()
+        self.asker = self.owner  # or the task that has started the owner for this call
+        self.mark_number = 0  # of the asker's mark, if it has left one
+        lost = lock._reported_claim()
+        self.follows = lost.id if lost else None  # the lease whose `on_lost` makes this call
         self.block = block
         self.claim: _Claim | None = None
         self.error: errors.EtcdError | None = None  # why the wait was cancelled
@@ -53,6 +59,9 @@ class _Contender(Turn):
 
     def is_cancelled(self) -> bool:
         return self.error is not None
+
+    def is_orphan(self) -> bool:
+        return runtime.has_ended(self.owner) and runtime.has_ended(self.asker)
 
     def drop(self) -> None:
         """Give up all that it has, from any state. The lease is revoked in the background."""
@@ -97,6 +106,7 @@ class _Claim(AsyncLease):
     """One attempt to take a lock: a lease, and a key in the queue."""
 
     def __init__(self, lock: AsyncLock, is_cancelled: Callable[[], bool]) -> None:
+        self.lock = lock
         self._is_cancelled = is_cancelled
         self._prefix, self._size, self._title = lock._prefix, lock._size, lock._title
         self._watch: Feed | None = None
@@ -216,6 +226,10 @@ class _Claim(AsyncLease):
         finally:
             self._wake()
 
+    async def _report_loss(self) -> None:
+        _reported.set(self)
+        await super()._report_loss()
+
     def _wake(self) -> None:
         """End the wait of the contender or the monitor."""
         if self._watch is not None:
@@ -224,6 +238,15 @@ class _Claim(AsyncLease):
     def _error(self) -> errors.LockLost:
         what = self._title if self._was_held else f"the place in the queue of {self._title}"
         return errors.LockLost(f"{what} is lost: {self._loss}")
+
+
+def _current(holders: list[_Contender]) -> list[_Contender]:
+    return [each for each in holders if not each.is_deposed]
+
+
+def _first_to_release(holders: list[_Contender]) -> _Contender | None:
+    """Return the latest holder whose thread or task has ended, or else the latest."""
+    return max(reversed(holders), key=_Contender.is_orphan, default=None)
 
 
 def _title(kind: str, name: bytes) -> str:
@@ -319,14 +342,14 @@ class AsyncLock:
         """
         if blocking:
             timeout = self._timeout if timeout is None else timeout
-            return await self._take(_Contender(self, None), timeout, must_win=True)
+            return await self._take(self._new_contender(None), timeout, must_win=True)
         if timeout is not None:
             raise ValueError("acquire takes no timeout with blocking=False")
-        return await self.try_acquire()
+        return await type(self).try_acquire(self)  # a lookup on a semaphore would leave another mark
 
     async def try_acquire(self, timeout: float | None = 0) -> bool:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
-        return await self._take(_Contender(self, None), timeout, must_win=False) > 0
+        return await self._take(self._new_contender(None), timeout, must_win=False) > 0
 
     def cancel(self) -> bool:
         """Make the calls that are waiting to acquire this object raise Cancelled. Return whether any was.
@@ -350,7 +373,7 @@ class AsyncLock:
 
     async def __aenter__(self) -> Self:
         block = entered_block(self)
-        contender = _Contender(self, block)
+        contender = self._new_contender(block)
         try:
             block.exit = partial(self._leave_block, contender)
             block.guard(contender.drop)
@@ -363,7 +386,7 @@ class AsyncLock:
     @guarded_exit
     async def __aexit__(self, kind: type[BaseException] | None, *exception: object) -> None:
         """End a block of an `ExitStack` or the like. A `with` statement calls `_leave_block` instead."""
-        while not await self._release(self._choose(in_block=True) or self._releasable(), kind):
+        while not await self._release(self._stacked_holder() or self._releasable(), kind):
             pass
 
     def _queue(self) -> list[Turn]:
@@ -411,13 +434,17 @@ class AsyncLock:
         if (claim := await self._contend(contender, deadline)) is None:
             return 0
         for holder in self._holders.copy():
-            if holder.is_deposed and (holder.owner is contender.owner or runtime.has_ended(holder.owner)):
+            if holder.is_deposed and (self._replaces(contender, holder) or holder.is_orphan()):
                 self._holders.pop(holder, None)
         self._holders[contender] = claim
         if not contender.decide():
             return 0
         claim.hold(self._on_lost)
         return claim.revision
+
+    def _replaces(self, winner: _Contender, deposed: _Contender) -> bool:
+        """Return whether `deposed` needs no release any more."""
+        return winner.owner is deposed.owner
 
     async def _clear_way(self, contender: _Contender) -> None:
         """End the turns of the holders that will not end them by themselves."""
@@ -459,6 +486,9 @@ class AsyncLock:
                 await claim._discard()
                 self._remember_if_unrevoked(claim)
                 contender.claim = None
+
+    def _new_contender(self, block: Block | None) -> _Contender:
+        return _Contender(self, block)
 
     def _new_claim(self, is_cancelled: Callable[[], bool]) -> _Claim:
         return runtime._unstarted(_Claim, self, is_cancelled)
@@ -502,36 +532,59 @@ class AsyncLock:
         """Drop the holder of a release that has raised, perhaps before it had found that holder."""
         was_refused = type(error) is RuntimeError  # another thread may have acquired it since
         if holder is None and not was_refused:
-            holder = self._choose(in_block=False)
+            holder = self._blockless_holder()
         if holder is not None:
             holder.drop()
 
     # Finding the caller's claim
 
+    def _reported_claim(self) -> _Claim | None:
+        """Return the lost claim, if the caller is this object's `on_lost` or a task that it has started."""
+        claim = _reported.get()
+        return claim if claim is not None and claim.lock is self else None
+
     def _own_holders(self) -> dict[_Contender, _Claim]:
+        """Return the holders that the caller refers to, and their claims."""
+        forks.notice()
+        holders = self._holders.copy()
+        return {each: holders[each] for each in self._select(list(holders), to_release=False)}
+
+    def _select(self, holders: list[_Contender], *, to_release: bool) -> list[_Contender]:
         """Return what the caller has acquired, or else what others hold.
 
-        A deposed holder must not use or release the claim of another thread, unless that has ended.
+        `on_lost` may run late, so it gets only the lost claim and what it has acquired itself.
         """
-        forks.notice()
-        holders, caller = self._holders.copy(), runtime.current_task()
-        current = [each for each in holders if not each.is_deposed]
-        own = [each for each in holders if each.owner is caller]
-        if caller is not None:  # `on_lost` acts for its holder
-            own += [each for each in current if holders[each].reporter is caller]
-        if all(each.is_deposed for each in own):
-            own = [each for each in current if own and runtime.has_ended(each.owner)] or own
-        return {each: holders[each] for each in own or current}
+        caller, lost = runtime.current_task(), self._reported_claim()
+        own = [each for each in holders if caller in (each.owner, each.asker)]
+        if lost is not None and not own and (to_release or caller is lost.reporter):
+            own = [each for each in holders if each.claim is lost or each.follows == lost.id]
+            return _current(own) or own
+        return _current(own) or self._select_without_turn(holders, own, to_release=to_release)
 
-    def _choose(self, *, in_block: bool) -> _Contender | None:
-        """Return the holder that the caller would release. Those whose thread or task has ended go first."""
-        fitting = [each for each in reversed(self._own_holders()) if (each.block is not None) == in_block]
-        return max(fitting, key=lambda each: runtime.has_ended(each.owner), default=None)
+    def _select_without_turn(
+        self, holders: list[_Contender], deposed: list[_Contender], *, to_release: bool
+    ) -> list[_Contender]:
+        """Select for a caller that has only `deposed`. With any, it gets no claim of a running thread."""
+        if deposed:
+            return [each for each in _current(holders) if each.is_orphan()] or deposed
+        return _current(holders)
+
+    def _blockless_holder(self) -> _Contender | None:
+        """Return the holder that `release` ends."""
+        forks.notice()
+        selected = self._select(list(self._holders), to_release=True)
+        return _first_to_release([each for each in selected if each.block is None])
+
+    def _stacked_holder(self) -> _Contender | None:
+        """Return the holder that an `ExitStack` ends, which is never that of a `with` statement."""
+        forks.notice()
+        stacked = [each for each in self._holders.copy() if each.block and each.block.manager is None]
+        return _first_to_release(self._select(stacked, to_release=True))
 
     def _releasable(self) -> _Contender:
-        if holder := self._choose(in_block=False):
+        if holder := self._blockless_holder():
             return holder
-        if self._own_holders():  # the block would go on without the lock
+        if any(each.block for each in self._own_holders()):  # the block would go on without the lock
             raise RuntimeError(f"{self._title} is held by a `with` block: leave that to release it")
         raise RuntimeError(f"{self._title} is not acquired")
 
@@ -539,7 +592,7 @@ class AsyncLock:
         holders = self._own_holders()
         if not holders:
             raise RuntimeError(f"{self._title} is not acquired")
-        if len({each.owner for each in holders}) > 1:
+        if len({each.owner for each in holders}) > 1 and len({each.asker for each in holders}) > 1:
             raise RuntimeError(
                 f"{self._title} has several holders: ask in the thread or task that acquired it"
             )
@@ -565,7 +618,7 @@ class AsyncElection(AsyncLock):
     def _ends_campaign(self) -> bool:
         """Cancel the waiting campaigns unless the caller leads. Return whether there were any."""
         holders, caller = self._own_holders(), runtime.current_task()
-        if not all(each.is_deposed for each in holders):
+        if _current(list(holders or self._holders)):
             return False
         # A deposed leader must not end the campaign of another thread.
         return (not holders or any(each.owner is caller for each in self._contenders())) and self.cancel()

@@ -1,0 +1,185 @@
+"""Each user of a shared lock or semaphore object uses and releases the right place."""
+
+import asyncio
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+
+import pytest
+
+import pyetcd
+from pyetcd.client import _blocks
+from tests.client.client_harness import PATIENCE, only_pyetcd
+
+pytestmark = only_pyetcd
+LONG = 600
+
+
+@pytest.fixture
+def elsewhere():
+    """Calls functions in one other thread, which outlives the calls."""
+    with ThreadPoolExecutor(1) as pool:
+        yield lambda *call: pool.submit(*call).result(PATIENCE)
+
+
+def keys(client):
+    return {item.key for item in client.list()}
+
+
+def lose(client, lock):
+    client.delete(lock.key)
+    assert lock.wait_lost(PATIENCE)
+
+
+def run_with_semaphore(server, scenario):
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            await asyncio.wait_for(scenario(client.semaphore("pool", 2, ttl=LONG)), PATIENCE)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("enters_here", [True, False])
+@pytest.mark.parametrize("closes_here", [True, False])
+def test_a_stack_leaves_the_place_of_a_statement_alone(other, elsewhere, enters_here, closes_here):
+    semaphore, stack = other.semaphore("pool", 2, ttl=LONG), ExitStack()
+    stack.enter_context(semaphore) if enters_here else elsewhere(stack.enter_context, semaphore)
+    with semaphore:
+        key = semaphore.key
+        stack.close() if closes_here else elsewhere(stack.close)
+        assert keys(other) == {key}
+    assert not keys(other)
+
+
+@pytest.mark.parametrize("kind", [("lock", "job"), ("semaphore", "pool", 2)])
+@pytest.mark.parametrize("is_released", [True, False])
+def test_a_late_callback_cannot_release_the_next_holder(other, elsewhere, kind, is_released):
+    def on_lost(_):
+        has_successor.wait(PATIENCE)
+        held = lock.held
+        with suppress(RuntimeError if is_released else pyetcd.LockLost):
+            lock.release()
+        seen.set_result(held)
+
+    has_successor, seen = threading.Event(), Future()
+    lock = getattr(other, kind[0])(*kind[1:], ttl=LONG, on_lost=on_lost)
+    lock.acquire()
+    lose(other, lock)
+    if is_released:
+        with pytest.raises(pyetcd.LockLost):
+            lock.release()
+    elsewhere(lock.acquire)
+    has_successor.set()
+    assert (seen.result(PATIENCE), other.count()) == (False, 1)
+
+
+def test_a_place_that_the_callback_acquires_replaces_the_lost_one(other, elsewhere):
+    won = Future()
+    semaphore = other.semaphore("pool", 2, ttl=LONG, on_lost=lambda _: won.set_result(semaphore.acquire()))
+    semaphore.acquire()
+    other.delete(semaphore.key)
+    assert won.result(PATIENCE) == semaphore.revision
+    elsewhere(semaphore.release)
+    assert not keys(other)
+
+
+def test_a_nested_acquisition_does_not_hide_a_loss(other, elsewhere):
+    semaphore = other.semaphore("pool", 3, ttl=LONG)
+    elsewhere(semaphore.acquire)
+    before = keys(other)
+    semaphore.acquire()
+    lose(other, semaphore)
+    semaphore.acquire()
+    assert semaphore.held
+    semaphore.release()
+    assert not semaphore.held
+    with pytest.raises(pyetcd.LockLost):
+        semaphore.release()
+    assert keys(other) == before
+
+
+def test_a_worker_without_a_place_releases_a_lost_one_first(other, elsewhere):
+    semaphore = other.semaphore("pool", 2, ttl=LONG)
+    semaphore.acquire()
+    lose(other, semaphore)
+    assert semaphore.try_acquire()
+    assert semaphore.try_acquire()
+    with pytest.raises(pyetcd.LockLost):
+        elsewhere(semaphore.release)
+    assert not semaphore.try_acquire()
+    for left in (1, 0):
+        elsewhere(semaphore.release)
+        assert other.count() == left
+
+
+@pytest.mark.parametrize("blocking", [True, False])
+@pytest.mark.parametrize(
+    "wrap", [lambda call: call, lambda call: asyncio.wait_for(call, PATIENCE), asyncio.shield]
+)
+def test_a_call_in_a_child_task_acts_for_its_parent(server, other, wrap, blocking):
+    async def hold(semaphore):
+        await wrap(semaphore.acquire(blocking=blocking))
+        key = semaphore.key
+        await places.put((key, may_leave := asyncio.Event()))
+        await may_leave.wait()
+        semaphore.check()
+        assert (semaphore.key, await asyncio.gather(semaphore.wait_lost(0))) == (key, [False])
+        await asyncio.shield(semaphore.release())
+
+    async def scenario(semaphore):
+        holders = [(asyncio.create_task(hold(semaphore)), *await places.get()) for _ in range(2)]
+        for task, key, may_leave in holders:
+            before = keys(other)
+            may_leave.set()
+            await task
+            assert before - keys(other) == {key}
+
+    places = asyncio.Queue()
+    run_with_semaphore(server, scenario)
+
+
+def test_a_child_task_finds_the_place_of_a_block(server, other):
+    async def hold(semaphore):
+        async with semaphore:
+            await together.wait()
+            assert await asyncio.gather(semaphore.wait_lost(0)) == [False]
+            await together.wait()
+
+    together = asyncio.Barrier(2)
+    run_with_semaphore(server, lambda semaphore: asyncio.gather(hold(semaphore), hold(semaphore)))
+
+
+def test_a_worker_task_gets_the_place_that_was_acquired_for_it(server, other):
+    async def work(semaphore, revision):
+        await together.wait()
+        assert semaphore.revision == revision
+        await together.wait()
+        await semaphore.release()
+
+    async def dispatch(semaphore):
+        workers = [asyncio.create_task(work(semaphore, await semaphore.acquire())) for _ in range(2)]
+        await asyncio.gather(*workers)
+
+    together = asyncio.Barrier(2)
+    run_with_semaphore(server, dispatch)
+    assert not keys(other)
+
+
+def test_an_exit_method_can_be_used_twice_and_dropped(other):
+    lock = other.lock("job", ttl=LONG)
+    leave = lock.__exit__
+    for _ in range(2):
+        lock.__enter__()
+        leave(None, None, None)
+        assert not keys(other)
+    leave = lock.__exit__
+    lock.__enter__()
+    del leave
+    assert lock.held
+
+
+def test_a_statement_of_unknown_bytecode_is_an_ordinary_block(other, monkeypatch):
+    monkeypatch.setattr(_blocks, "_WITH_LOOKUPS", ())
+    with other.lock("job", ttl=LONG) as lock, other.lease(LONG):
+        assert keys(other) == {lock.key}
+    assert not other.leases.ids()
