@@ -183,3 +183,16 @@ def test_a_statement_of_unknown_bytecode_is_an_ordinary_block(other, monkeypatch
     with other.lock("job", ttl=LONG) as lock, other.lease(LONG):
         assert keys(other) == {lock.key}
     assert not other.leases.ids()
+
+
+def test_a_block_calls_the_acquire_of_a_subclass(other):
+    calls = []
+
+    class Counted(pyetcd.Lock):
+        def acquire(self, timeout=None):
+            calls.append(timeout)
+            return super().acquire(timeout)
+
+    with Counted(other, "lock", "", LONG, None, None) as lock:
+        assert (calls, keys(other)) == ([None], {lock.key})
+    assert not keys(other)

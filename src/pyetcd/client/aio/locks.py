@@ -373,6 +373,10 @@ class AsyncLock:
 
     async def __aenter__(self) -> Self:
         block = entered_block(self)
+        if type(self).acquire is not AsyncLock.acquire:  # a subclass relies on being called, so no guard fits
+            await self.acquire()
+            self._releasable().block = Block()
+            return self
         contender = self._new_contender(block)
         try:
             block.exit = partial(self._leave_block, contender)

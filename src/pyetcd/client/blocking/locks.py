@@ -374,6 +374,10 @@ class Lock:
 
     def __enter__(self) -> Self:
         block = entered_block(self)
+        if type(self).acquire is not Lock.acquire:  # a subclass relies on being called, so no guard fits
+            self.acquire()
+            self._releasable().block = Block()
+            return self
         contender = self._new_contender(block)
         try:
             block.exit = partial(self._leave_block, contender)
