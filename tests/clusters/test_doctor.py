@@ -166,7 +166,7 @@ def test_hanging_disks_are_found_though_reads_work(tmp_path: Path, kinds: list[s
         ends = list(map(hang_disk, victims))
         with pytest.raises(pyetcd.OutcomeUnknown):
             client.put("a", "c", timeout=1)
-        assert [each.check for each in examine(client).findings] == ["commits"]
+        assert [each.check for each in examine(client).findings] == ["commits"] + ["disk"] * len(victims)
         for end in ends:
             end()
         client.put("a", "d")

@@ -17,7 +17,8 @@ class StepFiles(OsFiles):
     After Killed, every later step fails too.
     """
 
-    def __init__(self, last: int | None = None, failure: BaseException | None = None) -> None:
+    def __init__(self, last: int | None = None, failure: BaseException | None = None, times: int = 1) -> None:
+        self._times = times  # of steps in a row that fail
         self.steps: list[tuple[str, str]] = []
         self._last = last
         self._failure = failure or Killed()
@@ -25,7 +26,7 @@ class StepFiles(OsFiles):
 
     def _step(self, kind: str, name: str) -> None:
         is_at_end = self._last is not None and len(self.steps) >= self._last
-        if is_at_end and (len(self.steps) == self._last or isinstance(self._failure, Killed)):
+        if is_at_end and (len(self.steps) < self._last + self._times or isinstance(self._failure, Killed)):
             if not isinstance(self._failure, Killed):
                 self.steps.append(("failed", name))
             raise self._failure

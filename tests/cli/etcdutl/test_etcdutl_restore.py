@@ -311,9 +311,12 @@ def test_a_full_disk_leaves_nothing_behind_before_the_log_is_begun(small: Path, 
     full = OSError(errno.ENOSPC, "No space left on device")
     steps = steps_of(lambda files: _restore(small, tmp_path / "whole", files))
     begun = next(at for at, (_, name) in enumerate(steps) if name.endswith(".snap"))
+    # Opening the synced copy syncs it again, and takes a first error for the report of an old failure.
+    opening = [at for at, (kind, _) in enumerate(steps) if kind == "sync"][1]
     for last in range(begun):
+        files = StepFiles(last, full, times=2 if last == opening else 1)
         with pytest.raises(OSError, match="No space"):
-            _restore(small, tmp_path / "cut", StepFiles(last, full))
+            _restore(small, tmp_path / "cut", files)
         assert not (tmp_path / "cut").exists(), steps[last]
 
 

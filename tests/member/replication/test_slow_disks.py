@@ -121,7 +121,7 @@ def test_leadership_stays_where_no_disk_is_better(tmp_path: Path) -> None:
 
 
 def test_a_leader_that_cannot_write_leaves_an_election_to_others_in_the_end(tmp_path: Path) -> None:
-    """Its one companion needs a third member to be elected."""
+    """Its one companion needs a third member to be elected, and still reports a link to that."""
 
     async def main() -> None:
         async with voting(tmp_path) as voters:
@@ -130,9 +130,9 @@ def test_a_leader_that_cannot_write_leaves_an_election_to_others_in_the_end(tmp_
             voters.network.part([third], [leader, companion])
             voters.disk(leader).seconds = inf
             put_in_time = asyncio.create_task(put(companion, b"k", b"v"))
-            await asyncio.sleep(4 * ELECTION_SECONDS)
+            await asyncio.sleep(ELECTION_SECONDS)
             assert leader.consensus.node.is_leader
-            await asyncio.sleep(2 * ELECTION_SECONDS)
+            await asyncio.sleep(3 * ELECTION_SECONDS)
             assert not leader.consensus.node.is_leader
             voters.network.heal()
             voters.network.part([third], [leader])
