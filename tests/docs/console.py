@@ -19,8 +19,8 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 
@@ -106,71 +106,35 @@ def settled(text: str) -> str:
     return "\n".join(line.rstrip() for line in text.split("\n"))
 
 
-class Console:
-    """One shell. Closing it kills the servers that it has started."""
+class Shell:
+    """One bash. `enter` are the words that lead to it, and each command gets `seconds` to end."""
 
-    def __init__(self, directory: Path, programs: Mapping[str, Path]) -> None:
-        self.directory = directory / "here"
-        self.directory.mkdir()
-        self._logs = directory / "logs"
-        self._logs.mkdir()
-        self._ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
-        path = self._shims(directory / "bin", programs)
-        found = f"{path}:{os.environ['PATH']}"
-        environment = {"PATH": found, "HOME": str(directory), "LC_ALL": "C.UTF-8", **PATIENCE}
+    def __init__(self, enter: Sequence[str], seconds: float = SECONDS) -> None:
         self._bash = subprocess.Popen(
-            ["bash", "--noprofile", "--norc"],
+            [*enter, "bash", "--noprofile", "--norc"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            cwd=self.directory,
-            env=environment,
             start_new_session=True,
         )
+        self._seconds = seconds
         self._count = 0
-
-    def _shims(self, directory: Path, programs: Mapping[str, Path]) -> Path:
-        directory.mkdir()
-        for name, program in programs.items():
-            values = {
-                "program": shlex.quote(str(program)),
-                "client": self._ports["2379"],
-                "peer": self._ports["2380"],
-                "logs": shlex.quote(str(self._logs)),
-                "kind": name.removeprefix("go-"),
-            }
-            text = SHIM
-            for key, value in values.items():
-                text = text.replace(f"{{{key}}}", value)
-            (directory / name).write_text(text)
-            (directory / name).chmod(0o755)
-        (directory / "make").write_text(MAKE)
-        (directory / "make").chmod(0o755)
-        return directory
 
     def run(self, step: Step) -> None:
         """Run a command. Raise AssertionError if its output differs from the page."""
         expected = step.expected[:-1] if step.stopped else step.expected
         whole = pattern_of(expected)
-        command = self._moved(step.command)
         if step.stopped:
-            text = self._until(command, whole)
+            text = self._until(step.command, whole)
         else:
-            text = self._finish(command)
+            text = self._ask(step.command)
         shown = settled(self._back(text))
         shown += "\n" if shown and not shown.endswith("\n") else ""
-        told = [f"line {step.line}: {step.command}", "--- the page", *expected, "--- now", shown, self.logs()]
+        told = [f"line {step.line}: {step.command}", "--- the page", *expected, "--- now", shown]
         assert whole.fullmatch(shown), "\n".join(told)
 
-    def logs(self) -> str:
-        """Return the last log lines of each server."""
-        texts = (path.read_text(errors="replace").splitlines()[-6:] for path in sorted(self._logs.iterdir()))
-        return "\n".join("\n".join(lines) for lines in texts)
-
-    def _finish(self, command: str) -> str:
-        text = self._ask(command)
-        for pid in self._ask("jobs -p").split():
-            self._wait_ready(int(pid))
+    def _back(self, text: str) -> str:
+        """Return output as the page would show it."""
         return text
 
     def _ask(self, command: str) -> str:
@@ -194,9 +158,7 @@ class Console:
             return bool(pids) and whole.fullmatch(settled(self._back(rest))) is not None
 
         text = self._read(enough)
-        for child in _children(pids[0]):
-            os.kill(child, signal.SIGTERM)
-        self._ask(f"wait {pids[0]} 2>/dev/null; true")
+        self._ask(f"{{ kill $(</proc/{pids[0]}/task/{pids[0]}/children); wait {pids[0]}; }} 2>/dev/null")
         return re.sub(r"--- pid [0-9]+ ---\n", "", text)
 
     def _send(self, text: str) -> None:
@@ -207,7 +169,7 @@ class Console:
     def _read(self, enough: object) -> str:
         assert self._bash.stdout is not None
         assert callable(enough)
-        deadline = time.monotonic() + SECONDS
+        deadline = time.monotonic() + self._seconds
         data = b""
         with selectors.DefaultSelector() as selector:
             selector.register(self._bash.stdout, selectors.EVENT_READ)
@@ -215,9 +177,68 @@ class Console:
                 left = deadline - time.monotonic()
                 ready = left > 0 and selector.select(left)
                 chunk = os.read(self._bash.stdout.fileno(), 65536) if ready else b""
-                assert chunk, f"not over after {SECONDS:g} s; printed:\n{data.decode()}\n{self.logs()}"
+                assert chunk, f"not over after {self._seconds:g} s; printed:\n{data.decode()}"
                 data += chunk
         return data.decode(errors="replace")
+
+    def close(self) -> None:
+        assert self._bash.stdin is not None
+        self._bash.stdin.close()
+        try:
+            self._bash.wait(10)
+        except subprocess.TimeoutExpired:
+            self._bash.kill()
+            self._bash.wait()
+
+
+class Console(Shell):
+    """A shell on this machine, with free ports. Closing it kills the servers that it has started."""
+
+    def __init__(self, directory: Path, programs: Mapping[str, Path]) -> None:
+        self.directory = directory / "here"
+        self.directory.mkdir()
+        self._logs = directory / "logs"
+        self._logs.mkdir()
+        self._ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
+        path = self._shims(directory / "bin", programs)
+        found = f"{path}:{os.environ['PATH']}"
+        environment = {"PATH": found, "HOME": str(directory), "LC_ALL": "C.UTF-8", **PATIENCE}
+        variables = [f"{name}={value}" for name, value in environment.items()]
+        super().__init__(["env", "-i", "-C", str(self.directory), *variables])
+
+    def _shims(self, directory: Path, programs: Mapping[str, Path]) -> Path:
+        directory.mkdir()
+        for name, program in programs.items():
+            values = {
+                "program": shlex.quote(str(program)),
+                "client": self._ports["2379"],
+                "peer": self._ports["2380"],
+                "logs": shlex.quote(str(self._logs)),
+                "kind": name.removeprefix("go-"),
+            }
+            text = SHIM
+            for key, value in values.items():
+                text = text.replace(f"{{{key}}}", value)
+            (directory / name).write_text(text)
+            (directory / name).chmod(0o755)
+        (directory / "make").write_text(MAKE)
+        (directory / "make").chmod(0o755)
+        return directory
+
+    def run(self, step: Step) -> None:
+        """Run a command with this shell's ports, and wait until the servers that it has started are ready."""
+        try:
+            super().run(replace(step, command=self._moved(step.command)))
+        except AssertionError as error:
+            error.add_note(self.logs())
+            raise
+        for pid in self._ask("jobs -p").split():
+            self._wait_ready(int(pid))
+
+    def logs(self) -> str:
+        """Return the last log lines of each server."""
+        texts = (path.read_text(errors="replace").splitlines()[-6:] for path in sorted(self._logs.iterdir()))
+        return "\n".join("\n".join(lines) for lines in texts)
 
     def _wait_ready(self, pid: int) -> None:
         """Wait until the process is ready, has ended, or turns out not to be a server."""
@@ -243,13 +264,7 @@ class Console:
         for pid in [int(pid.name) for pid in self._logs.iterdir()]:
             if _is_running(pid):
                 os.kill(pid, signal.SIGKILL)
-        assert self._bash.stdin is not None
-        self._bash.stdin.close()
-        try:
-            self._bash.wait(10)
-        except subprocess.TimeoutExpired:
-            self._bash.kill()
-            self._bash.wait()
+        super().close()
 
 
 def _fields(pid: int) -> list[str]:
@@ -258,11 +273,6 @@ def _fields(pid: int) -> list[str]:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
         return []
-
-
-def _children(pid: int) -> list[int]:
-    others = (int(path.name) for path in Path("/proc").iterdir() if path.name.isdecimal())
-    return [other for other in others if _fields(other)[1:2] == [str(pid)]]
 
 
 def _is_running(pid: int) -> bool:
