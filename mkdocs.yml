@@ -53,11 +53,13 @@ nav:
   - Migrating: migrating.md
   - Operations:
       - operations/index.md
+      - Setting up three machines: operations/setup.md
       - How data can be lost: operations/data-loss.md
       - The doctor: operations/doctor.md
       - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
       - When a member fails: operations/failures.md
+      - A disk hangs: operations/hung-disk.md
       - How failures differ from etcd: operations/differences.md
       - Backup and recovery: operations/backup.md
       - Continuous archive: operations/archive.md
@@ -71,6 +73,7 @@ nav:
       - Kubernetes: operations/kubernetes.md
       - kubeadm: operations/kubeadm.md
       - Tuning and systemd: operations/tuning.md
+  - Checklist for clients: clients.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md
   - Python:
@@ -98,7 +101,10 @@ nav:
       - Everything supported: reference/support.md
       - Limits: limits.md
       - Flow control: flow-control.md
+      - Failures and timers: reference/failures.md
+      - Rules of recovery: reference/recovery.md
+      - Glossary: glossary.md
   - Performance: performance.md
   - Threat model: security.md
-  - Design: design.md
+  - How it works: design.md
   - Testing: testing.md

@@ -7,23 +7,23 @@ import pytest
 
 from pyetcd.cluster.yielding import Stake, Verdict, who_yields
 
-MANUAL = Path(__file__).parents[2] / "docs/operations/backup.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/recovery.md"
 STAKES = {
-    Stake.FORCED: "has forced the other out",
-    Stake.UNANSWERED: "is founding, and has had no answer",
+    Stake.FORCED: "has removed the other with `--force-new-cluster`",
+    Stake.UNANSWERED: "is bootstrapping a cluster, and no peer has answered yet",
     Stake.EMPTY: "is empty",
     Stake.DATA: "has data",
 }
 VERDICTS = {
     Verdict.REMOVE_OTHER: "stays, and the other exits as a removed member",
-    Verdict.GIVE_WAY: "gives way",
+    Verdict.GIVE_WAY: "gives its empty cluster up",
     Verdict.EXIT: "exits, and keeps its directory",
     Verdict.STAY: "stays",
 }
 
 
 def table() -> list[list[str]]:
-    section = MANUAL.read_text().partition("### Who yields to whom\n")[2].partition("\n#")[0]
+    section = MANUAL.read_text().partition("## Which side stops\n")[2].partition("\n#")[0]
     return [line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("|")][2:]
 
 

@@ -14,7 +14,8 @@ ROWS = [
     Row(
         what="If Go's client has several members, but only one without a leader responds, a write that "
         "requires a leader runs into its deadline. In etcd, those that reach that member get `no leader`.",
-        reason="The member [turns the write away](failures.md#calls), because it cannot know that the client "
+        reason="The member [turns the write away](../reference/failures.md#calls), "
+        "because it cannot know that the client "
         "reaches no other. Watches do get `no leader`.",
         remains_without_gates=False,
         faults="follower-host-cut|leader-peers-silent",

@@ -1,8 +1,9 @@
 """Runs every command of the README and the site, and compares its output with the page.
 
 An operations page that opens with an emergency procedure has a file of the same name in `incidents/`. That
-file causes the emergency on the example cluster first, so the page itself needs no setup. Any other page gets
-the example cluster's variables at the place where it links to them.
+file causes the emergency on the example cluster first, so the page itself needs no setup. If the file repeats
+a heading of the page, its further commands run at that heading. Any other page gets the example cluster's
+variables at the place where it links to them.
 """
 
 from __future__ import annotations
@@ -16,11 +17,12 @@ import pytest
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
 from tests.support.missing import need_program
+from tests.support.pages import HUNG_DISK, SETUP
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-SHOWN = [page for page in PAGES if steps(page.read_text())]
+SHOWN = [page for page in PAGES if steps(page.read_text()) and page not in (SETUP, HUNG_DISK)]
 TOUR = {"README.md", "docs/tour.md"}
 OPERATIONS = ROOT / "docs" / "operations"
 INCIDENTS = {OPERATIONS / path.name: path for path in Path(__file__).with_name("incidents").glob("*.md")}
@@ -36,11 +38,19 @@ def name_of(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
+def with_incident(text: str, incident: str) -> list[Step]:
+    first, _, later = incident.partition("\n## ")
+    heading = later.partition("\n")[0]
+    at = len(steps(text[: text.index(f"\n## {heading}\n")])) if later else 0
+    own = steps(text)
+    return [*steps(first), *own[:at], *steps(later), *own[at:]]
+
+
 def steps_of(page: Path) -> list[Step]:
     text = page.read_text()
     own = steps(text)
     if page in INCIDENTS:
-        return [STEADY_LEADER, *EXAMPLE_CLUSTER, *steps(INCIDENTS[page].read_text()), *own]
+        return [STEADY_LEADER, *EXAMPLE_CLUSTER, *with_incident(text, INCIDENTS[page].read_text())]
     before, link, _ = text.partition(LINK_TO_EXAMPLE)
     at = len(steps(before))
     return [*own[:at], *EXAMPLE_CLUSTER, *own[at:]] if link else own

@@ -1,6 +1,6 @@
 """Decides who yields when members with one cluster ID hold different data.
 
-`who_yields` is the table "Who yields to whom" of docs/operations/backup.md, row by row.
+`who_yields` is the table "Which side stops" of docs/reference/recovery.md, row by row.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The one table of what a stranded member does with a call. The first row that fits decides.
 
 A call moves only if its client's library sends it again unnoticed, so no program gets an answer that etcd
-would not give. A call that fits no row is held. docs/operations/failures.md has the reasons at length.
+would not give. A call that fits no row is held. docs/reference/failures.md has the reasons at length.
 """
 
 from __future__ import annotations
