@@ -8,7 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.nodes.enclosure import SECONDS, Enclosure
+from tests.nodes.debian import debian_root
+from tests.nodes.enclosure import PATH, SECONDS, Enclosure
+from tests.nodes.prerequisites import need_nodes
 from tests.support.waiting import until
 
 VARIABLES = {
@@ -16,7 +18,7 @@ VARIABLES = {
     "ETCDCTL_COMMAND_TIMEOUT": "60s",
     "ETCDCTL_DIAL_TIMEOUT": "60s",
 }
-NSPAWN = """systemd-nspawn --boot --register=no --keep-unit --private-network --console=passive
+NSPAWN = """systemd-nspawn --boot --register=no --keep-unit --console=passive
     --resolv-conf=off --link-journal=no"""
 
 
@@ -25,6 +27,7 @@ class Machine:
 
     def __init__(self, root: Path, enclosure: Enclosure, enter: list[str]) -> None:
         self.root = root
+        self.network = f"/proc/{enclosure.pid}/ns/net"
         self._enclosure = enclosure
         self._enter = enter
 
@@ -36,6 +39,11 @@ class Machine:
 
     def sh(self, script: str) -> str:
         return self.run("sh", "-ec", script)
+
+    def ip(self, arguments: str) -> None:
+        """Configure its network with the host's `ip`, which can name another machine's `network`."""
+        command = ["nsenter", f"--net={self.network}", "ip", *arguments.split()]
+        subprocess.run(command, env={"PATH": PATH}, check=True)
 
     @contextmanager
     def serving(self, *words: str, stop: signal.Signals = signal.SIGTERM) -> Iterator[None]:
@@ -63,12 +71,22 @@ def read_only(root: Path, *, writable: str, user: str) -> Iterator[Machine]:
         yield Machine(root, host, ["chroot", f"--userspec={user}", str(root)])
 
 
+def debian_server(root: Path, script: str = "") -> Path:
+    """Make `root` a Debian 12 with systemd, run `script` in it, and return it."""
+    need_nodes({"systemd-nspawn": "systemd-container", "strace": "strace", "pgrep": "procps"})
+    install = "apt-get update; apt-get install --yes systemd dbus procps adduser"
+    with Enclosure(root.with_name("host"), variables=VARIABLES) as host:
+        host.run("cp", "-a", debian_root(), root)
+        host.run("chroot", root, "sh", "-ec", f"{install}; {script}")
+    return root
+
+
 @contextmanager
-def booted(root: Path) -> Iterator[Machine]:
-    """Boot a root with systemd-nspawn."""
+def booted(root: Path, *options: str) -> Iterator[Machine]:
+    """Boot a root with systemd-nspawn, in the network of a new enclosure."""
     with Enclosure(root.with_name("host"), variables=VARIABLES) as host:
         host.sh("[ -e /sys/fs/cgroup/cgroup.procs ] || mount -t cgroup2 cgroup2 /sys/fs/cgroup")
-        log = host.spawn(*NSPAWN.split(), "--directory", root, log="nspawn.log")
+        log = host.spawn(*NSPAWN.split(), *options, "--directory", root, log="nspawn.log")
         pid = until(
             lambda: host.attempt("pgrep", "--oldest", "--exact", "systemd").stdout.strip(),
             "systemd runs",

@@ -12,10 +12,8 @@ from pathlib import Path
 import pytest
 from release import deb, project, tarball
 
-from tests.nodes.debian import debian_root
-from tests.nodes.enclosure import SECONDS, Enclosure
-from tests.nodes.prerequisites import need_nodes
-from tests.packaging.machines import VARIABLES, Machine, booted
+from tests.nodes.enclosure import SECONDS
+from tests.packaging.machines import Machine, booted, debian_server
 
 OURS = "apt-get install --yes --no-install-recommends /srv/pyetcd.deb 2>&1"
 DEBIANS = "apt-get install --yes etcd-server etcd-client"
@@ -31,12 +29,7 @@ WORK = (  # before and after a restart
 @pytest.fixture(scope="module")
 def server_root(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Debian 12 with systemd. Our package lies in its /srv, not installed."""
-    need_nodes({"systemd-nspawn": "systemd-container", "strace": "strace", "pgrep": "procps"})
-    root = tmp_path_factory.mktemp("server") / "root"
-    install = "apt-get update; apt-get install --yes systemd dbus procps adduser"
-    with Enclosure(root.with_name("host"), variables=VARIABLES) as host:
-        host.run("cp", "-a", debian_root(), root)
-        host.run("chroot", root, "sh", "-ec", install)
+    root = debian_server(tmp_path_factory.mktemp("server") / "root")
     shutil.copy(deb.PACKAGE, root / "srv/pyetcd.deb")
     return root
 
