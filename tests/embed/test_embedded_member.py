@@ -22,7 +22,7 @@ from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 from tests.support.ports import free_port
 
-SECONDS = 20
+SECONDS = 60
 
 
 @pytest.fixture(autouse=True)

@@ -23,6 +23,7 @@ from pyetcd.logs import gotext, thread
 from pyetcd.logs.files import File, Rotation
 from pyetcd.logs.journal import Journal
 from pyetcd.logs.sinks import DescriptorSink, Sink
+from tests.support.waiting import HANG_SECONDS
 
 
 class Memory:
@@ -50,6 +51,12 @@ def memory() -> Iterator[Memory]:
     logs.setup("debug", "json", [sink])
     yield sink
     logs.setup("info", "json", [DescriptorSink(2)])
+
+
+@pytest.fixture(autouse=True)
+def _patient_closing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, an output's thread may need more than a second for its last lines."""
+    monkeypatch.setattr("pyetcd.logs.lines._CLOSE_SECONDS", HANG_SECONDS)
 
 
 log = logs.get("test")
@@ -239,7 +246,7 @@ def test_lines_of_all_threads_come_out_whole(tmp_path: Path) -> None:
             thread.start()
         for thread in threads:
             thread.join()
-        logs.flush()
+        logs.flush(HANG_SECONDS)
         told = [json.loads(line)["msg"].split() for line in (tmp_path / "log").read_text().splitlines()]
     for name in "abc":
         assert [int(number) for who, number in told if who == name] == list(range(90))
@@ -254,7 +261,7 @@ def test_lines_that_find_no_room_are_counted_where_they_are_missing(
         for number in range(7):
             log.info(f"{number}{'x' * 1000}")
         disk.goes_on.set()
-        logs.flush()
+        logs.flush(HANG_SECONDS)
         log.info("after")
     assert [str(message)[0] for message in disk.messages()[:4]] == list("0123")
     assert disk.messages()[4:] == ["log lines were lost", "after"]
@@ -280,10 +287,10 @@ def test_lines_that_a_full_disk_refuses_are_counted_once_it_takes_some(disk: Dis
     with logs.aside():
         for message in ("one", "two", "three"):
             log.info(message)
-            logs.flush()
+            logs.flush(HANG_SECONDS)
         disk.works = True
         log.info("four")
-        logs.flush()
+        logs.flush(HANG_SECONDS)
         told = [(line["msg"], line.get("lost-lines")) for line in disk.objects()]
     assert told == [("log lines were lost", 3), ("four", None)]
 
@@ -307,7 +314,7 @@ def test_an_output_that_hangs_is_closed_by_nobody_and_gets_no_lines_out_of_order
     log.info("two")
     assert disk.lines == []
     disk.goes_on.set()
-    logs.flush()
+    logs.flush(HANG_SECONDS)
     assert disk.messages() == ["one", "two"]
 
 
@@ -328,12 +335,15 @@ def test_a_forked_process_writes_its_own_lines_and_none_of_its_parents(disk: Dis
     assert told == ["parent's", "child's"]
 
 
-def test_a_broken_pipe_harms_nobody() -> None:
+def test_a_broken_pipe_loses_its_lines_and_the_next_output_gets_them(memory: Memory) -> None:
     reader, writer = os.pipe()
     os.close(reader)
-    logs.setup("info", "json", [DescriptorSink(writer)])
-    log.info("line")
-    logs.setup("info", "json", [DescriptorSink(2)])
+    broken = DescriptorSink(writer)
+    logs.setup("info", "json", [broken, memory])
+    log.info("one")
+    log.info("two")
+    assert [line["msg"] for line in memory.objects()] == ["one", "two"]
+    assert not broken.write(1, b"line\n")
     os.close(writer)
 
 

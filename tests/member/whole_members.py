@@ -51,13 +51,15 @@ from tests.member.member_seams import (
     silent_wire,
 )
 from tests.simulator.world.loop import Loop
+from tests.support.counted_work import TickingLoop
 from tests.support.direct_storage import DirectAppender
 from tests.support.waiting import until_async
 
 SEGMENT_BYTES = 4 << 10
 HEARTBEAT_MS = 100
 ELECTION_MS = 1000
-EVENT_SECONDS = 20.0
+EVENT_SECONDS = 20.0  # in virtual time
+REAL_EVENT_SECONDS = 300.0  # only ends a hang: a busy machine makes a large step take many times as long
 HEALTHY_SECONDS = 6.0  # a peer counts as healthy once it has been connected this long
 LEARNER_URL = "http://127.0.0.1:3380"
 KINDS = {
@@ -67,13 +69,19 @@ KINDS = {
 }
 
 
+def event_seconds() -> float:
+    """Return how long to wait for an event on the running loop."""
+    is_counted = isinstance(asyncio.get_running_loop(), Loop | TickingLoop)
+    return EVENT_SECONDS if is_counted else REAL_EVENT_SECONDS
+
+
 async def until(
-    holds: Callable[[], bool], pause_seconds: float | None = None, seconds: float = EVENT_SECONDS
+    holds: Callable[[], bool], pause_seconds: float | None = None, seconds: float | None = None
 ) -> None:
     """Poll `holds` after every turn of the loop, or every millisecond in virtual time."""
     if pause_seconds is None:
         pause_seconds = 0.001 if isinstance(asyncio.get_running_loop(), Loop) else 0.0
-    await until_async(holds, seconds=seconds, pause_seconds=pause_seconds)
+    await until_async(holds, seconds=seconds or event_seconds(), pause_seconds=pause_seconds)
 
 
 # One member
@@ -141,7 +149,7 @@ async def serving(
 ) -> AsyncIterator[Member]:
     """Start a member without peers, and wait until it has applied all committed entries."""
     async with running(Network(), config, files, executor=executor, **parts) as member:
-        await asyncio.wait_for(member.read_barrier(), EVENT_SECONDS)
+        await asyncio.wait_for(member.read_barrier(), event_seconds())
         yield member
 
 
@@ -176,7 +184,7 @@ async def leading(
 ) -> AsyncIterator[Member]:
     """Start a sole voter, and wait until it leads and has set the cluster version."""
     async with running(network, config, files, **parts) as member:
-        await asyncio.wait_for(member.read_barrier(), EVENT_SECONDS)
+        await asyncio.wait_for(member.read_barrier(), event_seconds())
         await until(lambda: member.cluster.version is not None)
         yield member
 

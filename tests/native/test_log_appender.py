@@ -6,6 +6,7 @@ import select
 import pytest
 
 from pyetcd._native import Appender, Wake
+from tests.support.waiting import HANG_SECONDS
 
 
 @pytest.fixture
@@ -29,7 +30,7 @@ def file(tmp_path):
 
 def wait_until(wake, appender, sequence):
     while appender.completed() < sequence:
-        assert select.select([wake.fileno()], [], [], 10)[0], "the log thread never rang"
+        assert select.select([wake.fileno()], [], [], HANG_SECONDS)[0], "the log thread never rang"
         wake.clear()
 
 
@@ -97,7 +98,7 @@ def test_the_first_error_is_final_and_nothing_after_it_happens(wake, appender, f
     bad, number = failing(kind, tmp_path)
     appender.append(bad, 0, b"lost")
     while True:
-        assert select.select([wake.fileno()], [], [], 10)[0], "the failure was not announced"
+        assert select.select([wake.fileno()], [], [], HANG_SECONDS)[0], "the failure was not announced"
         wake.clear()
         try:
             appender.completed()
@@ -118,7 +119,7 @@ def test_an_fsync_that_fails_is_an_error_too(wake, appender):
     appender.append(writer, 0, b"")
     with pytest.raises(OSError, match="fdatasync"):  # noqa: PT012
         while True:
-            assert select.select([wake.fileno()], [], [], 10)[0]
+            assert select.select([wake.fileno()], [], [], HANG_SECONDS)[0]
             wake.clear()
             appender.completed()
     os.close(reader)
@@ -146,7 +147,7 @@ def test_only_bytes_can_be_appended(appender, file, data):
 def test_the_wake_is_readable_only_while_there_is_news(wake, appender, file):
     assert select.select([wake.fileno()], [], [], 0)[0] == []
     appender.append(file, 0, b"x")
-    assert select.select([wake.fileno()], [], [], 10)[0]
+    assert select.select([wake.fileno()], [], [], HANG_SECONDS)[0]
     wake.clear()
     assert select.select([wake.fileno()], [], [], 0)[0] == []
     wake.clear()

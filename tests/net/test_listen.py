@@ -13,6 +13,7 @@ from pyetcd._native import Tls
 from pyetcd.net.endpoints import Target
 from pyetcd.net.listen import Entrance, Sockets
 from pyetcd.net.urls import Url, parse_urls
+from tests.support.waiting import HANG_SECONDS
 
 
 def pem(name: str) -> bytes:
@@ -83,7 +84,7 @@ def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
 @pytest.mark.parametrize("host", ["", "[::]", "0.0.0.0", "localhost", "127.0.0.1"])
 def test_a_listen_host_that_covers_ipv4_is_reached_over_ipv4(bound: list[Entrance], host: str) -> None:
     bound += Sockets().bind(urls(f"http://{host}:0"))
-    with socket.create_connection(("127.0.0.1", bound[0].socket.getsockname()[1]), timeout=10):
+    with socket.create_connection(("127.0.0.1", bound[0].socket.getsockname()[1]), timeout=HANG_SECONDS):
         pass
 
 

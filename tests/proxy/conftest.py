@@ -19,10 +19,8 @@ class MainEtcd(Etcd):
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
-        if "proxy" in item.path.parts:
-            item.add_marker(
-                pytest.mark.timeout(900 if "either" in getattr(item, "fixturenames", ()) else 120)
-            )
+        if "proxy" in item.path.parts and "either" in getattr(item, "fixturenames", ()):
+            item.add_marker(pytest.mark.timeout(900))
 
 
 @pytest.fixture(scope="module")

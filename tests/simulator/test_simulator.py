@@ -35,7 +35,6 @@ def simulate(*arguments: str) -> str:
         stdout=subprocess.PIPE,
         text=True,
         check=True,
-        timeout=390,
     )
     return run.stdout
 

@@ -17,6 +17,7 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.wal import WalCorrupt
 from pyetcd.storage.wal.segments import FIRST_NAME
+from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, opened, put, serving
 from tests.support.member.opening import everything
@@ -52,9 +53,9 @@ def expected(count: int) -> list[bytes]:
 @pytest.fixture
 def older(tmp_path: Path) -> Path:
     """A directory with snapshots, and beside it a database of before the last of them."""
-    asyncio.run(write(tmp_path / "data", 0, 30))
+    virtual_time.run(write(tmp_path / "data", 0, 30))
     shutil.copy(database(tmp_path / "data"), tmp_path / "older")
-    asyncio.run(write(tmp_path / "data", 30, 60))
+    virtual_time.run(write(tmp_path / "data", 30, 60))
     return tmp_path
 
 
@@ -74,7 +75,7 @@ def test_a_database_older_than_the_newest_marker_is_refused_and_all_stays_as_it_
         assert everything(data) == before
     torn.write_bytes(whole)
     database(data).write_bytes(good)
-    assert asyncio.run(keys(data)) == expected(90)
+    assert virtual_time.run(keys(data)) == expected(90)
 
 
 def test_a_missing_database_that_the_log_cannot_replace_is_refused_and_none_is_made(older: Path) -> None:
@@ -87,9 +88,9 @@ def test_a_missing_database_that_the_log_cannot_replace_is_refused_and_none_is_m
 
 
 def test_a_missing_database_is_made_anew_from_a_log_that_reaches_back(tmp_path: Path) -> None:
-    asyncio.run(write(tmp_path, 0, 40, snapshot_count=1000))
+    virtual_time.run(write(tmp_path, 0, 40, snapshot_count=1000))
     database(tmp_path).unlink()
-    assert asyncio.run(keys(tmp_path)) == expected(40)
+    assert virtual_time.run(keys(tmp_path)) == expected(40)
 
 
 def test_snapshot_files_do_not_matter_at_a_start(older: Path) -> None:
@@ -100,7 +101,7 @@ def test_snapshot_files_do_not_matter_at_a_start(older: Path) -> None:
     files[-2].write_bytes(b"")
     files[-3].unlink()
     (data / "member" / "snap" / "00000000000000ff-000000000000ffff.snap").write_bytes(b"of the future")
-    assert asyncio.run(keys(data)) == expected(90)
+    assert virtual_time.run(keys(data)) == expected(90)
 
 
 def test_what_an_interrupted_snapshot_left_is_removed_by_a_start_that_succeeds(older: Path) -> None:
@@ -113,14 +114,14 @@ def test_what_an_interrupted_snapshot_left_is_removed_by_a_start_that_succeeds(o
         opened(config(data), UnsyncedFiles())
     assert left.exists()
     database(data).write_bytes(good)
-    assert asyncio.run(keys(data)) == expected(90)
+    assert virtual_time.run(keys(data)) == expected(90)
     assert not left.exists()
 
 
 def test_the_log_may_live_elsewhere_in_a_directory_that_is_not_there_yet(tmp_path: Path) -> None:
     elsewhere = {"wal_dir": str(tmp_path / "far" / "away" / "log") + "/"}
-    asyncio.run(write(tmp_path / "data", 0, 3, **elsewhere))
-    asyncio.run(write(tmp_path / "data", 3, 60, **elsewhere))
+    virtual_time.run(write(tmp_path / "data", 0, 3, **elsewhere))
+    virtual_time.run(write(tmp_path / "data", 3, 60, **elsewhere))
     assert not (tmp_path / "data" / "member" / "wal").exists()
     assert list((tmp_path / "far" / "away" / "log").glob("*.wal"))
     with pytest.raises(DataDirError, match=r"write-ahead log .*/member/wal is missing"):
@@ -128,7 +129,7 @@ def test_the_log_may_live_elsewhere_in_a_directory_that_is_not_there_yet(tmp_pat
 
 
 def test_damage_in_the_middle_of_the_log_is_refused_with_file_and_offset(tmp_path: Path) -> None:
-    asyncio.run(write(tmp_path, 0, 40, snapshot_count=1000))
+    virtual_time.run(write(tmp_path, 0, 40, snapshot_count=1000))
     first = segments(tmp_path)[0]
     data = bytearray(first.read_bytes())
     data[data.index(b"key-010")] ^= 1
@@ -175,7 +176,7 @@ def cut_short(place: Path, files: EndsAt) -> Path:
             pass
 
     with pytest.raises(Interrupted):
-        asyncio.run(start())
+        virtual_time.run(start())
     return Path(shutil.copytree(place / "cut", place / "left"))
 
 
@@ -184,22 +185,22 @@ def test_a_first_start_cut_short_in_its_first_append_begins_again(tmp_path: Path
     """Neither a member without a voter, which waits for ever, nor a refusal: nothing was promised yet."""
     left = cut_short(tmp_path, EndsAt(FIRST_NAME, kept, but=1))
     assert len(segments(left)) == 1
-    asyncio.run(write(left, 0, 3))
-    assert asyncio.run(keys(left)) == expected(3)
+    virtual_time.run(write(left, 0, 3))
+    assert virtual_time.run(keys(left)) == expected(3)
 
 
 def test_a_first_start_cut_short_before_there_is_a_log_begins_anew(tmp_path: Path) -> None:
     left = cut_short(tmp_path, EndsAt(FIRST_NAME, 20))
     assert not segments(left)
-    asyncio.run(write(left, 0, 3))
-    assert asyncio.run(keys(left)) == expected(3)
+    virtual_time.run(write(left, 0, 3))
+    assert virtual_time.run(keys(left)) == expected(3)
 
 
 def test_a_first_start_cut_short_is_not_continued_by_another_cluster(tmp_path: Path) -> None:
     left = cut_short(tmp_path, EndsAt(FIRST_NAME, 0, but=1))
     with pytest.raises(CannotOpen, match=r"was begun for member \w+ of cluster \w+ and never used"):
         opened(config(left, initial_cluster_token="another"), UnsyncedFiles())
-    asyncio.run(write(left, 0, 3))
+    virtual_time.run(write(left, 0, 3))
 
 
 async def stop_amid_a_long_transaction(member: Member) -> None:
@@ -229,7 +230,7 @@ def test_a_stop_amid_a_long_entry_waits_for_nothing_and_the_next_start_applies_i
             assert member.store.revision == revision + 1
             assert content(member)[0].key == b"done"
 
-    asyncio.run(work())
+    virtual_time.run(work())
 
 
 class ReadOnlyVolume(UnsyncedFiles):

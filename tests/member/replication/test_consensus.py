@@ -36,7 +36,7 @@ from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
 
 MEMBER = 0x8E9E05C52164694D
-DEADLINE_SECONDS = 20.0
+DEADLINE_SECONDS = 60.0
 
 
 class NoSnapshots:

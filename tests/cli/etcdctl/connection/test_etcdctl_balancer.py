@@ -15,6 +15,7 @@ from pyetcd.cli.etcdctl.connection.balancer import Balancer
 from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
 from pyetcd.net.dialing import keepalive
 from pyetcd.proto import rpc_pb2
+from tests.support.waiting import HANG_SECONDS
 
 
 def test_two_streams_that_lose_one_endpoint_both_move_to_the_other(monkeypatch):
@@ -55,7 +56,7 @@ def test_the_keepalive_flags_have_grpcs_minimum_and_default(flags, meant):
 @pytest.mark.parametrize("answering", range(3))
 def test_a_slow_endpoint_is_still_awaited_while_the_others_are_probed(monkeypatch, answering):
     """On a long link, each endpoint needs more than its head start."""
-    dialled, all_probed, ended = [], Barrier(3, timeout=20), Event()
+    dialled, all_probed, ended = [], Barrier(3, timeout=HANG_SECONDS), Event()
 
     def silence(channel, seconds):
         assert seconds == 7, "each gets the whole dial timeout"
@@ -102,7 +103,7 @@ def test_a_refusing_endpoint_is_probed_again_while_another_is_silent(monkeypatch
 
     def silence(channel, seconds):
         if channel is frozen:
-            ended.wait(20)
+            ended.wait(HANG_SECONDS)
         return None if channel is restarted else "no answer"
 
     monkeypatch.setattr(Balancer, "_dial", Mock(side_effect=[frozen, refusing, restarted]))
