@@ -4,6 +4,8 @@ PY := .venv/bin/python
 STAMP := .venv/.ready
 # Tests often wait for a member, so each core gets two workers, up to 16.
 WORKERS ?= $(shell echo $$(($$(nproc) < 8 ? $$(nproc) * 2 : 16)))
+# A cluster's members must answer each other within real timeouts, so its test gets a whole core.
+CLUSTER_WORKERS ?= $(shell echo $$((($(WORKERS) + 1) / 2)))
 SECONDS ?= 600
 ENGINE ?= docker
 ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
@@ -11,10 +13,15 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
-PART = $(findstring tests,$(ARGS))
+TEST_REST = $(PYTEST) -m 'not clusters' $(ARGS)
+TEST_CLUSTERS = $(PYTEST) -m clusters -n $(CLUSTER_WORKERS) $(ARGS)
+PART = $(strip $(foreach word,$(ARGS),$(if $(findstring tests,$(word)),$(word))))
+# These need only the build of `make test`. A whole file of tests/client also runs against other servers.
+QUICK = $(filter-out tests/client/%,$(shell grep ^tests tests/quick.txt))
+BEYOND_QUICK = $(filter-out $(foreach path,$(QUICK),$(path) $(path)::% $(path)/% $(path)[%),$(PART))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
@@ -52,15 +59,25 @@ clean:  ## remove what was built (never data directories)
 
 ## Test
 
-test: $(if $(PART),current)  ## run the quick tests; ARGS=tests/mvcc runs any others
+test: $(if $(BEYOND_QUICK),current)  ## run the quick tests; ARGS=tests/mvcc runs any others
 	@scripts/setup --quick-tests
 	@$(PY) scripts/compile.py --remove-stale
 	@$(BYTECODE)
-	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(if $(PART),,@tests/quick.txt) $(ARGS)
+	@# The limit only ends a hang. Interpreted code on a busy machine needs a longer one than pyproject.toml's.
+	@WAIVE="mypyc $(WAIVE)" $(PYTEST) --timeout=1200 $(if $(PART),,@tests/quick.txt) $(ARGS)
 
-test-all: simulator  ## run all tests, also beside Go etcd; WAIVE="go chromium" skips what you lack
+test-all: test-programs  ## run all tests, also beside Go etcd; WAIVE="go chromium" skips what you lack
+	@# ARGS may leave one of the two without tests, for which pytest exits with 5. It exits with 2 if interrupted.
+	@$(TEST_REST); rest=$$?; [ $$rest != 2 ] || exit 2; $(TEST_CLUSTERS); [[ $$rest$$? =~ ^(00|05|50)$$ ]]
+
+test-clusters: test-programs  ## run the part of test-all that starts real clusters
+	@$(TEST_CLUSTERS)
+
+test-rest: test-programs  ## run the other part of test-all
+	@$(TEST_REST)
+
+test-programs: simulator
 	@$(PY) -m tests.go_programs
-	@$(PYTEST) $(ARGS)
 
 lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
 	.venv/bin/ruff check src tests bench examples scripts packaging

@@ -42,7 +42,7 @@ def tls(tmp_path_factory):
     flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "bcrypt_cost": 4}
     with closing(TlsServer(None, directory, **flags)) as member:
         options = {"endpoints": member.client_url, "cacert": authority.ca, "cert": cert, "key": key}
-        with pyetcd.connect(**options) as client:
+        with pyetcd.connect(**options, timeout=SECONDS) as client:
             for name in "root", "ann":
                 client.auth.add_user(name, "secret")
                 client.auth.add_role(name)
@@ -74,25 +74,27 @@ def test_a_grpc_client_logs_in_over_tls_and_may_use_only_its_prefix(tls):
 
 def test_etcdctl_saves_a_snapshot_that_etcdutl_restores(tls, tmp_path):
     etcdctl = ["etcdctl", *(f"--{name}={value}" for name, value in tls.items()), "--user=root:secret"]
+    etcdctl += [f"--dial-timeout={SECONDS}s", f"--command-timeout={SECONDS}s"]
     revision = json.loads(run(*etcdctl, "put", "greeting", "hello", "-w=json"))["header"]["revision"]
     assert run(*etcdctl, "get", "greeting") == "greeting\nhello\n"
     run(*etcdctl, "snapshot", "save", tmp_path / "snapshot")
     run("etcdutl", "snapshot", "restore", tmp_path / "snapshot", f"--data-dir={tmp_path / 'data'}")
     with (
         closing(Etcd(tmp_path)) as restored,
-        pyetcd.connect(restored.client_url, user="root", password="secret") as client,
+        pyetcd.connect(restored.client_url, user="root", password="secret", timeout=SECONDS) as client,
     ):
         found = client.get("greeting")
     assert (found.value, found.mod_revision) == (b"hello", revision)
 
 
+@pytest.mark.clusters
 def test_three_members_lose_no_write_when_their_leader_is_killed(tmp_path):
     with Cluster(tmp_path, [OURS] * 3) as cluster:
         with Load(cluster) as load:  # checks its history at the end
-            load.wait_writes()
-            leader = cluster.leader()
+            load.wait_writes(seconds=SECONDS)
+            leader = cluster.leader(seconds=SECONDS)
             leader.kill()
-            cluster.leader(cluster.others(leader))
-            load.wait_writes()
+            cluster.leader(cluster.others(leader), SECONDS)
+            load.wait_writes(seconds=SECONDS)
             cluster.restart(leader)
         cluster.same_hashes()

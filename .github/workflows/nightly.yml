@@ -44,3 +44,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - name: Run the part as root, which containers need
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/ci "$PART"
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures-${{ matrix.part }}
+          path: build/ci/failures
+          overwrite: true

@@ -19,6 +19,12 @@ jobs:
         with:
           persist-credentials: false
       - run: scripts/ci quick native
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures-quick
+          path: build/ci/failures
+          overwrite: true
 
   full:
     runs-on: ubuntu-24.04
@@ -36,3 +42,9 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
       - run: scripts/ci full
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures-full
+          path: build/ci/failures
+          overwrite: true

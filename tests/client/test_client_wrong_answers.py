@@ -125,6 +125,7 @@ def test_nothing_waits_on_a_connection_that_one_address_has_replaced(connect, re
         assert watch.next(PATIENCE / 4).revision == revision
 
 
+@pytest.mark.clusters
 def test_one_address_is_dialed_again_when_its_member_has_no_leader(tmp_path):
     def port_of(member):
         return int(member.endpoint.partition(":")[2])

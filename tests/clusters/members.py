@@ -21,10 +21,11 @@ from pathlib import Path
 
 from tests.clusters.programs import executable
 from tests.clusters.rpc import Client
+from tests.support.cluster_stage import need_mark
 from tests.support.ports import free_port
 
 READY = "ready to serve client requests"
-READY_SECONDS = 30.0
+READY_SECONDS = 120.0
 STOP_SECONDS = 20.0
 LINE_SECONDS = 20.0
 
@@ -121,6 +122,7 @@ class Member:
     def begin(self, initial_cluster: str, state: str) -> None:
         """Start the process without waiting for it."""
         assert not self.running, f"{self!r} runs already"
+        need_mark(len({peer.partition("=")[0] for peer in initial_cluster.split(",")}))
         flags = {
             "name": self.name,
             "data-dir": str(self.data),

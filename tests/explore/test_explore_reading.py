@@ -224,6 +224,7 @@ def test_asking_for_an_archives_state_counts_as_no_read(tmp_path: Path) -> None:
         assert monitor.overview().reads_per_second == 0
 
 
+@pytest.mark.clusters
 def test_the_overview_finds_all_members_and_outlives_one(tmp_path: Path) -> None:
     with Cluster(tmp_path, [OURS] * 3) as cluster:
         asked, _, killed = cluster.members

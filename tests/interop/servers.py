@@ -32,11 +32,13 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.support.failures import keep_on_failure
 from tests.support.ports import free_port
+from tests.support.waiting import HANG_SECONDS
 
 ETCD = Path(sys.executable).parent / "etcd"
 READY = "ready to serve client requests"
-READY_SECONDS = 30.0
+READY_SECONDS = 120.0
 STOP_SECONDS = 20.0
 LINES_KEPT = 400
 CHANNEL_OPTIONS = (
@@ -56,6 +58,7 @@ class Printed:
         self._changed = threading.Event()
         self._thread = threading.Thread(target=self._read, args=(process,), daemon=True)
         self._thread.start()
+        keep_on_failure(f"process-{process.pid}.log", self.text)
 
     def _read(self, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None
@@ -145,7 +148,7 @@ class Server(ABC):
             request_serializer=lambda message: message.SerializeToString(),
             response_deserializer=response.FromString,
         )
-        answer: Message = method(request, timeout=10)
+        answer: Message = method(request, timeout=HANG_SECONDS)
         return answer
 
     def put(self, key: bytes, value: bytes) -> int:

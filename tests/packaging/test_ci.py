@@ -7,13 +7,18 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
-STAND_IN = '#!/bin/sh\ncall="${0##*/} $*"; echo "$call"; [ "$call" != "$FAILING" ]\n'
+STAND_IN = """#!/bin/sh
+call="${0##*/} $*"; echo "$call"
+[ "$call" != "make test" ] || echo "a test: its reason" >"$KEEP_FAILURES/tests.txt"
+[ "$call" != "$FAILING" ]
+"""
 PROGRAMS = ("apt-get", "check-macos", "dpkg", "git", "go", "make", "micromamba", "sudo")
 
 
-def run(folder: Path, *words: str, failing: str = "") -> tuple[int, list[str]]:
-    """Return the exit status, and the calls of make."""
+def run_script(folder: Path, *words: str, failing: str) -> subprocess.CompletedProcess[str]:
     for script in (".ci/run", "scripts/ci"):
         (folder / script).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / script, folder / script)
@@ -21,16 +26,53 @@ def run(folder: Path, *words: str, failing: str = "") -> tuple[int, list[str]]:
         (folder / "scripts" / name).write_text(STAND_IN)
         (folder / "scripts" / name).chmod(0o755)
     variables = {"PATH": f"{folder}/scripts:/usr/bin:/bin", "FAILING": failing}
-    done = subprocess.run(["bash", *words], cwd=folder, env=variables, capture_output=True, text=True)
-    return done.returncode, re.findall(r"^make .*", done.stdout, re.MULTILINE)
+    return subprocess.run(["bash", *words], cwd=folder, env=variables, capture_output=True, text=True)
 
 
-def test_the_first_failure_ends_the_run(tmp_path: Path) -> None:
+def run(folder: Path, *words: str, failing: str = "") -> tuple[int, list[str]]:
+    """Return the exit status, and the calls of make."""
+    done = run_script(folder, *words, failing=failing)
+    return done.returncode, re.findall(r"^make .*", done.stdout.partition("== summary")[0], re.MULTILINE)
+
+
+def test_a_failure_fails_the_run_and_hides_no_later_part(tmp_path: Path) -> None:
     status, calls = run(tmp_path, ".ci/run")
     assert status == 0
     assert len(calls) > 1
-    for count, call in enumerate(calls, 1):
-        assert run(tmp_path, ".ci/run", failing=call) == (1, calls[:count])
+    for call in calls:
+        assert run(tmp_path, ".ci/run", failing=call) == (1, calls)
+
+
+def test_a_part_ends_at_its_first_failed_command(tmp_path: Path) -> None:
+    failing = "apt-get download -qq prometheus"
+    assert run(tmp_path, "scripts/ci", "test-clusters", "lint", failing=failing) == (1, ["make lint"])
+
+
+def test_the_run_ends_with_what_failed_and_keeps_only_its_logs(tmp_path: Path) -> None:
+    for part, reason in ("test", "a test: its reason"), ("lint", "make lint"):
+        assert run_script(tmp_path, ".ci/run", failing=f"make {part}").stdout.splitlines()[-3:] == [
+            f"== what failed in {part}",
+            reason,
+            f"== failed: {part}; the logs are in build/ci/failures",
+        ]
+        assert [path.name for path in (tmp_path / "build/ci/failures").iterdir()] == [part]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "builds_all"),
+    [
+        ("", False),
+        ("tests/member/test_short_steps.py", False),
+        ("-x tests/test_smoke.py::test_one tests/interface/test_releases.py", False),
+        ("tests/member", True),
+        ("tests/test_smoke.py tests/ui/test_ui_views.py", True),
+        ("tests/client/test_client_calls.py", True),
+    ],
+)
+def test_only_tests_beyond_the_quick_ones_need_the_whole_setup(arguments: str, builds_all: bool) -> None:
+    command = ["make", "--dry-run", "--always-make", "test", f"ARGS={arguments}"]
+    planned = subprocess.check_output(command, cwd=ROOT, text=True)
+    assert ("scripts/setup" in planned.splitlines()) == builds_all
 
 
 def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
