@@ -30,6 +30,8 @@ install -D /home/reader/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
 echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/etc/ssh/ssh_known_hosts
 """
 AS_READER = ("runuser", "--user=reader", "--", "env", "--chdir=/home/reader", "LC_ALL=C.UTF-8")
+# The doctor waits this long for each read at the hung member.
+TIMEOUT = "ETCDCTL_COMMAND_TIMEOUT=10s"
 UNTIL_THE_HANG_SHOWS = Step(
     0,
     "until etcdctl doctor | grep -q hangs; do etcdctl put /app/load 1; done >/dev/null 2>&1",
@@ -80,7 +82,7 @@ def follow(shell: Shell, text: str) -> None:
 def test_a_reader_sets_a_cluster_up_and_replaces_a_member_whose_disk_hangs(
     machines: dict[str, Machine], disk: Volume
 ) -> None:
-    with closing(Shell(machines["workstation"].command(*AS_READER), seconds=300)) as shell:
+    with closing(Shell(machines["workstation"].command(*AS_READER, TIMEOUT), seconds=300)) as shell:
         follow(shell, SETUP.read_text())
 
         with_old_disk, with_new_disk = HUNG_DISK.read_text().split(NEW_DISK)
