@@ -176,20 +176,25 @@ def test_a_probe_can_be_adjusted_replaced_or_left_out() -> None:
     assert "startupProbe" not in container
 
 
-def test_the_network_policy_admits_only_members_as_peers_and_always_the_jobs_as_clients() -> None:
+@pytest.mark.parametrize("labels", [{}, {"app.kubernetes.io/instance": "parent"}])
+def test_the_network_policy_admits_only_members_as_peers_and_always_our_pods_as_clients(
+    labels: Object,
+) -> None:
     shop = {"podSelector": {"matchLabels": {"app": "shop"}}}
-    objects = render(EVERYTHING | {"networkPolicy": {"enabled": True, "clientsFrom": [shop]}})
+    values = {"networkPolicy": {"enabled": True, "clientsFrom": [shop]}, "selectorLabels": labels}
+    objects = render(EVERYTHING | values)
     policy = objects["NetworkPolicy/store"]["spec"]
     members = objects["StatefulSet/store"]["spec"]["selector"]
     peers, clients, metrics = policy["ingress"]
     assert policy["podSelector"] == members
     assert peers == {"ports": [{"port": 2380}], "from": [{"podSelector": members}]}
     assert metrics == {"ports": [{"port": 2381}]}
-    ours, given = clients["from"]
+    stewards, jobs, given = clients["from"]
+    assert stewards == {"podSelector": members}
     assert given == shop
-    (names,) = ours["podSelector"]["matchExpressions"]
-    for pod in (member_pod(objects), *job_pods(objects)):
-        assert selects(ours["podSelector"]["matchLabels"], pod)
+    (names,) = jobs["podSelector"]["matchExpressions"]
+    for pod in job_pods(objects):
+        assert selects(jobs["podSelector"]["matchLabels"], pod)
         assert pod["metadata"]["labels"][names["key"]] in names["values"]
 
 

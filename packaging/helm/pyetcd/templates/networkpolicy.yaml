@@ -1,5 +1,4 @@
 {{- if (.Values.networkPolicy).enabled }}
-{{- $name := get (include "pyetcd.selector" . | fromYaml) "app.kubernetes.io/name" }}
 # Only members reach the peer port, which asks for no password.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -19,9 +18,11 @@ spec:
       {{- with .Values.networkPolicy.clientsFrom }}
       from:
         - podSelector:
+            matchLabels: {{- include "pyetcd.selector" $ | nindent 14 }}
+        - podSelector:
             matchLabels: {app.kubernetes.io/instance: {{ quote $.Release.Name }}}
             matchExpressions:
-              - {key: app.kubernetes.io/name, operator: In, values: [{{ quote $name }}, pyetcd-auth, pyetcd-backup]}
+              - {key: app.kubernetes.io/name, operator: In, values: [pyetcd-auth, pyetcd-backup]}
         {{- toYaml . | nindent 8 }}
       {{- end }}
     - ports: [{port: 2381}]
