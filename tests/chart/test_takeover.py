@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import json
-import re
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-import yaml
 
+from tests.chart.bitnami import values_under
 from tests.chart.helm import CHART, Object, Refused, helm
 
-MANUAL = Path(__file__).parents[2] / "docs/migrating.md"
 SETS = "/apis/apps/v1/namespaces/apps/statefulsets"
 KINDS = {
     "v1": ("ConfigMap", "Service", "ServiceAccount"),
@@ -71,10 +69,9 @@ def take_over(tmp_path: Path) -> Iterator[TakeOver]:
     def render(found: Object) -> str:
         answers[SETS] = {"apiVersion": "apps/v1", "kind": "StatefulSetList", "items": [found]}
         answers[f"{SETS}/{found['metadata']['name']}"] = found
-        (text,) = re.findall(r"(?s)```yaml\n(.*?)```", MANUAL.read_text())
         flags = ["--namespace=apps", "--dry-run=server", "--disable-openapi-validation", "--take-ownership"]
         flags.append(f"--kube-apiserver=http://127.0.0.1:{port}")
-        values = yaml.safe_load(text)
+        values = values_under("From Bitnami's chart")
         return helm("template", "store", CHART, *flags, values=values, kubeconfig=tmp_path / "config")
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:

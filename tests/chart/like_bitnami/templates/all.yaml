@@ -1,6 +1,10 @@
 {{- $name := printf "%s-etcd" .Release.Name }}
 {{- $domain := printf "%s-headless.%s.svc.cluster.local" $name .Release.Namespace }}
-{{- $labels := dict "app.kubernetes.io/name" "etcd" "app.kubernetes.io/component" "etcd" "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{- $labels := dict "app.kubernetes.io/name" "etcd" "app.kubernetes.io/component" "etcd" "app.kubernetes.io/instance" .Release.Name }}
+{{- if .Values.likeChart8 }}
+{{- $labels = omit $labels "app.kubernetes.io/component" }}
+{{- end }}
+{{- $labels = toJson $labels }}
 {{- $peers := list }}
 {{- range until (int .Values.replicas) }}
 {{- $peers = printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain | append $peers }}
