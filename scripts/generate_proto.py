@@ -43,6 +43,7 @@ def into_own_pool(module: Path) -> None:
     """Register the messages in `pyetcd.proto.pool`, and drop the check that rejects an older protobuf."""
     text = module.read_text()
     for pattern, instead in (
+        (r"# Protobuf Python Version: \S+\n", ""),
         (r"from google\.protobuf import (runtime_version|symbol_database) as \w+\n", ""),
         (r"from google\.protobuf import descriptor_pool as _descriptor_pool\n", ""),
         (r"_runtime_version\.ValidateProtobufRuntimeVersion\(.*?\n\)\n", ""),
