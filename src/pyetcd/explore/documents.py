@@ -107,6 +107,8 @@ def parse_yaml(text: str, *, any_tag: bool = False, with_lines: bool = False) ->
     try:
         return [builder.node(event, 0) for event in events if isinstance(event, yaml.NodeEvent)]
     except yaml.MarkedYAMLError as error:
+        if error.problem == "exceeded maximum nesting depth":  # libyaml scans ahead of its events
+            raise Refused(TOO_DEEP) from None
         line, at = (error.problem_mark.line + 1, error.problem_mark.index) if error.problem_mark else (1, 0)
         problem = "use spaces, not tabs" if text.startswith("\t", at) else error.problem
         if ":\xa0" in text:
