@@ -97,7 +97,7 @@ test-native: $(STAMP)  ## run the unit tests of the Rust crate
 	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
 
-test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or those in ARGS
+test-pythons: current  ## test what depends on the interpreter on Python 3.12 to 3.15, or those in ARGS
 	scripts/test-pythons $(ARGS)
 
 test-arm64: current  ## test storage and a member on emulated arm64 (see tests/README.md)
