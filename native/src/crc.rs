@@ -12,15 +12,14 @@ const RUN_BYTES: usize = 8 << 10;
 /// CRC-32C (Castagnoli) of `data`, continued from `crc`.
 #[pyfunction]
 #[pyo3(signature = (data, crc = 0))]
-pub fn crc32c(py: Python<'_>, data: &Bound<'_, PyAny>, crc: u32) -> PyResult<u32> {
+pub fn crc32c(data: &Bound<'_, PyAny>, crc: u32) -> PyResult<u32> {
     if let Ok(bytes) = data.cast::<PyBytes>() {
         return Ok(::crc32c::crc32c_append(crc, bytes.as_bytes()));
     }
     let buffer = PyBuffer::<u8>::get(data)?;
-    let cells = buffer.as_slice(py).ok_or_else(|| PyBufferError::new_err("crc32c needs a contiguous buffer"))?;
-    // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
-    let bytes = unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<u8>(), cells.len()) };
-    Ok(::crc32c::crc32c_append(crc, bytes))
+    let bytes = buffer.as_slice_ptr().ok_or_else(|| PyBufferError::new_err("crc32c needs a contiguous buffer"))?;
+    // SAFETY: The buffer stays exported, and the GIL is held, so that no Python code writes to it.
+    Ok(::crc32c::crc32c_append(crc, unsafe { bytes.as_ref() }))
 }
 
 /// CRC-32C of the keys and values of `rows`, one after the other, continued from `crc`.

@@ -121,8 +121,10 @@ impl Map {
     }
 
     /// Whether `count` pages from `first` on are resident. Pages marked in `free` (one byte each) are ignored.
-    fn has(&self, py: Python<'_>, first: usize, count: usize, page_bytes: usize, free: PyBuffer<u8>) -> PyResult<bool> {
-        let free = free.as_slice(py).ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
+    fn has(&self, first: usize, count: usize, page_bytes: usize, free: PyBuffer<u8>) -> PyResult<bool> {
+        let free = free.as_slice_ptr().ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
+        // SAFETY: The buffer stays exported, and the GIL is held, so that no Python code writes to it.
+        let free = unsafe { free.as_ref() };
         let last = (first + count).min(free.len()).min(self.length / page_bytes);
         if first >= last {
             return Ok(true);
@@ -133,7 +135,7 @@ impl Map {
         Ok((first..last).all(|page| {
             let begin = (page * page_bytes - offset) / unit;
             let end = ((page + 1) * page_bytes - offset).div_ceil(unit);
-            free[page].get() != 0 || found.get(begin..end).is_none_or(|part| !part.contains(&0))
+            free[page] != 0 || found.get(begin..end).is_none_or(|part| !part.contains(&0))
         }))
     }
 

@@ -106,11 +106,11 @@ pub fn find_many<'py>(
 }
 
 /// The content of a buffer, valid while it stays exported.
-fn bytes_of<'a, T: pyo3::buffer::Element>(py: Python<'a>, buffer: &'a PyBuffer<T>) -> PyResult<&'a [T]> {
-    let cells = buffer.as_slice(py).ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
-    // SAFETY: `cells` covers the buffer, which stays exported. No Python code writes to it: the map is read-only, and
+fn bytes_of<'a, T: pyo3::buffer::Element>(_gil: Python<'a>, buffer: &'a PyBuffer<T>) -> PyResult<&'a [T]> {
+    let items = buffer.as_slice_ptr().ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
+    // SAFETY: `items` covers the buffer, which stays exported. No Python code writes to it: the map is read-only, and
     // checksums are read with the GIL held. A concurrent commit writes only pages that are unreachable from `root`.
-    Ok(unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<T>(), cells.len()) })
+    Ok(unsafe { items.as_ref() })
 }
 
 pub struct Tree<'a> {

@@ -1,6 +1,8 @@
 //! Reads many leaves of a B+tree in one call, straight from the memory map. The rules of `pages` hold here too.
 
-use pyo3::buffer::PyBuffer;
+use std::cell::Cell;
+
+use pyo3::buffer::{Element, PyBuffer};
 use pyo3::exceptions::PyBufferError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
@@ -107,7 +109,7 @@ pub fn take_leaves<'py>(
     let py = map.py();
     let map = PyBuffer::<u8>::get(map)?;
     let tree = Tree::of(py, &map, page_bytes, None)?;
-    let (Some(used), Some(sums)) = (used.as_mut_slice(py), sums.as_mut_slice(py)) else {
+    let (Some(used), Some(sums)) = (cells_of(py, &used), cells_of(py, &sums)) else {
         return Err(PyBufferError::new_err("writable, contiguous buffers are needed"));
     };
     let ranges: Vec<_> =
@@ -131,6 +133,14 @@ pub fn take_leaves<'py>(
         }
     }
     Ok((others, marks))
+}
+
+/// The items of a buffer, if it is writable and contiguous.
+fn cells_of<'a, T: Element>(_gil: Python<'a>, buffer: &'a PyBuffer<T>) -> Option<&'a [Cell<T>]> {
+    let items = buffer.as_slice_ptr().filter(|_| !buffer.readonly())?;
+    // SAFETY: The buffer stays exported, and a cell has the layout of its item. Cells cannot enter `detach`, so they
+    // are used only with the GIL held, as Python uses this buffer.
+    Some(unsafe { &*(items.as_ptr() as *const [Cell<T>]) })
 }
 
 type KeyRange<'a> = (u64, &'a [u8], Option<&'a [u8]>);

@@ -96,6 +96,12 @@ def test_a_whole_answer_comes_with_its_status_headers_and_body(harness, peer):
     assert asked.meta.authority == at(peer)
 
 
+def test_a_header_that_is_not_ascii_is_sent_as_utf_8(harness, peer):
+    harness.server.dial(at(peer), "GET", "/", [("X-PeerURLs", "unix://zürich:1")])
+    sent = dict(peer.wait("HTTP")[0].payload.headers)["x-peerurls"]
+    assert sent.encode("latin-1") == "unix://zürich:1".encode()
+
+
 def test_a_large_body_in_parts_goes_out_whole(harness, peer):
     harness.server.dial(at(peer), "POST", "/p", [], [b"x" * 300_000, b"y" * 10, b"z" * 100_000])
     assert answer(harness) == (200, b"POST /p 400010")

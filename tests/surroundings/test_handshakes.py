@@ -43,6 +43,12 @@ def test_a_go_client_gets_its_best_key_exchange_in_one_round_trip(port, only, ag
     assert subprocess.check_output(command, text=True) == f"{agreed} false\n"
 
 
+def test_a_go_client_without_ml_kem_is_not_asked_for_a_larger_curve(port):
+    command = [go_program("gotls"), f"-only={ANY}", f"-dial=127.0.0.1:{port}"]
+    without_ml_kem = os.environ | {"GODEBUG": "tlsmlkem=0"}
+    assert subprocess.check_output(command, text=True, env=without_ml_kem) == "X25519 false\n"
+
+
 @pytest.mark.parametrize(("only", "agreed"), AGREED)
 def test_a_go_peer_is_dialled_with_its_best_key_exchange_in_one_round_trip(pair, only, agreed):
     with go_server(pair, only) as go, serving() as harness:

@@ -69,7 +69,8 @@ impl RequestHead {
         }
         for (name, value) in metadata {
             let parsed = HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("bad metadata key {name:?}"))?;
-            let value = HeaderValue::from_str(value).map_err(|_| format!("bad value of metadata key {name:?}"))?;
+            let value =
+                HeaderValue::from_bytes(value.as_bytes()).map_err(|_| format!("bad value of metadata key {name:?}"))?;
             headers.append(parsed, value);
         }
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));

@@ -6,7 +6,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 
 /// The limits of one server. `_native.pyi` explains each field.
-#[pyclass(frozen, skip_from_py_object, module = "pyetcd._native")]
+#[pyclass(frozen, module = "pyetcd._native")]
 #[derive(Clone)]
 pub struct Limits {
     pub recv_message_bytes: usize,

@@ -383,8 +383,8 @@ pub fn header_map(headers: Vec<(String, String)>) -> Result<HeaderMap, String> {
     for (name, value) in headers {
         let parsed_name =
             http::HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("bad header name {name:?}"))?;
-        let parsed =
-            http::HeaderValue::from_str(&value).map_err(|_| format!("bad value of header {name}: {value:?}"))?;
+        let parsed = http::HeaderValue::from_bytes(value.as_bytes())
+            .map_err(|_| format!("bad value of header {name}: {value:?}"))?;
         map.try_append(parsed_name, parsed).map_err(|_| "too many headers")?;
     }
     Ok(map)

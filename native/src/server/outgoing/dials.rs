@@ -241,7 +241,8 @@ impl Exchange {
         *request.headers_mut() = self.dial.headers.clone();
         if !request.headers().contains_key(HOST) {
             let authority = Target::parse(&self.dial.route.target)?.authority();
-            let host = HeaderValue::from_str(&authority).map_err(|_| format!("bad authority {authority:?}"))?;
+            let host =
+                HeaderValue::from_bytes(authority.as_bytes()).map_err(|_| format!("bad authority {authority:?}"))?;
             request.headers_mut().insert(HOST, host);
         }
         Ok(request)
