@@ -242,10 +242,10 @@ def test_lines_of_all_threads_come_out_whole(tmp_path: Path) -> None:
 
     with logs.aside():
         threads = [threading.Thread(target=tell, args=(name,)) for name in "abc"]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        for teller in threads:
+            teller.start()
+        for teller in threads:
+            teller.join()
         logs.flush(HANG_SECONDS)
         told = [json.loads(line)["msg"].split() for line in (tmp_path / "log").read_text().splitlines()]
     for name in "abc":
