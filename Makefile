@@ -21,10 +21,10 @@ QUICK = $(filter-out tests/client/%,$(shell grep ^tests tests/quick.txt))
 BEYOND_QUICK = $(filter-out $(foreach path,$(QUICK),$(path) $(path)::% $(path)/% $(path)[%),$(PART))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
-	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-25s%s\n", $$1, $$2}' Makefile
 
 ## Build and run
 
@@ -114,6 +114,15 @@ test-chart: tarball current  ## test the Helm chart and the steps for kubeadm on
 test-kubernetes: setup  ## test failures of members under an API server of Kubernetes 1.38 (needs Go)
 	$(PY) -m tests.go_programs apiserver38
 	$(PY) -m pytest tests/clusters/proof_kubernetes.py --timeout=900 $(ARGS)
+
+test-etcd: setup  ## run etcd's own common, robustness and e2e tests (needs Go and root)
+	$(PY) -m tests.suites etcd $(ARGS)
+
+test-kubernetes-storage: setup  ## run Kubernetes' own tests of its storage (needs Go and root)
+	$(PY) -m tests.suites kubernetes $(ARGS)
+
+suites-proof: current  ## check that these two catch stale reads and dropped events
+	$(PY) -m tests.suites.proof $(ARGS)
 
 raft-vectors: current  ## replay etcd-raft's transcripts from RAFT_VECTORS (see tests/README.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)

@@ -48,5 +48,7 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: failures-${{ matrix.part }}
-          path: build/ci/failures
+          path: |
+            build/ci/failures
+            build/suites
           overwrite: true

@@ -16,12 +16,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from tests.simulator.defects import DEFECTS
-from tests.simulator.defects.defect import Defect
+from tests.simulator.defects.defect import Change
 
 SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
 OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing
@@ -40,7 +40,7 @@ def main() -> int:
     found = 0
     for defect in defects:
         print(defect.name, flush=True)
-        with _copy_with(defect) as directory:
+        with copy_with(defect.changes) as directory:
             by_schedule = schedule_failure(directory, defect.schedule)
             found += bool(by_schedule)
             print(f"    {defect.schedule}: {by_schedule or 'does NOT fail'}", flush=True)
@@ -52,15 +52,15 @@ def main() -> int:
 
 
 @contextmanager
-def _copy_with(defect: Defect) -> Iterator[str]:
-    """Yield a directory that holds a copy of the package with the defect in it."""
+def copy_with(changes: Sequence[Change]) -> Iterator[str]:
+    """Yield a directory that holds a copy of the package with these changes in it."""
     with tempfile.TemporaryDirectory(prefix="defect-") as directory:
         copy = Path(directory) / "pyetcd"
-        compiled = [change.file for change in defect.changes if _compiled(SOURCE / change.file)]
+        compiled = [change.file for change in changes if _compiled(SOURCE / change.file)]
         # Compiled modules lack the defect. They are linked to each other, so all of them must go.
         others = shutil.ignore_patterns("*.cpython-*.so") if compiled else None
         shutil.copytree(SOURCE, copy, ignore=others)
-        for change in defect.changes:
+        for change in changes:
             place = copy / change.file
             place.write_text(change.applied_to(place.read_text()))
         yield directory
