@@ -69,7 +69,7 @@ def _run_all(cases: Sequence[Case], programs: Path, logs: Path, jobs: int) -> It
     def run_one(case: Case) -> tuple[Case, Verdict]:
         return case, settle(case, lambda number: run(case, programs, logs / f"{case}.{number}.log"))
 
-    alone = [case for case in cases if str(case).startswith(ALONE)]
+    alone = [case for case in cases if ALONE.match(str(case))]
     pool = ThreadPoolExecutor(jobs)
     try:
         for future in as_completed([pool.submit(run_one, case) for case in cases if case not in alone]):

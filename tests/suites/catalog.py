@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -53,4 +54,4 @@ KUBERNETES = Suite(
 SUITES = {suite.name: suite for suite in (ETCD, KUBERNETES)}
 
 # These cases demand a rate of requests or a short delay, so no other case runs beside them.
-ALONE = ("robustness/", "e2e/TestWatchDelay")
+ALONE = re.compile(r"robustness/|e2e/Test(WatchDelay|DeleteEventDrop)|etcd3/TestCompact|cacher/TestWatch$")
