@@ -15,7 +15,8 @@ BOOTSTRAP = """
 debootstrap --variant=minbase bookworm "$PWD"
 cp /etc/hosts etc/
 chroot . sh -ec 'apt-get clean; apt-get update; apt-get install --yes --download-only \
-    --no-install-recommends ca-certificates systemd dbus procps adduser etcd-server etcd-client openssh-server'
+    --no-install-recommends ca-certificates systemd dbus procps adduser etcd-server etcd-client \
+    openssh-server'
 mkdir srv/debs
 mv var/cache/apt/archives/*.deb srv/debs/
 env -C srv/debs dpkg-scanpackages . >srv/debs/Packages
