@@ -424,7 +424,7 @@ def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this
     module do that themselves."""
 
-def authority_certificates(file: bytes) -> list[bytes]:
+def _authority_certificates(file: bytes) -> list[bytes]:
     """Return the certificates of a CA file in DER, as this module's classes choose them: under any label, and
     without those that have OpenSSL's trust attributes. A block labelled CERTIFICATE is not checked."""
 

@@ -40,7 +40,7 @@ pub fn authorities(file: Option<&[u8]>) -> Result<Vec<Certificate>, String> {
 ///
 /// As in etcd, a certificate counts under any label. Other blocks, such as keys, are skipped. One that is labelled
 /// CERTIFICATE always counts, so that its damage is reported.
-#[pyfunction]
+#[pyfunction(name = "_authority_certificates")]
 pub fn authority_certificates(file: &[u8]) -> Vec<Cow<'static, [u8]>> {
     blocks(file)
         .into_iter()

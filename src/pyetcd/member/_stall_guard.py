@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd import logs
-from pyetcd.member._stalls import IDLE, Stalls
+from pyetcd.member._stalls import IDLE, _Stalls
 from pyetcd.member.client_requests.reads import ImmediateReads
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication.snapshot_in import Installer
@@ -28,7 +28,7 @@ class StallGuard:
 
     def __init__(
         self,
-        stalls: Stalls,
+        stalls: _Stalls,
         node: Node,
         log_cache: MemoryStorage,
         backend: Backend,
@@ -83,8 +83,8 @@ class StallGuard:
         return self._stalls.database.hangs and self._backend._is_overfull
 
     def _set_halted(self, is_halted: bool) -> None:
-        self.is_halted = self._ahead.is_halted = is_halted
-        self._reads.hold(is_halted)
+        self.is_halted = self._ahead._is_halted = is_halted
+        self._reads._hold(is_halted)
         fields = {"local-member-id": f"{self._node.id:x}"}
         if is_halted:
             stall = logs.duration(self._stalls.disk.seconds)

@@ -75,7 +75,7 @@ class Stall:
         return self.seconds >= self._limit_seconds
 
 
-class Stalls:
+class _Stalls:
     """All stalls of one member. `SlowDisks` ticks `log` and `proposals`, and `StallGuard` the others."""
 
     def __init__(self, node: Node, tick_ms: int = 100, limit_seconds: float = math.inf) -> None:

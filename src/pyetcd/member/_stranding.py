@@ -27,7 +27,7 @@ from typing import Final, Protocol
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd.member._stall_guard import StallGuard
-from pyetcd.member._stalls import Stalls
+from pyetcd.member._stalls import _Stalls
 from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.snapshot_in import Incoming
@@ -68,7 +68,7 @@ class Stranding:
         peers: Links,
         incoming: Incoming,
         next_id: Callable[[], int],
-        stalls: Stalls,
+        stalls: _Stalls,
         guard: StallGuard,
         peer_disks: PeerDisks,
         is_enabled: bool,

@@ -12,8 +12,8 @@ from pyetcd.member.member import Member
 from pyetcd.peer.calls import (
     _DATABASE_STALL,
     _LOG_STALL,
+    _LOG_WAITS,
     DATABASE_BYTES,
-    LOG_WAITS,
     TOKEN_HASH,
     PeerHash,
     Survey,
@@ -56,8 +56,8 @@ class PeerService:
             *member.incarnation_guard.headers(),
             (TOKEN_HASH, token_hash(token)),
             (DATABASE_BYTES, str(member.backend.size_bytes)),
-            (_LOG_STALL, f"{member.stalls.log.seconds:.1f}"),
-            (_DATABASE_STALL, f"{member.stalls.database.seconds:.1f}"),
+            (_LOG_STALL, f"{member._stalls.log.seconds:.1f}"),
+            (_DATABASE_STALL, f"{member._stalls.database.seconds:.1f}"),
         )
 
     def versions(self) -> Versions:
@@ -141,9 +141,9 @@ class PeerService:
         member = self._member
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
-        if member.stalls.log.is_noticeable:
-            return LOG_WAITS
-        if member.backend.full or member.stalls.database.hangs:
+        if member._stalls.log.is_noticeable:
+            return _LOG_WAITS
+        if member.backend.full or member._stalls.database.hangs:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)
         if sync_seconds >= _SLOW_SYNC_SECONDS:
@@ -159,7 +159,7 @@ class PeerService:
         return [id for id in member.cluster.members if member.transport.active_since(id) is not None]
 
     async def survey(self) -> Survey:
-        log_hangs = self._member.stalls.log.is_noticeable
+        log_hangs = self._member._stalls.log.is_noticeable
         # A read barrier would measure the sick leader.
         return await self._member.sick_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)
 

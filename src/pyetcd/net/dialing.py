@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from pyetcd._native import Channel, RpcError, authority_certificates
+from pyetcd._native import Channel, RpcError, _authority_certificates
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
 
@@ -71,9 +71,9 @@ class Tls:
         self.key = key
         self.skip_verify = skip_verify
 
-    def authorities(self) -> list[bytes]:
+    def _authorities(self) -> list[bytes]:
         """Return the certificates of `ca` that a channel trusts, in DER."""
-        return authority_certificates(self.ca or b"")
+        return _authority_certificates(self.ca or b"")
 
 
 def split_user(user: str, password: str) -> tuple[str, str]:

@@ -81,7 +81,7 @@ MISMATCH: Final = "cluster ID mismatch"
 LEASE_BEHIND: Final = "waiting for node to catch up its applied index has timed out"
 ID_NOT_FOUND: Final = "membership: ID not found"
 NOT_A_LEARNER: Final = "membership: can only promote a learner member"
-LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey.log_hangs`
+_LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey._log_hangs`
 
 _RANGE_ANSWER_BYTES_MAX: Final = 100 << 20
 _JSON: Final = ("Content-Type", "application/json")
@@ -238,7 +238,7 @@ class Survey(FormerTuple):
 
     why_unfit: str  # to lead; empty if it is fit
     round_trips: Mapping[int, Sequence[float]]  # in seconds, by the other voters' IDs
-    log_hangs: bool = False  # so it neither votes nor acknowledges
+    _log_hangs: bool = False  # so it neither votes nor acknowledges
 
 
 class Calls:
@@ -559,12 +559,12 @@ class Calls:
             raise CallFailed(f"it makes no survey: {_shown(response.body).strip()}")
         found = _fields(_json(response.body, SHORT_ANSWER_BYTES_MAX))
         why_unfit = _text(found, "unfit")
-        log_hangs = found.get("log_hangs", why_unfit == LOG_WAITS)
+        log_hangs = found.get("log_hangs", why_unfit == _LOG_WAITS)
         if not isinstance(log_hangs, bool):
             raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
         return Survey(why_unfit, _round_trips(found.get("seconds")), log_hangs)
 
-    async def stalls(self, member: Member, timeout_seconds: float) -> _PeerStalls:
+    async def _stalls(self, member: Member, timeout_seconds: float) -> _PeerStalls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""
 
         async def ask(url: Url) -> Response:

@@ -260,7 +260,7 @@ class PeerHandlers:
             return _not_allowed("POST")
         survey = await self._serving.survey()
         seconds = {f"{id:x}": [round(each, 4) for each in times] for id, times in survey.round_trips.items()}
-        fields = {"unfit": survey.why_unfit, "seconds": seconds, "log_hangs": survey.log_hangs}
+        fields = {"unfit": survey.why_unfit, "seconds": seconds, "log_hangs": survey._log_hangs}
         return 200, (_JSON,), json.dumps(fields).encode()
 
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:

@@ -1,4 +1,4 @@
-"""The system calls behind `OsFiles.drop_cached`. `_page_cache` says why a start needs them."""
+"""The system calls behind `OsFiles._drop_cached`. `_page_cache` says why a start needs them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Extent(NamedTuple):
 
 
 def drop_cached(path: str, length: int) -> None:
-    """See `OsFiles.drop_cached`."""
+    """See `OsFiles._drop_cached`."""
     with open(path, "rb", buffering=0) as file:
         fd = file.fileno()
         _drop(fd, 0, length)

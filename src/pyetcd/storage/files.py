@@ -246,7 +246,7 @@ class OsFiles:
     def write_back(self, fd: int, offset: int, length: int) -> None:
         write_back(fd, offset, length)
 
-    def drop_cached(self, path: str, length: int) -> None:
+    def _drop_cached(self, path: str, length: int) -> None:
         """Drop from Linux's cache the first `length` bytes of a synced file, and all that was never written.
 
         Pages stay if another process has mapped them. Raise OSError if those first bytes then differ from the

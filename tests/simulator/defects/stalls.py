@@ -20,7 +20,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: only memory bounds the running ahead",
-        ("member/replication/_ahead.py", " and not self.is_halted", ""),
+        ("member/replication/_ahead.py", " and not self._is_halted", ""),
         schedule="a_member_stops_running_ahead_at_the_limit_of_its_flag",
     ),
     defect(
@@ -30,7 +30,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: Status shows entries that the log lacks",
-        ("api/services/maintenance.py", "member.reported_index", "member.committed_index"),
+        ("api/services/maintenance.py", "member._reported_index", "member.committed_index"),
         schedule="the_status_of_a_stalled_log_shows_what_it_has_synced",
     ),
     defect(

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 
 from pyetcd import logs
-from pyetcd._native import authority_certificates, plain_pem
+from pyetcd._native import _authority_certificates, plain_pem
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.metrics import Registry
 
@@ -126,7 +126,7 @@ class Expiry:
 @lru_cache(maxsize=16)
 def _ends_of_authorities(pem: bytes) -> list[_Validity]:
     """A bundle may hold an old authority beside its renewal, and then only the later one counts."""
-    ends = _read_ends(authority_certificates(pem), x509.load_der_x509_certificate)
+    ends = _read_ends(_authority_certificates(pem), x509.load_der_x509_certificate)
     return list({each.name: each for each in sorted(ends)}.values())
 
 

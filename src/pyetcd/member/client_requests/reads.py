@@ -345,7 +345,7 @@ class ImmediateReads:
         if self._current_once_applied:
             self.decide()
 
-    def hold(self, are_held: bool) -> None:
+    def _hold(self, are_held: bool) -> None:
         """Make all linearizable reads wait, or let them go on."""
         self._reads._are_held = are_held
         self.decide()

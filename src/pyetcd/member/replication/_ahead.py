@@ -22,7 +22,7 @@ class Ahead:
         self, node: Node, backend: Backend, unsynced_bytes_max: int, takes_receipts: Callable[[int], bool]
     ) -> None:
         self.is_allowed = False  # until the member has published itself
-        self.is_halted = False
+        self._is_halted = False
         self._is_at_bound = False  # of the unsynced log, or of the database's buffer
         self._node = node
         self._backend = backend
@@ -39,5 +39,5 @@ class Ahead:
         """Tell raft whether it may be ahead of the disk. Every turn calls this."""
         has_room = unsynced_bytes + WRITE_BYTES * unfinished_writes < self._unsynced_bytes_max
         self._is_at_bound = not has_room or self._backend.full
-        is_ahead = self.is_allowed and not self._is_at_bound and not self.is_halted
+        is_ahead = self.is_allowed and not self._is_at_bound and not self._is_halted
         self._node.run_ahead(is_ahead, self._receipt_term if is_ahead else 0)

@@ -16,7 +16,7 @@ from typing import Final
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.member._stalls import Stalls
+from pyetcd.member._stalls import _Stalls
 from pyetcd.peer.calls import CallFailed, Calls, _PeerStalls
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import Node
@@ -32,7 +32,7 @@ class PeerDisks:
     def __init__(
         self,
         node: Node,
-        stalls: Stalls,
+        stalls: _Stalls,
         cluster: Membership,
         transport: Transport,
         calls: Calls,
@@ -126,7 +126,7 @@ class PeerDisks:
 
         async def ask(voter: Member) -> None:
             with suppress(CallFailed):
-                reports[voter.id] = await self._calls.stalls(voter, self._stalls.hang_seconds)
+                reports[voter.id] = await self._calls._stalls(voter, self._stalls.hang_seconds)
 
         await asyncio.gather(*map(ask, self._connected_voters()))
         return reports

@@ -71,8 +71,6 @@ class Node(Protocol):
     """The part of `raft.Node` that is needed here."""
 
     @property
-    def id(self) -> int: ...
-    @property
     def lead(self) -> int: ...
     @property
     def term(self) -> int: ...
@@ -209,7 +207,7 @@ class Peers:
                 continue
             if message.type is MessageType.MsgApp and not self._recent_appends.admit(message, self._clock()):
                 continue
-            is_own_read = message.type is MessageType.MsgReadIndex and message.from_ == self._node.id
+            is_own_read = message.type is MessageType.MsgReadIndex and message.from_ == self._cluster.local_id
             if is_own_read and not self._amnesia.is_in_doubt:
                 message.term = self._node.term  # we have voted in no later one
             if message.type is MessageType.MsgSnap:

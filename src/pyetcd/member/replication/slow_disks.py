@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from pyetcd import logs
-from pyetcd.member._stalls import Stalls
+from pyetcd.member._stalls import _Stalls
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
 
@@ -43,12 +43,12 @@ class SlowDisks:
         self,
         node: Node,
         choose: Choose = without_priorities,
-        stalls: Stalls | None = None,
+        stalls: _Stalls | None = None,
         rivals: _Rivals | None = None,
     ) -> None:
         self._node = node
         self._choose = choose
-        self._stalls = stalls or Stalls(node)
+        self._stalls = stalls or _Stalls(node)
         self._rivals = rivals
         self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
