@@ -233,10 +233,34 @@ def test_the_memory_of_the_process_is_read_where_the_system_tells_it() -> None:
     assert (value(registry, "go_memstats_heap_sys_bytes") > 1 << 20) == Path("/proc/self/status").exists()
 
 
+@pytest.mark.parametrize("error", [FileNotFoundError, PermissionError])
+@pytest.mark.parametrize(
+    ("hidden", "metric"),
+    [
+        ("stat", "go_threads"),
+        ("status", "go_memstats_alloc_bytes"),
+        ("net/dev", "process_network_receive_bytes_total"),
+    ],
+)
+def test_a_sandbox_may_hide_each_file_of_proc(hidden: str, metric: str, error: type[OSError]) -> None:
+    class Sandboxed(OsFiles):
+        def open(self, path: str, **how: bool) -> int:
+            if path == f"/proc/self/{hidden}":
+                raise error(path)
+            return super().open(path, **how)
+
+    registry = Registry()
+    ProcessMetrics(registry, Sandboxed(), float, float).close()
+    assert value(registry, metric) == 0
+
+
 def test_what_cannot_be_measured_is_0_so_that_sums_over_members_work() -> None:
     class WithoutProc(OsFiles):
         def exists(self, path: str) -> bool:
             return False
+
+        def open(self, path: str, **how: bool) -> int:
+            raise FileNotFoundError(path)
 
     registry = Registry()
     ProcessMetrics(registry, WithoutProc(), float, float).close()

@@ -157,8 +157,6 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
-        if not self._files.exists("/proc/self"):
-            return
         # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
         lines = (line.split() for line in self._read("/proc/self/status").splitlines())
@@ -167,10 +165,13 @@ class ProcessMetrics:
         self._network = [numbers.split() for name, _, numbers in rows if name.strip() != b"lo"]
 
     def _read(self, path: str) -> bytes:
-        # Files in /proc do not report their size.
-        fd = self._files.open(path)
+        """Return a file of /proc, or nothing if it is hidden, as by systemd's `ProcSubset=pid`."""
         try:
-            return self._files.pread(fd, 1 << 20, 0)
+            fd = self._files.open(path)
+        except (FileNotFoundError, PermissionError):
+            return b""
+        try:
+            return self._files.pread(fd, 1 << 20, 0)  # it does not report its size
         finally:
             self._files.close(fd)
 
