@@ -12,6 +12,8 @@ import h2.events
 import pytest
 
 import pyetcd
+from pyetcd.client.blocking.balancer import Endpoint
+from pyetcd.client.policy import HAS_QUORUM, failure
 from pyetcd.testing import cluster
 from tests.client.client_harness import PATIENCE, FaultyEndpoint, only_pyetcd, prefer, until_unavailable_says
 from tests.support.ports import free_port
@@ -123,6 +125,30 @@ def test_nothing_waits_on_a_connection_that_one_address_has_replaced(connect, re
         revision = other.put("k", "v").revision
         assert reading.result() is None
         assert watch.next(PATIENCE / 4).revision == revision
+
+
+def test_a_long_check_of_one_address_keeps_one_probe_for_each_connection(monkeypatch):
+    class Refused:
+        def wait(self, seconds):
+            return failure("nobody serves")
+
+        def close(self):
+            del unclosed[self]
+
+    def probe(endpoint, *_):
+        assert endpoint not in unclosed.values()
+        asked.append(endpoint)
+        balancer.can_fail_over = len(asked) < 30
+        unclosed[call := Refused()] = endpoint
+        return call
+
+    unclosed, asked = {}, []
+    monkeypatch.setattr(Endpoint, "probe", probe)
+    with pyetcd.connect(f"127.0.0.1:{free_port()}", failover_timeout=0.01, dial_timeout=PATIENCE) as client:
+        balancer = client._connection.balancer
+        assert balancer._find_better(balancer.current, HAS_QUORUM) is None
+    assert len(asked) > len(set(asked))
+    assert not unclosed
 
 
 @pytest.mark.clusters

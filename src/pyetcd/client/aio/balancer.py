@@ -33,7 +33,7 @@ Threads share this state without locks. A race costs at most one more probe or c
 from __future__ import annotations
 
 import os
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from time import monotonic
 from weakref import WeakValueDictionary
 
@@ -153,6 +153,25 @@ class Endpoint:
         self.reset()
 
 
+class _Probes:
+    """The latest probe of each endpoint in one check. Older ones are closed, to free their descriptors."""
+
+    def __init__(self, probe: Probe, deadline: Deadline) -> None:
+        self._probe = probe
+        self._deadline = deadline
+        self._calls: dict[Endpoint, runtime.Call] = {}
+
+    def send(self, endpoint: Endpoint) -> runtime.Call:
+        if previous := self._calls.pop(endpoint, None):
+            previous.close()
+        call = self._calls[endpoint] = endpoint.probe(self._probe, self._deadline)
+        return call
+
+    def close(self) -> None:
+        for call in self._calls.values():
+            call.close()
+
+
 class Balancer:
     """The endpoints of one client. `current` receives new calls."""
 
@@ -225,11 +244,8 @@ class Balancer:
         """
         began_at, deadline, changed_at = monotonic(), Deadline(self._check_seconds), suspect.leader_changed_at
         poll_seconds = self.step_seconds / POLLS_PER_STEP
-        with ExitStack() as calls:
-
-            def send(endpoint: Endpoint) -> runtime.Call:
-                return calls.enter_context(closing(endpoint.probe(probe, deadline)))
-
+        with closing(_Probes(probe, deadline)) as probes:
+            send = probes.send
             token, own = suspect._token_for(probe), send(suspect)
             reply = await own.wait(self.step_seconds)
             if token and reply and retries.credentials_are_stale(reply[3], can_log_in=True):
