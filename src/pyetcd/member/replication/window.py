@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES, FairQueue, cost_of
@@ -43,12 +44,20 @@ LOST_TICKS: Final = 10
 MARK_BYTES: Final = 16  # the beginning of one of our proposals, which holds its request ID
 
 
+class _Phase(Enum):
+    """What the present trip is for. The last two make a probe, and take one trip each."""
+
+    SCALING = auto()  # it adapts the size
+    DRAINING = auto()  # it empties the pipeline
+    MEASURING = auto()  # it shows the base
+
+
 class _Size:
     """Derives the window's size from trips."""
 
     def __init__(self, widest_bytes: int) -> None:
         self.current_bytes = WINDOW_BYTES
-        self.probing_trips = 0  # that remain of a probe
+        self.phase = _Phase.SCALING
         self._widest_bytes = widest_bytes
         self._unhindered: deque[float] = deque(maxlen=BASE_TRIPS)  # the last trips through an empty pipeline
         self._unprobed_trips = 0.0  # for which the size has relied on the base; a late one counts for more
@@ -60,19 +69,25 @@ class _Size:
 
     def reset(self) -> None:
         self.current_bytes = WINDOW_BYTES
-        self.probing_trips = 0
+        self.phase = _Phase.SCALING
         self._unprobed_trips = self._full_seconds = 0.0
 
     def add_trip(self, seconds: float, peak_bytes: int) -> None:
         """Adapt to a trip, during which the pipeline has held up to `peak_bytes`."""
         # Light senders pass a probe. If they fill the smallest window, the trip says nothing of the base.
-        has_probed = self.probing_trips == 1 and (peak_bytes < WINDOW_BYTES or self._has_grown)
+        has_probed = self.phase is _Phase.MEASURING and (peak_bytes < WINDOW_BYTES or self._has_grown)
         if has_probed or peak_bytes <= EMPTY_SHARE * WINDOW_BYTES or not self._unhindered:
             self._unhindered.append(seconds)
             self._unprobed_trips = self._full_seconds = 0.0
-        if self.probing_trips:
-            self.probing_trips -= 1
-            return
+        if self.phase is _Phase.DRAINING:
+            self.phase = _Phase.MEASURING
+        elif self.phase is _Phase.MEASURING:
+            self.phase = _Phase.SCALING
+        else:
+            self._scale(seconds, peak_bytes)
+
+    def _scale(self, seconds: float, peak_bytes: int) -> None:
+        """Set the size by a trip, and begin a probe if it has relied on the base for too long."""
         base_seconds = sorted(self._unhindered)[(len(self._unhindered) - 1) // 2]
         wanted_seconds = TRIP_FACTOR * base_seconds + JITTER_SECONDS
         factor = max(wanted_seconds / max(seconds, JITTER_SECONDS), SHRINK_FACTOR)
@@ -83,7 +98,7 @@ class _Size:
         elif peak_bytes >= WINDOW_BYTES and self._widest_bytes > WINDOW_BYTES:
             self._full_seconds += seconds
         if self._unprobed_trips > TRIPS_BETWEEN_PROBES or self._full_seconds > FULL_SECONDS_BETWEEN_PROBES:
-            self.probing_trips = 2
+            self.phase = _Phase.DRAINING
             self._full_seconds = 0.0
 
 
@@ -126,7 +141,7 @@ class Window:
         allowance = min(size - used, WINDOW_BYTES // 2)
         if is_behind:
             allowance = 1 if used == 0 else 0  # 1 is enough for exactly one proposal, of any size
-        elif self._size.probing_trips:
+        elif self._size.phase is not _Phase.SCALING:
             allowance = min(allowance, 1) if self._timed is None else 0
         self._heavy_bytes = max(min(self._heavy_bytes, used), size)
         light_allowance = min(self._heavy_bytes + WINDOW_BYTES - used, WINDOW_BYTES)
