@@ -37,6 +37,9 @@ REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a 
 APPLYING_SECONDS = 0.2  # for the others to reach a revision of this member
 HASHING_SECONDS = 60.0  # for a large database
 ANSWER_SECONDS = 2.0  # for a request that needs no hashing
+# The outcome for a member that has a revision which current voters lack. It is judged and logged beside the
+# hashes, and equals none of them.
+AHEAD_OF_CLUSTER = "ahead of the cluster"
 
 _log = logs.get("member")
 
@@ -194,7 +197,7 @@ class Survey:
         earlier = await self._hashes_behind(behind & current)
         # Any other voter may have reached this revision by a later write, and agree with those behind.
         alike = {id: hashes[id] for id in agreeing_with(local, hashes)}
-        return {**alike, **earlier, local: "ahead of the cluster"} if earlier else {}
+        return {**alike, **earlier, local: AHEAD_OF_CLUSTER} if earlier else {}
 
     async def _current_voters(self) -> set[int]:
         """Return the other voters that have applied everything that was committed before this call."""
@@ -202,12 +205,19 @@ class Survey:
 
         async def ask(voter: Member) -> None:
             with suppress(CallFailed):
-                await self._calls.downgrade_enabled_of(voter, ANSWER_SECONDS)  # a linearizable read
+                await self._wait_until_current(voter)
                 current.add(voter.id)
 
         others = [voter for voter in self._cluster.voters() if voter.id != self._cluster.local_id]
         await asyncio.gather(*map(ask, others))
         return current
+
+    async def _wait_until_current(self, peer: Member) -> None:
+        """Wait until a peer has applied everything that is committed now. Raises CallFailed.
+
+        etcd's peer protocol has no call for that, but answers this question by a linearizable read.
+        """
+        await self._calls.downgrade_enabled_of(peer, ANSWER_SECONDS)
 
     async def _hashes_behind(self, ids: Collection[int]) -> dict[int, int]:
         """Return the hashes of voters that lack this member's revision, if half of all voters agree."""
