@@ -151,8 +151,8 @@ crowd: setup  ## compare with Go etcd under random clients; ARGS="--seeds 1-200"
 	$(PY) -m tests.crowd $(ARGS)
 
 soak: SECONDS = 7200
-soak: setup  ## check that memory, descriptors and disk level off in SECONDS (default 7200)
-	$(PY) -m tests.soak $(SECONDS)
+soak: setup  ## run three real members under load and faults for SECONDS (default 7200; needs root)
+	$(PY) -m tests.soak $(SECONDS) $(ARGS)
 
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
 	$(PY) -m tests.mutation $(ARGS)

@@ -181,5 +181,10 @@ def drop_packets(links: Iterable[tuple[int, int]], percent: int = 100) -> None:
     _nft("; ".join(rules))
 
 
+def pass_packets() -> None:
+    """Undo each `drop_packets`."""
+    _nft("flush chain ip faults input")
+
+
 def _nft(commands: str) -> None:
     subprocess.run(["nft", commands], check=True)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
-from typing import TypeVar
+from pathlib import Path
+from typing import NamedTuple, TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -47,19 +48,37 @@ OPTIONS = (
 Answer = TypeVar("Answer", bound=Message)
 
 
+class Tls(NamedTuple):
+    """A client's PEM files."""
+
+    cacert: Path
+    cert: Path
+    key: Path
+
+
+def open_channel(address: str, options: tuple[tuple[str, int], ...], tls: Tls | None) -> grpc.Channel:
+    if tls is None:
+        return grpc.insecure_channel(address, options)
+    contents = (file.read_bytes() for file in (tls.cacert, tls.key, tls.cert))
+    return grpc.secure_channel(address, grpc.ssl_channel_credentials(*contents), options)
+
+
 class Client:
     """A connection to one member. Calls may come from any thread."""
 
-    def __init__(self, address: str, options: tuple[tuple[str, int], ...] = OPTIONS) -> None:
+    def __init__(
+        self, address: str, options: tuple[tuple[str, int], ...] = OPTIONS, tls: Tls | None = None
+    ) -> None:
         self._address = address
         self._options = options
+        self._tls = tls
         self._lock = threading.Lock()
-        self._channel = grpc.insecure_channel(address, options=self._options)
+        self._channel = open_channel(address, options, tls)
 
     def reconnect(self) -> None:
         """Drop the connection to the previous process at this address."""
         with self._lock:
-            old, self._channel = self._channel, grpc.insecure_channel(self._address, options=self._options)
+            old, self._channel = self._channel, open_channel(self._address, self._options, self._tls)
         old.close()
 
     def close(self) -> None:

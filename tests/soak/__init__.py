@@ -1,1 +1,1 @@
-"""Checks that members give back memory, descriptors and disk space. `make soak` runs `__main__.py`."""
+"""Checks that members last, and give back what they have used. `make soak` runs `__main__.py`."""

@@ -1,74 +1,138 @@
-"""Runs three members under a light load, and fails unless their memory, descriptors and disk level off."""
+"""Runs three members under load and faults, checks what they answer, and that their usage levels off.
+
+Each round has one fault, and ends with checks of the history and of the hashes. A restart would hide a leak,
+so the first member meets only faults that a process survives. The run needs root and nftables.
+"""
 
 from __future__ import annotations
 
 import argparse
-import http.client
+import random
 import shutil
-import sys
 import tempfile
 import time
 from collections import Counter
-from itertools import cycle, product
+from collections.abc import Iterator
 from pathlib import Path
 
-import grpc
-
-from tests.clusters.cluster import Cluster
+import pyetcd
+from bench.faults import enter_own_network
+from tests.clusters.cluster_load import Load
+from tests.clusters.history import Outcome
 from tests.clusters.members import Member
-from tests.clusters.programs import OURS
-from tests.soak import load
-from tests.soak.usage import Usage, growing, usage_of
+from tests.soak import faults, like_kubernetes, load
+from tests.soak.deployment import Site
+from tests.soak.restoring import check_restore
+from tests.soak.usage import OF_DISK, Usage, growing, usage_of
 
-SAMPLES = 120
-PAUSE_SECONDS = 0.6  # between two steps
-FAILED_SHARE_MAX = 0.1  # of each kind of step; on a loaded machine, some time out
-
-
-def soak(members: list[Member], seconds: float) -> list[str]:
-    """Run the load, print the samples, and return what is wrong."""
-    load.prepare(members[0])
-    steps = cycle(product(members, load.STEPS))
-    samples: dict[str, list[Usage]] = {member.name: [] for member in members}
-    taken, failed = Counter[str](), Counter[str]()
-    began = time.monotonic()
-    for number in range(1, SAMPLES + 1):
-        due = seconds * number / SAMPLES
-        while time.monotonic() < began + due:
-            member, step = next(steps)
-            taken[step.__name__] += 1
-            try:
-                load.take(step, member)
-            except (grpc.RpcError, OSError, http.client.HTTPException) as error:
-                failed[step.__name__] += 1
-                print(f"{step.__name__} failed at {member.name}:", *str(error).split())
-            time.sleep(PAUSE_SECONDS)
-        for member in members:
-            if not member.running:
-                return [f"{member.name} has exited:\n{member.log_end()}"]
-            samples[member.name].append(usage_of(member))
-            print(f"{due:6.0f} s", member.name, samples[member.name][-1], flush=True)
-    print(f"{failed.total()} of {taken.total()} steps failed")
-    wrong = [f"{name}: {growth}" for name in samples for growth in growing(samples[name])]
-    wrong += [f"{name} failed too often" for name in failed if failed[name] > FAILED_SHARE_MAX * taken[name]]
-    wrong += [f"{each.name} had an internal error" for each in members if each.output.has("internal error")]
-    return wrong
+FAULT_SECONDS = (3, 8, 25)  # on each side of the limits for a stall; the longest also needs a snapshot
+CALM_SECONDS = 10
+CLIENTS = 3
+LEVELLING_SECONDS = 3600  # in a shorter run, the log and the caches still fill while the usage is judged
+# The check of a history must see the creation of each key that is deleted in it.
+SHORT_LIVED = (Load.prefix, like_kubernetes.EVENTS, "leased/", "lock/")
 
 
-def main() -> int:
+class Soak:
+    """Plays the rounds, and keeps their totals."""
+
+    def __init__(
+        self, site: Site, root: pyetcd.Client, api_server: like_kubernetes.ApiServer, seed: int
+    ) -> None:
+        self._site = site
+        self._cluster = site.cluster
+        self._root = root
+        self._api_server = api_server
+        self._random = random.Random(seed)
+        self._survivor = site.cluster.members[0]
+        self._samples: dict[Member, list[Usage]] = {member: [] for member in site.cluster.members}
+        self._faults = Counter[str]()
+        self._calls = Counter[Outcome]()
+
+    def run(self, seconds: float) -> None:
+        began, drawn = time.monotonic(), self._draw_faults()
+        while (elapsed := time.monotonic() - began) < seconds:
+            fault, victim, fault_seconds = next(drawn)
+            role = "leader" if victim is self._cluster.leader() else "follower"
+            print(
+                f"{elapsed:.0f} s: {victim.name}, {role}, {fault.__name__} for {fault_seconds} s", flush=True
+            )
+            self._play(fault, victim, fault_seconds)
+            self._check()
+            member = self._random.choice(self._cluster.members)
+            for step in load.STEPS:
+                load.take(step, member, self._site.nameless)
+        print("faults:", dict(self._faults))
+        print("calls in checked histories:", {each.value: self._calls[each] for each in Outcome})
+        print("steps of Kubernetes' load:", dict(self._api_server.steps))
+
+    def growth(self) -> list[str]:
+        """Describe what has not levelled off. Of a member that restarts, only its files can tell."""
+        return [
+            f"{member.name}: {found}"
+            for member, samples in self._samples.items()
+            for found in growing(samples, Usage._fields if member is self._survivor else OF_DISK)
+        ]
+
+    def _draw_faults(self) -> Iterator[tuple[faults.Fault, Member, int]]:
+        """Yield each kind once before any comes again."""
+        kinds = faults.SURVIVABLE + faults.DEADLY
+        while True:
+            for fault in self._random.sample(kinds, len(kinds)):
+                spared = [self._survivor] if fault in faults.DEADLY else []
+                victim = self._random.choice(self._cluster.others(*spared))
+                yield fault, victim, self._random.choice(FAULT_SECONDS)
+
+    def _play(self, fault: faults.Fault, victim: Member, seconds: float) -> None:
+        """Cause a fault under load. The others must serve on, and one linear history must explain all."""
+        for prefix in SHORT_LIVED:
+            self._root.delete(prefix, prefix=True)
+        clients = Load(self._cluster, clients=CLIENTS, seed=self._random.getrandbits(20))
+        with clients, self._api_server.working():
+            clients.wait_writes()
+            with fault(self._site, victim):
+                clients.pause(seconds)
+                clients.wait_writes(CLIENTS)
+            clients.pause(CALM_SECONDS / 2)
+            if fault in faults.DEADLY and not victim.running:
+                self._cluster.restart(victim)
+            clients.pause(CALM_SECONDS)
+        print(f"  {clients.report}")
+        self._faults[fault.__name__] += 1
+        self._calls += clients.outcomes()
+
+    def _check(self) -> None:
+        for member, samples in self._samples.items():
+            assert member.running, f"{member.name} has exited:\n{member.log_end()}"
+            assert not member.output.has("internal error"), f"{member!r} had an internal error"
+            samples.append(usage_of(member))
+            print(f"  {member.name} {samples[-1]}", flush=True)
+        self._cluster.same_hashes()
+        self._api_server.check()
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
-    parser.add_argument("seconds", type=float, help="the log on disk needs about half an hour to level off")
-    seconds = parser.parse_args().seconds
-    directory = Path(tempfile.mkdtemp(prefix="pyetcd-soak-"))
-    with Cluster(directory, [OURS] * 3, **load.FLAGS) as cluster:
-        wrong = soak(cluster.members, seconds)
-    if wrong:
-        print("FAILED", *wrong, f"the members' logs are in {directory}", sep="\n")
-        return 1
-    shutil.rmtree(directory)
-    print("memory, descriptors and disk have levelled off")
-    return 0
+    parser.add_argument("seconds", type=float, help=f"the usage is judged from {LEVELLING_SECONDS} on")
+    parser.add_argument("--seed", type=int, default=random.getrandbits(20), help="draws the faults")
+    given = parser.parse_args()
+    enter_own_network()
+    site = Site(Path(tempfile.mkdtemp(prefix="pyetcd-soak-")))
+    print(f"seed {given.seed}; after a failure, the members' logs stay in {site.directory}", flush=True)
+    with site.running():
+        with site.connect(site.root) as root, site.connect(site.issue(like_kubernetes.USER)) as client:
+            like_kubernetes.add_user(root)
+            soak = Soak(site, root, like_kubernetes.ApiServer(client, given.seed), given.seed)
+            soak.run(given.seconds)
+        print(f"the archive has restored all {check_restore(site)} keys")
+    if given.seconds < LEVELLING_SECONDS:
+        print("passed, but the run was too short to show whether the usage levels off")
+    elif growth := soak.growth():
+        raise SystemExit("\n".join(["FAILED", *growth]))
+    else:
+        print("passed: memory, descriptors, threads and files have levelled off")
+    shutil.rmtree(site.directory)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import ssl
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -14,17 +15,8 @@ from google.protobuf.message import Message
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2
 from pyetcd.proto import rpc_pb2 as rpc
 from tests.clusters.members import Member
-from tests.clusters.rpc import OPTIONS
+from tests.clusters.rpc import OPTIONS, Tls, open_channel
 
-FLAGS = {
-    "autopilot": "true",
-    "bcrypt_cost": 4,
-    "election_timeout": 3000,  # a loaded machine should cause no elections
-    "heartbeat_interval": 200,
-    "max_wals": 2,
-    "snapshot_count": 500,
-    "snapshot_catchup_entries": 100,
-}
 CALL_SECONDS = 60.0
 HASTY_SECONDS = (0.002, 0.01, 0.05)  # deadlines that end a call at different stages
 STALL_SECONDS = 0.05
@@ -36,13 +28,22 @@ ROOT = {"name": "root", "password": "secret"}
 class Session:
     """One connection to a member. Its small window stalls a large response that is not read."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: Member, tls: Tls | None = None) -> None:
         self.address = urlsplit(member.client_url).netloc
         self.token = ""
-        self._channel = grpc.insecure_channel(self.address, options=(*OPTIONS, ("grpc.http2.bdp_probe", 0)))
+        self._tls = tls
+        self._channel = open_channel(self.address, (*OPTIONS, ("grpc.http2.bdp_probe", 0)), tls)
 
     def close(self) -> None:
         self._channel.close()
+
+    def open_http(self) -> http.client.HTTPConnection:
+        if self._tls is None:
+            return http.client.HTTPConnection(self.address, timeout=CALL_SECONDS)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(self._tls.cacert)
+        context.load_cert_chain(self._tls.cert, self._tls.key)
+        return http.client.HTTPSConnection(self.address, timeout=CALL_SECONDS, context=context)
 
     def open(self, method: str, request: Message, seconds: float = CALL_SECONDS) -> grpc.Call:
         """Start a call of any kind. A method's package may be left out if it is `etcdserverpb`."""
@@ -93,9 +94,9 @@ class Session:
 Step = Callable[[Session], None]
 
 
-def prepare(member: Member) -> None:
+def prepare(member: Member, tls: Tls | None = None) -> None:
     """Store more than a connection's buffers hold, and enable authentication."""
-    with closing(Session(member)) as session:
+    with closing(Session(member, tls)) as session:
         for number in range(30):
             session.put(b"large/%d" % number, 200_000)
         session.ask("Auth/UserAdd", rpc.AuthUserAddRequest(**ROOT))
@@ -103,9 +104,9 @@ def prepare(member: Member) -> None:
         session.ask("Auth/AuthEnable", rpc.AuthEnableRequest())
 
 
-def take(step: Step, member: Member) -> None:
+def take(step: Step, member: Member, tls: Tls | None = None) -> None:
     """Connect to the member, log in, and run the step."""
-    with closing(Session(member)) as session:
+    with closing(Session(member, tls)) as session:
         session.log_in()
         step(session)
 
@@ -176,7 +177,7 @@ def http_requests(session: Session) -> None:
         ("POST", "/v3/maintenance/snapshot", "{}"),
     )
     for method, path, body in requests:
-        with closing(http.client.HTTPConnection(session.address, timeout=CALL_SECONDS)) as connection:
+        with closing(session.open_http()) as connection:
             connection.request(method, path, body, {"Authorization": session.token})
             connection.getresponse().read(1)
 

@@ -17,6 +17,15 @@ from tests.soak import load, uncollected
 from tests.soak.usage import Usage, deleted_files, growing
 
 ROUNDS_MAX = 4
+FLAGS = {
+    "autopilot": "true",
+    "bcrypt_cost": 4,
+    "election_timeout": 3000,  # a loaded machine should cause no elections
+    "heartbeat_interval": 200,
+    "max_wals": 2,
+    "snapshot_count": 500,
+    "snapshot_catchup_entries": 100,
+}
 
 
 @contextmanager
@@ -30,7 +39,7 @@ def without_collector(cluster: Cluster) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    flags = load.FLAGS | {"snapshot_count": 10, "snapshot_catchup_entries": 50}
+    flags = FLAGS | {"snapshot_count": 10, "snapshot_catchup_entries": 50}
     with without_collector(Cluster(tmp_path_factory.mktemp("members"), [OURS] * 2, **flags)) as started:
         yield started
 
@@ -87,7 +96,7 @@ def test_a_defragmentation_on_a_full_disk_leaves_nothing(cluster: Cluster) -> No
 @pytest.mark.clusters
 def test_snapshots_for_a_follower_leave_nothing(tmp_path: Path) -> None:
     # More entries than the preparation writes: a snapshot during it would hold the leader's log for 30 s.
-    flags = load.FLAGS | {"snapshot_count": 5, "snapshot_catchup_entries": 100}
+    flags = FLAGS | {"snapshot_count": 5, "snapshot_catchup_entries": 100}
     with without_collector(Cluster(tmp_path, [OURS] * 3, **flags)) as cluster:
         writer, _, behind = cluster.members
         behind.stop()
@@ -100,14 +109,14 @@ def test_snapshots_for_a_follower_leave_nothing(tmp_path: Path) -> None:
 
 
 def test_a_full_archive_leaves_nothing(tmp_path: Path) -> None:
-    flags = load.FLAGS | {"archive": tmp_path / "archive", "archive_interval": "100ms"}
+    flags = FLAGS | {"archive": tmp_path / "archive", "archive_interval": "100ms"}
     cluster = Cluster(tmp_path, [OURS], **flags)
     with full_disk(cluster, "base"), without_collector(cluster):
         assert_leaves_nothing(cluster, lambda: wait_for_next(cluster.members[0], uncollected.REFUSED))
 
 
 def test_the_soak_tells_steady_growth_from_a_cache_that_fills() -> None:
-    leaking = [Usage(100 * minute, 20, 0, 0) for minute in range(120)]
-    filling = [Usage(1000 * min(minute, 40), 20, 0, 0) for minute in range(120)]
+    leaking = [Usage(100 * minute, 20, 8, 0, 9, 0) for minute in range(120)]
+    filling = [Usage(1000 * min(minute, 40), 20, 8, 0, 9, 0) for minute in range(120)]
     assert growing(leaking) == ["memory_kib grew from 5950 to 9950"]
     assert growing(filling) == []

@@ -16,23 +16,29 @@ from tests.clusters.members import Member
 class Usage(NamedTuple):
     memory_kib: int  # without the pages of mapped files
     descriptors: int
+    threads: int
     disk_kib: int
+    files: int
     deleted_files: int
 
 
-GROWTH_MAX = Usage(memory_kib=3 << 10, descriptors=3, disk_kib=8 << 10, deleted_files=0)
+GROWTH_MAX = Usage(memory_kib=3 << 10, descriptors=3, threads=1, disk_kib=8 << 10, files=1, deleted_files=0)
+OF_DISK = ("disk_kib", "files", "deleted_files")
 
 
 def usage_of(member: Member) -> Usage:
     status = (_process(member) / "status").read_text()
+    paths = list(member.data.rglob("*"))
     disk_kib = 0
-    for path in member.data.rglob("*"):
+    for path in paths:
         with suppress(FileNotFoundError):
             disk_kib += path.stat().st_blocks // 2
     return Usage(
         memory_kib=sum(map(int, re.findall(r"(?:RssAnon|VmSwap):\s*(\d+)", status))),
         descriptors=len(os.listdir(_process(member) / "fd")),
+        threads=len(os.listdir(_process(member) / "task")),
         disk_kib=disk_kib,
+        files=len(paths),
         deleted_files=len(deleted_files(member)),
     )
 
@@ -46,14 +52,14 @@ def deleted_files(member: Member) -> list[str]:
     return [each for each in held if member.data.name in each and each.endswith("(deleted)")]
 
 
-def growing(samples: Sequence[Usage]) -> list[str]:
+def growing(samples: Sequence[Usage], names: Sequence[str] = Usage._fields) -> list[str]:
     """Describe what has grown from the second third of the samples to the last. The first fills caches."""
     third = len(samples) // 3
     found = []
-    for name, growth_max in GROWTH_MAX._asdict().items():
+    for name in names:
         values = [getattr(sample, name) for sample in samples]
         before, after = median(values[third:-third]), median(values[-third:])
-        if after - before > growth_max:
+        if after - before > getattr(GROWTH_MAX, name):
             found.append(f"{name} grew from {before:.0f} to {after:.0f}")
     return found
 

@@ -1,4 +1,4 @@
-"""A real file system on a loop device, which a test can freeze, or let fail like a full thin volume.
+"""A real file system on a loop device, which a test can freeze, fill, or let fail like a full thin volume.
 
 The device is a file in a tmpfs, the *pool*. A write to a hole of that file fails while the pool is full.
 """
@@ -45,6 +45,17 @@ class Volume:
             _run("fsfreeze", "--unfreeze", self.path)
 
     @contextmanager
+    def full(self) -> Iterator[None]:
+        """Take all free space."""
+        assert self.path.is_mount()
+        filler = self.path / "filler"
+        _fill(filler)
+        try:
+            yield
+        finally:
+            filler.unlink()
+
+    @contextmanager
     def failing(self, extents: Iterable[Extent]) -> Iterator[None]:
         """Let writes to these blocks fail. They keep what they hold. Nothing may be writing them yet."""
         filler = self._device.with_name("filler")
@@ -52,9 +63,7 @@ class Volume:
             kept = {at: os.pread(device.fileno(), length, at) for at, length in extents}
             for at, data in kept.items():
                 _run("fallocate", "--punch-hole", "--offset", at, "--length", len(data), self._device)
-            with suppress(OSError), filler.open("wb", buffering=0) as file:
-                while True:
-                    file.write(bytes(1 << 20))
+            _fill(filler)
             try:
                 yield
             finally:
@@ -75,7 +84,7 @@ def extents_of(path: Path, start: int = 0, end: int = _SIZE_BYTES) -> list[Exten
 
 
 @contextmanager
-def mounted(directory: Path, kind: str) -> Iterator[Volume]:
+def mounted(directory: Path, kind: str, size_bytes: int = _SIZE_BYTES) -> Iterator[Volume]:
     """Make and mount a file system of one of the `KINDS` below `directory`."""
     package, block_size = _MKFS[kind]
     need_program("mount", "mount")
@@ -83,12 +92,18 @@ def mounted(directory: Path, kind: str) -> Iterator[Volume]:
     pool, path = directory / "pool", directory / "volume"
     device = pool / "device"
     with ExitStack() as undo:
-        _mount(undo, pool, "-t", "tmpfs", "-o", f"size={_SIZE_BYTES + (1 << 20)}", "pool")
-        _run("truncate", "--size", _SIZE_BYTES, device)
+        _mount(undo, pool, "-t", "tmpfs", "-o", f"size={size_bytes + (1 << 20)}", "pool")
+        _run("truncate", "--size", size_bytes, device)
         _run(f"mkfs.{kind}", "-q", block_size, device)
-        _run("fallocate", "--length", _SIZE_BYTES, device)
+        _run("fallocate", "--length", size_bytes, device)
         _mount(undo, path, "-o", "loop", str(device))
         yield Volume(path, device)
+
+
+def _fill(path: Path) -> None:
+    with suppress(OSError), path.open("wb", buffering=0) as file:
+        while True:
+            file.write(bytes(1 << 20))
 
 
 def _mount(undo: ExitStack, path: Path, *arguments: str) -> None:
