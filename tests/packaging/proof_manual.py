@@ -19,9 +19,11 @@ from tests.packaging.machines import Machine, booted, debian_server
 from tests.support.pages import HUNG_DISK, SETUP
 from tests.support.volumes import Volume, mounted
 
-ADDRESSES = {"etcd1": "10.0.0.11", "etcd2": "10.0.0.12", "etcd3": "10.0.0.13"}
+ADDRESSES = {"etcd1": "10.0.0.11", "etcd2": "10.0.0.12", "etcd3": "10.0.0.13", "spare": "10.0.0.14"}
 DATA = "/var/lib/etcd"
+STOPPING = "## 2. Stop it"
 NEW_DISK = "## 3. Give it an empty disk"
+NEW_MACHINE = "## On a new machine"
 # All machines are copies of one, so they share a host key.
 LOGINS = """
 useradd --create-home reader
@@ -47,7 +49,7 @@ def disk(tmp_path: Path) -> Iterator[Volume]:
 
 @pytest.fixture
 def machines(tmp_path: Path, disk: Volume) -> Iterator[dict[str, Machine]]:
-    """Three machines and a workstation, whose bridge connects them."""
+    """Three machines, a spare one and a workstation, whose bridge connects them."""
     template = debian_server(tmp_path / "root", f"apt-get install --yes openssh-server openssl; {LOGINS}")
     running = {}
     with ExitStack() as stack:
@@ -82,12 +84,19 @@ def follow(shell: Shell, text: str) -> None:
 def test_a_reader_sets_a_cluster_up_and_replaces_a_member_whose_disk_hangs(
     machines: dict[str, Machine], disk: Volume
 ) -> None:
-    with closing(Shell(machines["workstation"].command(*AS_READER, TIMEOUT), seconds=300)) as shell:
+    login = machines["workstation"].command(*AS_READER, TIMEOUT)
+    with closing(Shell(login, seconds=300)) as shell:
         follow(shell, SETUP.read_text())
 
-        with_old_disk, with_new_disk = HUNG_DISK.read_text().split(NEW_DISK)
+    on_same_machine, on_new_machine = HUNG_DISK.read_text().split(NEW_MACHINE)
+    with_old_disk, with_new_disk = on_same_machine.split(NEW_DISK)
+    with closing(Shell(login, seconds=300)) as shell:
+        shell.run(Step(0, "source cluster.env"))
         with disk.frozen():
             shell.run(UNTIL_THE_HANG_SHOWS)
             follow(shell, with_old_disk)
         machines["etcd3"].sh(f"systemctl stop etcd; umount {DATA}; mkdir {DATA}/lost+found")
         follow(shell, with_new_disk)
+
+        follow(shell, with_old_disk.split(STOPPING)[1])
+        follow(shell, on_new_machine)
