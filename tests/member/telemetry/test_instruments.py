@@ -259,9 +259,6 @@ def test_what_cannot_be_measured_is_0_so_that_sums_over_members_work() -> None:
         def exists(self, path: str) -> bool:
             return False
 
-        def open(self, path: str, **how: bool) -> int:
-            raise FileNotFoundError(path)
-
     registry = Registry()
     ProcessMetrics(registry, WithoutProc(), float, float).close()
     for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads"):

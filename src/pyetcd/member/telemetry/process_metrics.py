@@ -157,6 +157,8 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
+        if not self._files.exists("/proc/self"):
+            return
         # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
         lines = (line.split() for line in self._read("/proc/self/status").splitlines())
