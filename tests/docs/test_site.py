@@ -30,7 +30,8 @@ FETCHED = re.compile(r"""<(?:script|img|link|iframe|source)\b[^>]*(?:src|href)=[
 # Flags of other programs, in commands that pages show.
 OF_KUBERNETES = {"grace-period", "no-hooks", "reset-then-reuse-values", "reuse-values"}
 OF_BENCHMARKS = {"megabytes", "members", "scale"}
-NOT_OURS = {"logger"} | OF_KUBERNETES | OF_BENCHMARKS
+OF_HELM = {"force-conflicts", "rollback-on-failure", "take-ownership"}
+NOT_OURS = {"logger"} | OF_KUBERNETES | OF_BENCHMARKS | OF_HELM
 
 
 @pytest.fixture(scope="module")
