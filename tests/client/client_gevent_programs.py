@@ -1,13 +1,15 @@
-"""Programs that fork under gevent: `client_gevent_programs.py NAME ARGUMENT`."""
+"""Programs that fork or race under gevent: `client_gevent_programs.py NAME ARGUMENT`."""
 
 import os
 import select
 import sys
 from contextlib import closing
+from pathlib import Path
 
 import gevent.monkey
 
 from pyetcd._native import Channel
+from pyetcd.client import _green
 from pyetcd.client.blocking import runtime
 
 STATUS = "/etcdserverpb.Maintenance/Status"
@@ -41,6 +43,21 @@ def fork_while_a_reply_is_unread(endpoint):
         gevent.monkey.get_original("os", "waitpid")(child, 0)  # so that the child's waiter runs first
         reply = waiter.get()
         print("answered" if reply and reply[1] else "not answered")
+
+
+def import_in_several_threads(folder):
+    """gevent loads some modules only at their first use. This one takes long enough for others to come."""
+    pause = f"import gevent.monkey; gevent.monkey.get_original('time', 'sleep')({TURN_SECONDS})"
+    Path(folder, "slow.py").write_text(f"{pause}\nSTATE = 'complete'\n")
+    gevent.__path__.append(folder)
+
+    def use(delay_seconds):
+        gevent.sleep(delay_seconds)
+        return _green.gevent("slow").STATE
+
+    pool, later = gevent.get_hub().threadpool, TURN_SECONDS / 3
+    uses = [pool.spawn(use, 0), pool.spawn(use, later), gevent.spawn(use, later), gevent.spawn(use, later)]
+    print(*{each.get() for each in uses})
 
 
 if __name__ == "__main__":

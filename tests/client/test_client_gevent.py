@@ -42,6 +42,10 @@ def test_greenlets_and_the_thread_pool_share_a_client(server, other, unpatched, 
     assert output_of(server.client_url, unpatched, moment, script=script) == "done\n"
 
 
+def test_no_thread_gets_a_module_that_another_is_still_importing(tmp_path):
+    assert output_of("import_in_several_threads", tmp_path) == "complete\n"
+
+
 @only_pyetcd
 def test_eventlet_is_refused_with_advice(other, monkeypatch):
     with monkeypatch.context() as patch:

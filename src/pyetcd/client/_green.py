@@ -19,8 +19,8 @@ def _monkey() -> Any:
 
 
 def gevent(module: str) -> Any:
-    """Return a module of gevent."""
-    return sys.modules.get(f"gevent.{module}") or import_module(f"gevent.{module}")
+    """Return a module of gevent. If another thread is importing it, wait until it is complete."""
+    return import_module(f"gevent.{module}")
 
 
 def unpatched(module: str, name: str) -> Any:
