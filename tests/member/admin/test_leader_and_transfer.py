@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -106,6 +108,22 @@ def test_a_request_that_the_leader_refuses_is_not_retried() -> None:
         assert asking.asked == [URLS[0]]
 
     play(scenario)
+
+
+def test_a_cancelled_request_is_freed_without_the_cycle_collector() -> None:
+    async def scenario() -> None:
+        asking = Asking()
+        task = weakref.ref(asyncio.create_task(asking.leader.ask(asking.question)))
+        await asyncio.sleep(1.0)
+        task().cancel()
+        await asyncio.sleep(1.0)
+        assert task() is None
+
+    gc.disable()
+    try:
+        play(scenario)
+    finally:
+        gc.enable()
 
 
 def test_without_a_leader_one_is_waited_for() -> None:

@@ -78,6 +78,7 @@ class Leader:
                         continue  # `follow_leader` has aborted it
                     finally:
                         self._repeatable.pop(attempt, None)
+                        del attempt  # it holds the task, whose error would hold this frame
         except TimeoutError:
             raise (errors.TIMEOUT if self._node.lead else errors.NO_LEADER) from None
 
