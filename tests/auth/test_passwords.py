@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
+import bcrypt
 import pytest
 
 from pyetcd.auth import passwords
@@ -52,7 +53,7 @@ def test_a_password_may_have_72_bytes_and_no_more() -> None:
 
 
 def test_an_unknown_users_password_is_compared_at_the_cost_of_roots(compared: list[int]) -> None:
-    """Also when hashes are made at another cost by now, and though it were the decoy's own password."""
+    """Also when hashes are made at another cost by now."""
     root = hashed(b"secret", DEARER)
     assert not check("", None, root)
     assert not check("secret", None, root)
@@ -62,10 +63,17 @@ def test_an_unknown_users_password_is_compared_at_the_cost_of_roots(compared: li
 
 
 def test_the_bcrypt_cost_of_the_decoy_hash_is_capped(monkeypatch: pytest.MonkeyPatch) -> None:
-    made: list[int] = []
-    monkeypatch.setattr(passwords, "hashed", lambda password, cost: made.append(cost) or hashed(b"", CHEAP))
+    costs = []
+    monkeypatch.setattr(passwords, "matches", lambda password, stored: costs.append(cost_of(stored)))
     check("secret", None, b"$2a$31$" + b"." * 53)
-    assert made == [DECOY_COST_MAX]
+    assert costs == [DECOY_COST_MAX]
+
+
+def test_the_decoy_costs_one_whole_comparison_and_no_hashing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A decoy that bcrypt refuses as malformed would fail at once, and so betray an unknown user."""
+    monkeypatch.setattr(passwords, "matches", bcrypt.checkpw)
+    monkeypatch.delattr(passwords, "hashed")
+    assert not check("secret", None, None)
 
 
 @pytest.mark.parametrize(

@@ -27,6 +27,7 @@ DECOY_COST_MAX: Final = 14  # caps the wait for a decoy, unless the configured c
 BYTES_MAX: Final = 72  # of a password; bcrypt looks no further
 WAITING_MAX: Final = 1000
 SALT_BYTES: Final = 16
+_SALT_AND_DIGEST_CHARACTERS: Final = 53
 _STANDARD: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 _BCRYPTS: Final = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 _TO_BCRYPTS: Final = bytes.maketrans(_STANDARD, _BCRYPTS)
@@ -86,6 +87,11 @@ def cost_of(stored: bytes) -> int | None:
     return int(parts[2])
 
 
+def _decoy(cost: int) -> bytes:
+    """Return a well-formed hash of this cost, whose salt and digest are all zeros."""
+    return b"$2a$%02d$" % cost + b"." * _SALT_AND_DIGEST_CHARACTERS
+
+
 class Passwords:
     """Hashes in `executor`, `width` at a time."""
 
@@ -97,7 +103,6 @@ class Passwords:
         self._cost = cost
         self._slots = asyncio.Semaphore(width)
         self._waiting = 0
-        self._decoys: dict[int, bytes] = {}  # by cost
 
     async def hash(self, password: str) -> bytes:
         return await self._run(hashed, password.encode(), self._cost)
@@ -108,16 +113,9 @@ class Passwords:
         If `stored` is None, fail after as long as a comparison with `example`, another user's hash, takes.
         """
         cost = self._cost if example is None else cost_of(example) or self._cost
-        decoy = await self._decoy(min(cost, max(self._cost, DECOY_COST_MAX)))
+        decoy = _decoy(min(cost, max(self._cost, DECOY_COST_MAX)))
         right = await self._run(matches, password.encode(), decoy if stored is None else stored)
         return right and stored is not None
-
-    async def _decoy(self, cost: int) -> bytes:
-        """Return a cached hash of this cost. The first login waits for it, whether or not its user exists."""
-        decoy = self._decoys.get(cost)
-        if decoy is None:
-            decoy = self._decoys[cost] = await self._run(hashed, b"", cost)
-        return decoy
 
     async def _run(self, work: Callable[[Unpack[Arguments]], Result], *arguments: *Arguments) -> Result:
         if self._waiting >= WAITING_MAX:
