@@ -22,7 +22,7 @@ from tests.clusters.history import Outcome
 from tests.clusters.members import Member
 from tests.soak import faults, like_kubernetes, load
 from tests.soak.deployment import Site
-from tests.soak.restoring import check_restore
+from tests.soak.restoring import check_restore, unexpired
 from tests.soak.usage import OF_DISK, Usage, growing, usage_of
 
 FAULT_SECONDS = (3, 8, 25)  # on each side of the limits for a stall; the longest also needs a snapshot
@@ -127,7 +127,7 @@ def main() -> None:
         print(f"the archive has restored all {check_restore(site)} keys")
     if given.seconds < LEVELLING_SECONDS:
         print("passed, but the run was too short to show whether the usage levels off")
-    elif growth := soak.growth():
+    elif growth := soak.growth() + unexpired(site):
         raise SystemExit("\n".join(["FAILED", *growth]))
     else:
         print("passed: memory, descriptors, threads and files have levelled off")

@@ -18,11 +18,12 @@ from tests.support.certificates import Authority
 from tests.support.volumes import KINDS, Volume, mounted
 
 VOLUME_BYTES = 1 << 30
+RETENTION_SECONDS = 600
 # The timers are the defaults. The log and the archive are short, so that they turn over many times.
 FLAGS = {
     "autopilot": "true",
     "archive_base_interval": "3m",
-    "archive_retention": "10m",
+    "archive_retention": f"{RETENTION_SECONDS}s",
     "bcrypt_cost": 4,
     "max_wals": 2,
     "snapshot_count": 2000,

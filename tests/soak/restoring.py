@@ -1,13 +1,14 @@
-"""Checks that the soak's archive restores what its cluster holds."""
+"""Checks that the soak's archive restores what its cluster holds, and drops what is old."""
 
 from __future__ import annotations
 
 import re
 import subprocess
+import time
 
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import OUR_ETCD, OURS
-from tests.soak.deployment import Site
+from tests.soak.deployment import RETENTION_SECONDS, Site
 from tests.support.waiting import until
 
 ARCHIVING_SECONDS = 120
@@ -37,6 +38,14 @@ def check_restore(site: Site) -> int:
     with restored, site.connect(site.root, [member]) as client:
         assert client.list(revision=revision) == expected, "the restored keys differ from the cluster's"
     return len(expected)
+
+
+def unexpired(site: Site) -> list[str]:
+    """Describe the archive's data that is twice as old as its retention. No member may be running."""
+    limit = time.time() - 2 * RETENTION_SECONDS
+    paths = [*site.archive.glob("*/log/*"), *site.archive.glob("*/bases/*")]
+    assert paths, "the archive has another layout"
+    return [f"{path} has not expired" for path in paths if path.stat().st_mtime < limit]
 
 
 def _archived(site: Site) -> int:

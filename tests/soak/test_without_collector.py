@@ -118,5 +118,5 @@ def test_a_full_archive_leaves_nothing(tmp_path: Path) -> None:
 def test_the_soak_tells_steady_growth_from_a_cache_that_fills() -> None:
     leaking = [Usage(100 * minute, 20, 8, 0, 9, 0) for minute in range(120)]
     filling = [Usage(1000 * min(minute, 40), 20, 8, 0, 9, 0) for minute in range(120)]
-    assert growing(leaking) == ["memory_kib grew from 5950 to 9950"]
+    assert growing(leaking) == ["memory_kib grew from 4925 to 8925"]
     assert growing(filling) == []

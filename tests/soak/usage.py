@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from statistics import median
+from statistics import quantiles
 from typing import NamedTuple
 
 from tests.clusters.members import Member
@@ -53,15 +53,22 @@ def deleted_files(member: Member) -> list[str]:
 
 
 def growing(samples: Sequence[Usage], names: Sequence[str] = Usage._fields) -> list[str]:
-    """Describe what has grown from the second third of the samples to the last. The first fills caches."""
+    """Describe what has grown from the second third of the samples to the last. The first fills caches.
+
+    Faults and the log's files make the usage rise and fall in large steps. Only a leak raises its low points.
+    """
     third = len(samples) // 3
     found = []
     for name in names:
         values = [getattr(sample, name) for sample in samples]
-        before, after = median(values[third:-third]), median(values[-third:])
+        before, after = _lower_quartile(values[third:-third]), _lower_quartile(values[-third:])
         if after - before > getattr(GROWTH_MAX, name):
             found.append(f"{name} grew from {before:.0f} to {after:.0f}")
     return found
+
+
+def _lower_quartile(values: Sequence[int]) -> float:
+    return quantiles(values)[0]
 
 
 def _process(member: Member) -> Path:
