@@ -18,7 +18,7 @@ PINS = Path(__file__).parent / "go"
 # One test of e2e starts a member with this file of etcd's root module. Our go.sum has that hash too.
 SAMPLE = "etcd.conf.yml.sample"
 SAMPLE_MODULE = "go.etcd.io/etcd/v3@v3.7.3"
-LAST_RELEASE = "etcd36"  # e2e upgrades from it, downgrades to it, and mixes it into clusters
+LAST_RELEASE = "etcd36"  # the tests upgrade from it, downgrade to it, and mix it into clusters
 
 
 def build(suite: Suite) -> None:

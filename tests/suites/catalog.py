@@ -45,7 +45,7 @@ class Case:
 
 
 ETCD = Suite("etcd", "go.etcd.io/etcd/tests/v3", ("common", "robustness", "e2e"), tags="e2e")
-# The other packages below etcd3 and cacher test nothing against a server.
+# Of the other packages below etcd3 and cacher, only testserver starts a server, to test how it embeds etcd.
 KUBERNETES = Suite(
     "kubernetes",
     "k8s.io/apiserver",

@@ -69,8 +69,7 @@ def _lay_out(case: Case, programs: Path, top: Path) -> Path:
         (top / "bin" / name).symlink_to(programs / name)
     if case.suite != ETCD:
         return case.suite.source / case.package
-    if case.package == "e2e":
-        (top / "bin/etcd-last-release").symlink_to(go_programs.BUILT / LAST_RELEASE)
+    (top / "bin/etcd-last-release").symlink_to(go_programs.BUILT / LAST_RELEASE)
     directory = top / "tests" / case.package  # some tests leave data in it
     directory.mkdir(parents=True)
     (top / "tests/fixtures").symlink_to(ETCD.source / "fixtures")
