@@ -15,7 +15,7 @@ from tests.go_programs import REPOSITORY, CannotBuild
 from tests.suites.building import build, cases_of
 from tests.suites.catalog import ALONE, SUITES, Case
 from tests.suites.changes import Outdated
-from tests.suites.report import report
+from tests.suites.report import keep_failures, report
 from tests.suites.running import PROGRAMS, check_machine, run
 from tests.suites.verdicts import Outcome, Verdict, settle
 
@@ -30,7 +30,7 @@ def main() -> int:
     except (CannotBuild, Outdated) as error:
         raise SystemExit(str(error)) from None
     if not cases:
-        raise SystemExit(f"no test matches {options.run}")
+        raise SystemExit(f"no test matches {options.run}; to run a subtest, name its function")
     logs = REPOSITORY / "build" / "suites" / f"{suite.name}-{time.strftime('%Y%m%d-%H%M%S')}"
     print(f"running {len(cases)} tests on {options.bin}/etcd, with logs in {logs}", flush=True)
     began = time.monotonic()
@@ -40,7 +40,10 @@ def main() -> int:
         progress = f"{len(verdicts):3}/{len(cases)} {time.monotonic() - began:5.0f} s"
         print(f"{progress}  {verdict.outcome.value:13}  {case}", flush=True)
     print(f"\n{report(verdicts)}")
-    return int(any(verdict.outcome is Outcome.FAILED for verdict in verdicts.values()))
+    failed = {case: verdict for case, verdict in verdicts.items() if verdict.outcome is Outcome.FAILED}
+    if failed and (folder := os.environ.get("KEEP_FAILURES")):
+        keep_failures(failed, logs, Path(folder))
+    return int(bool(failed))
 
 
 def _options() -> argparse.Namespace:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import textwrap
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from tests.suites.catalog import Case
 from tests.suites.known import KNOWN
@@ -12,6 +14,16 @@ from tests.suites.verdicts import Outcome, Verdict
 
 def report(verdicts: Mapping[Case, Verdict]) -> str:
     return "\n\n".join([*_reasons(verdicts), *_complaints(verdicts), _table(verdicts)])
+
+
+def keep_failures(failed: Mapping[Case, Verdict], logs: Path, folder: Path) -> None:
+    """Put the failures' names and logs into `folder`, as `tests.support.failures` does for pytest."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / "tests.txt").open("a") as names:
+        for case, verdict in failed.items():
+            print(*verdict.complaints, sep="\n", file=names)
+            for log in logs.glob(f"{case}.*.log"):
+                shutil.copyfile(log, folder / "-".join(log.relative_to(logs).parts))
 
 
 def _reasons(verdicts: Mapping[Case, Verdict]) -> Iterator[str]:

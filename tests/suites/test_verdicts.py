@@ -11,7 +11,7 @@ from tests.suites.catalog import ETCD, KUBERNETES, Case
 from tests.suites.changes import Addition, Edit, Outdated
 from tests.suites.known import Known
 from tests.suites.proof import DEFECTS
-from tests.suites.report import report
+from tests.suites.report import keep_failures, report
 from tests.suites.verdicts import RUNS_MAX, Outcome, Verdict, judge, settle
 
 CASE = Case(ETCD, "e2e", "TestA")
@@ -20,7 +20,7 @@ LISTED = (
     Known("HANG", "a reason", "waiting", ("e2e/TestA",)),
     Known("SKIP", "a reason", "", ("e2e/TestA/special*",)),
 )
-LEAKED_CUT = """\
+MISSED_CUT = """\
     logger.go:1: ERROR Failed to trigger failpoint {"failpoint": "blackholePeerNetwork", "deadline exceeded"}
     main_test.go:2: failed triggering failpoint, err: context deadline exceeded
     traffic.go:3: Traffic finished before failure was injected: context canceled
@@ -28,6 +28,13 @@ LEAKED_CUT = """\
     logger.go:1: INFO Watch validation success
     logger.go:1: INFO Serializable validation success
 """
+
+
+def polls(revisions) -> str:
+    return "".join(f"    network.go:5: blackholedMemberRevision: {each}\n" for each in revisions)
+
+
+LEAKED_CUT = polls(range(500)) + MISSED_CUT
 
 
 def output(status: str, **subtests: str) -> str:
@@ -78,6 +85,17 @@ def test_a_test_that_has_not_run_to_its_end_fails(text: str) -> None:
     assert judge(CASE, text).outcome is Outcome.FAILED
 
 
+@pytest.mark.parametrize("end", ["FAIL\n", "PASS\npanic: Fail in goroutine after TestA has completed\n"])
+def test_a_failure_after_the_tests_own_result_counts(end: str) -> None:
+    assert judge(CASE, f"=== RUN\n--- PASS: TestA (0.1s)\n{end}").outcome is Outcome.FAILED
+
+
+def test_a_scenario_of_robustness_passes_only_with_all_validations() -> None:
+    case, log = Case(ETCD, "robustness", "TestA"), MISSED_CUT + output("PASS")
+    assert judge(case, log).outcome is Outcome.PASSED
+    assert judge(case, log.replace("Watch validation success", "")).outcome is Outcome.FAILED
+
+
 def test_a_test_of_kubernetes_counts_only_if_it_has_started_a_member() -> None:
     case = Case(KUBERNETES, "pkg/storage/etcd3", "TestA")
     assert judge(case, output("PASS")).outcome is Outcome.NO_SERVER
@@ -99,8 +117,10 @@ def test_a_run_without_its_fault_is_repeated_and_counted_apart() -> None:
         LEAKED_CUT.replace("Watch validation success", "Watch validation failed"),
         LEAKED_CUT.replace("blackholePeerNetwork", "Kill"),
         LEAKED_CUT + "    main_test.go:4: the hashes differ\n",
+        polls([*range(400), *[400] * 100]) + MISSED_CUT,
+        polls(range(50)) + MISSED_CUT,
     ],
-    ids=["any failure", "stale read", "lost event", "no restart", "further error"],
+    ids=["any failure", "stale read", "lost event", "no restart", "further error", "no commit", "no status"],
 )
 def test_a_violation_is_never_repeated(log: str) -> None:
     assert settled(log + output("FAIL"), output("PASS")) == (Outcome.FAILED, 0)
@@ -111,6 +131,15 @@ def test_the_report_names_failures_and_ends_with_the_counts() -> None:
     lines = report({CASE: judge(CASE, output("FAIL")), Case(ETCD, "e2e", "TestB"): repeated}).splitlines()
     assert "    FAIL e2e/TestA" in lines
     assert lines[-1].split() == ["e2e", "2", "1", "0", "0", "0", "1", "3"]
+
+
+def test_the_names_and_logs_of_failures_are_kept_for_ci(tmp_path: Path) -> None:
+    (tmp_path / "e2e").mkdir()
+    for name in ("TestA", "TestAB"):
+        (tmp_path / f"e2e/{name}.1.log").write_text(name)
+    keep_failures({CASE: judge(CASE, output("FAIL"))}, tmp_path, tmp_path / "kept")
+    kept = {file.name: file.read_text() for file in (tmp_path / "kept").iterdir()}
+    assert kept == {"tests.txt": "FAIL e2e/TestA\n", "e2e-TestA.1.log": "TestA"}
 
 
 @pytest.mark.parametrize(

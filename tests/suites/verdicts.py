@@ -1,8 +1,8 @@
 """Judges the output of a Go test, and decides whether it may run again.
 
 Only output that reports a pass is a pass: a crash, a time-out and a pattern that matches nothing all fail.
-The exit status is not used. etcd's programs end with 1 if a goroutine of their own is left after the last
-test, which says nothing about the server.
+So does a failure that comes after the test's own result. The exit status is not used, because etcd's programs
+end with 1 if a goroutine of their own is left after the last test, which says nothing about the server.
 """
 
 from __future__ import annotations
@@ -24,6 +24,10 @@ _FOLLOWS_FROM_IT = re.compile(
     r"failed triggering failpoint|Traffic finished before failure was injected|max revision not set"
     r"|context canceled"
 )
+# The suite polls the member that it has cut off for a minute, with pauses of 0.1 s.
+_POLLED_REVISION = re.compile(r"blackholedMemberRevision: (\d+)")
+_POLLS_MIN = 300
+_LAST_POLLS = 30
 _VALIDATIONS = ("Linearization success", "Watch validation success", "Serializable validation success")
 
 
@@ -61,6 +65,8 @@ def judge(case: Case, output: str, known: Sequence[Known] = KNOWN) -> Verdict:
         name: _excuse(name, status, output, known) for name, status in statuses.items() if status != "PASS"
     }
     complaints = tuple(f"{statuses[name]} {name}" for name, excuse in excuses.items() if excuse is None)
+    if case.package == "robustness" and not complaints and not _is_validated(output):
+        complaints = (f"{case} has not validated its history",)
     if complaints:
         outcome = Outcome.FAILED
     elif {"FAIL", "HANG"} & set(statuses.values()):
@@ -81,6 +87,8 @@ def _statuses(case: Case, output: str) -> dict[str, str]:
     reported = {name: status for status, name in re.findall(r"--- (PASS|FAIL|SKIP): (\S+) \(", output)}
     if case.test not in reported or not _has_ended(output):
         return {}
+    if "FAIL" not in reported.values() and re.search(r"(?m)^(FAIL$|panic: )", output.rpartition("\n--- ")[2]):
+        return {}
     statuses = {}
     for name, status in reported.items():
         below = {its for other, its in reported.items() if other.startswith(f"{name}/")}
@@ -97,12 +105,23 @@ def _has_ended(output: str) -> bool:
     return re.search(r"(?m)^(PASS|FAIL)$", output) is not None
 
 
+def _is_validated(output: str) -> bool:
+    return all(success in output for success in _VALIDATIONS)
+
+
+def _has_kept_up(output: str) -> bool:
+    """Say whether the member behind the cut went on answering and advancing, so that nothing hung."""
+    revisions = [int(each) for each in _POLLED_REVISION.findall(output)]
+    return len(revisions) >= _POLLS_MIN and revisions[-1] > revisions[-_LAST_POLLS]
+
+
 def _is_untriggered(output: str) -> bool:
     """Say whether a scenario has missed its fault, has validated its history, and has no other error."""
     errors = re.findall(r"(?m)^ +(?:main_test|traffic)\.go:\d+:(.*)", output)
     return (
         _CUT_HAS_LEAKED.search(output) is not None
         and _has_ended(output)
-        and all(success in output for success in _VALIDATIONS)
+        and _has_kept_up(output)
+        and _is_validated(output)
         and all(_FOLLOWS_FROM_IT.search(error) for error in errors)
     )
