@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import random
+import re
 import shutil
 import tempfile
 import time
@@ -31,6 +32,7 @@ CLIENTS = 3
 LEVELLING_SECONDS = 3600  # in a shorter run, the log and the caches still fill while the usage is judged
 # The check of a history must see the creation of each key that is deleted in it.
 SHORT_LIVED = (Load.prefix, like_kubernetes.EVENTS, "leased/", "lock/")
+OWN_FAULT = re.compile(r"(internal error|request handler failed).*")
 
 
 class Soak:
@@ -47,6 +49,7 @@ class Soak:
         self._survivor = site.cluster.members[0]
         self._samples: dict[Member, list[Usage]] = {member: [] for member in site.cluster.members}
         self._faults = Counter[str]()
+        self._deaths = Counter[str]()
         self._calls = Counter[Outcome]()
 
     def run(self, seconds: float) -> None:
@@ -63,6 +66,7 @@ class Soak:
             for step in load.STEPS:
                 load.take(step, member, self._site.nameless)
         print("faults:", dict(self._faults))
+        print("faults that ended their member:", dict(self._deaths))
         print("calls in checked histories:", {each.value: self._calls[each] for each in Outcome})
         print("steps of Kubernetes' load:", dict(self._api_server.steps))
 
@@ -72,6 +76,12 @@ class Soak:
             f"{member.name}: {found}"
             for member, samples in self._samples.items()
             for found in growing(samples, Usage._fields if member is self._survivor else OF_DISK)
+        ]
+
+    def unnoticed(self) -> list[str]:
+        """Describe the faults that never took effect. A log with room in its file outlasts a full disk."""
+        return [
+            f"{each.__name__} ended no member" for each in faults.DEADLY if not self._deaths[each.__name__]
         ]
 
     def _draw_faults(self) -> Iterator[tuple[faults.Fault, Member, int]]:
@@ -95,6 +105,7 @@ class Soak:
                 clients.wait_writes(CLIENTS)
             clients.pause(CALM_SECONDS / 2)
             if fault in faults.DEADLY and not victim.running:
+                self._deaths[fault.__name__] += 1
                 self._cluster.restart(victim)
             clients.pause(CALM_SECONDS)
         print(f"  {clients.report}")
@@ -104,7 +115,8 @@ class Soak:
     def _check(self) -> None:
         for member, samples in self._samples.items():
             assert member.running, f"{member.name} has exited:\n{member.log_end()}"
-            assert not member.output.has("internal error"), f"{member!r} had an internal error"
+            own_fault = OWN_FAULT.search(member.log.read_text())
+            assert not own_fault, f"{member.name} has logged: {own_fault[0]}"
             samples.append(usage_of(member))
             print(f"  {member.name} {samples[-1]}", flush=True)
         self._cluster.same_hashes()
@@ -127,8 +139,8 @@ def main() -> None:
         print(f"the archive has restored all {check_restore(site)} keys")
     if given.seconds < LEVELLING_SECONDS:
         print("passed, but the run was too short to show whether the usage levels off")
-    elif growth := soak.growth() + unexpired(site):
-        raise SystemExit("\n".join(["FAILED", *growth]))
+    elif complaints := soak.growth() + soak.unnoticed() + unexpired(site):
+        raise SystemExit("\n".join(["FAILED", *complaints]))
     else:
         print("passed: memory, descriptors, threads and files have levelled off")
     shutil.rmtree(site.directory)
