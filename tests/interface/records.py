@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -61,9 +62,16 @@ def surfaces_of(checkout: Path) -> Facts:
     return {(scope, item) for scope, item in json.loads(output)}
 
 
+def without_own_parameters(item: str) -> str:
+    """Drop a signature's last parameters if they are optional and begin with an underscore."""
+    return re.sub(r"(,\*)?(,_\w+=)+\)$", ")", item)
+
+
 def main(version: str, checkout: str | Path = ROOT) -> None:
     facts = {*offered_names(Path(checkout, "src")), *surfaces_of(Path(checkout))}
-    write(HERE / "releases" / f"{version}.txt", facts.difference(*map(read, RELEASES)))
+    recorded = set().union(*map(read, RELEASES))
+    added = {(scope, without_own_parameters(item)) for scope, item in facts - recorded}
+    write(HERE / "releases" / f"{version}.txt", added - recorded)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 GONE = [line for line in (HERE / "gone.txt").read_text().splitlines() if line and not line.startswith("#")]
 GONE_COUNT = 153  # lower it when a name comes back, and never raise it
 EXCUSED = ("0.1.0-559b078", "0.1.0-1eedfd3", "0.2.0-1afb54e")  # no later release may lose anything
+OF_INTERNALS = re.compile(r"0\.[1-5]\.0")  # the record of a later release excuses no internal name
 DOCUMENTED = (
     "pyetcd",
     "pyetcd.client.txn",
@@ -62,7 +63,9 @@ def internal_names(facts: Facts) -> set[tuple[str, str]]:
 
 
 def test_no_internal_name_is_added_to_the_promise() -> None:
-    released = internal_names(set().union(*map(read, RELEASES)))
+    released = internal_names(
+        set().union(*(read(each) for each in RELEASES if OF_INTERNALS.match(each.stem)))
+    )
     of_flags = {("pyetcd.config.server_config:ServerConfig", flag.field) for flag in FLAGS}
     added = internal_names(offered_names(ROOT / "src")) - released - of_flags
     assert not added, "begin these names or their modules with an underscore, as CONTRIBUTING.md describes"
