@@ -31,10 +31,12 @@ from pyetcd.proto.rpc_pb2 import (
     PutResponse,
     RangeRequest,
     RangeResponse,
+    StatusRequest,
+    StatusResponse,
 )
 from tests.support.failures import keep_on_failure
 from tests.support.ports import free_port
-from tests.support.waiting import HANG_SECONDS
+from tests.support.waiting import HANG_SECONDS, until
 
 ETCD = Path(sys.executable).parent / "etcd"
 READY = "ready to serve client requests"
@@ -161,6 +163,14 @@ class Server(ABC):
         response = self.call("KV/Range", RangeRequest(key=key, range_end=end), RangeResponse)
         assert isinstance(response, RangeResponse)
         return response
+
+    def wait_for_storage_version(self, version: str = "3.7.0") -> None:
+        """Wait until Status reports it. A new member of Go etcd may serve for 4 s before that."""
+
+        def is_reported() -> bool:
+            return self.call("Maintenance/Status", StatusRequest(), StatusResponse).storageVersion == version
+
+        until(is_reported, f"storage of {version}")
 
     def hash(self) -> int:
         response = self.call("Maintenance/HashKV", HashKVRequest(), HashKVResponse)

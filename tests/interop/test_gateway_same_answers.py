@@ -266,6 +266,7 @@ HEADERS = [
 def twins(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GatewayTwins]:
     ours = Etcd(tmp_path_factory.mktemp("ours"))
     both = GatewayTwins(GoEtcd(goetcd, tmp_path_factory.mktemp("go")), ours)
+    both.go.wait_for_storage_version()
     yield both
     both.close()
 

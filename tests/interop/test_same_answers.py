@@ -313,6 +313,7 @@ DIFFERENT_IN_STATUS = (
 def test_status_says_the_same(twins: Twins) -> None:
     answers = []
     for server in (twins.ours, twins.theirs):
+        server.wait_for_storage_version()
         status = server.call("Maintenance/Status", StatusRequest(), StatusResponse)
         assert isinstance(status, StatusResponse)
         assert status.leader == status.header.member_id

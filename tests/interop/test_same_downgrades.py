@@ -16,7 +16,6 @@ from pathlib import Path
 import pytest
 
 from pyetcd.proto.rpc_pb2 import DowngradeRequest, StatusRequest, StatusResponse
-from tests.clusters.cluster import until
 from tests.interop.servers import Server
 from tests.interop.twins import Twins
 
@@ -34,14 +33,14 @@ def twins(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tw
 
 
 def settle(twins: Twins, version: str) -> None:
-    servers = twins.ours, twins.theirs
-    until(lambda: all(downgrade_told_by(each)[2] == version for each in servers), f"storage of {version}")
+    for server in (twins.ours, twins.theirs):
+        server.wait_for_storage_version(version)
 
 
 def test_requests_get_the_same_answers_before_and_during_a_downgrade(goetcd: Path, tmp_path: Path) -> None:
     def ask(action: int, version: str) -> None:
         twins.ask(DowngradeRequest(action=action, version=version))
-        twins.same("Status", *(downgrade_told_by(server)[:2] for server in (twins.ours, twins.theirs)))
+        twins.same("Status", *(downgrade_told_by(server) for server in (twins.ours, twins.theirs)))
 
     with closing(Twins(goetcd, tmp_path)) as twins:
         settle(twins, "3.7.0")
@@ -71,10 +70,10 @@ def test_the_gateway_answers_alike(twins: Twins, body: bytes) -> None:
     twins.same(repr(body), *(posted(server, body) for server in (twins.ours, twins.theirs)))
 
 
-def downgrade_told_by(server: Server) -> tuple[bool, str, str]:
+def downgrade_told_by(server: Server) -> tuple[bool, str]:
     ask = server.channel.unary_unary("/etcdserverpb.Maintenance/Status")
     status = StatusResponse.FromString(ask(StatusRequest().SerializeToString(), timeout=10))
-    return status.downgradeInfo.enabled, status.downgradeInfo.targetVersion, status.storageVersion
+    return status.downgradeInfo.enabled, status.downgradeInfo.targetVersion
 
 
 def posted(server: Server, body: bytes) -> tuple[int, object]:

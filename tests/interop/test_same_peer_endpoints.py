@@ -109,6 +109,7 @@ def go(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GoEtc
         for number in range(3):
             member.put(b"key", b"%d" % number)
         member.call("KV/Compact", CompactionRequest(revision=3, physical=True), CompactionResponse)
+        member.wait_for_storage_version()
         yield member
     finally:
         member.close()

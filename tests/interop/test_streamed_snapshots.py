@@ -7,7 +7,6 @@ import random
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from importlib.resources import files
 from pathlib import Path
@@ -21,8 +20,6 @@ from pyetcd.proto.rpc_pb2 import (
     HashKVResponse,
     SnapshotRequest,
     SnapshotResponse,
-    StatusRequest,
-    StatusResponse,
 )
 from tests.interop.servers import Etcd, GoEtcd
 from tests.support.waiting import until
@@ -53,20 +50,10 @@ def hash_at(server: Etcd | GoEtcd, revision: int) -> int:
     return response.hash
 
 
-def storage_version(server: Etcd) -> str:
-    """Once the storage has one: a new cluster agrees on it a little later."""
-    deadline = time.monotonic() + 20
-    while True:
-        status = server.call("Maintenance/Status", StatusRequest(), StatusResponse)
-        assert isinstance(status, StatusResponse)
-        if status.storageVersion == "3.7.0" or time.monotonic() > deadline:
-            return status.storageVersion
-        time.sleep(0.05)  # nothing announces it
-
-
 def test_chunks_count_down_and_end_with_the_sum_of_all(etcd: Etcd) -> None:
     fill(etcd, 1)
-    version = storage_version(etcd)
+    version = "3.7.0"
+    etcd.wait_for_storage_version(version)
     *chunks, last = snapshot(etcd)
     total = sum(len(chunk.blob) for chunk in chunks)
     assert total > 1 << 20
