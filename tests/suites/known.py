@@ -80,6 +80,12 @@ KNOWN = (
         ("common/TestKVGetStream/*/*",),
     ),
     Known(
+        "SKIP",
+        "These clusters have members of Go etcd 3.6, which lacks RangeStream.",
+        "RangeStream is not supported by this cluster",
+        ("common/TestKVGetStream/*LastVersion",),
+    ),
+    Known(
         "FAIL",
         "It uses no server. It fails in a process of its own, because it needs a global of an earlier test.",
         "RequestWatchProgress is disabled",
