@@ -38,8 +38,10 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
+    from pyetcd.runtime._allocator import share_one_arena
     from pyetcd.runtime.collector import COLLECTED_AFTER
 
+    share_one_arena()
     gc.set_threshold(COLLECTED_AFTER)
     from pyetcd.cli.etcd import main
 
