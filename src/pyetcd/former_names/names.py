@@ -438,7 +438,10 @@ NAMES: dict[str, dict[str, str]] = {
         "LOOK_PAGES": "POLL_PAGES",
         "Backend": "PagedBackend",
     },
-    "pyetcd.storage.received": {"WRITE_BACK_BYTES": "pyetcd.storage.streaming:WRITE_BACK_BYTES"},
+    "pyetcd.storage.received": {
+        "ReceivedDatabase.keep": "pyetcd.former_names.retired.storage:_keep",
+        "WRITE_BACK_BYTES": "pyetcd.storage.streaming:WRITE_BACK_BYTES",
+    },
     "pyetcd.storage.schema": {
         "CLUSTER_VERSION": "pyetcd.cluster.membership:_VERSION",
         "DOWNGRADE": "pyetcd.cluster.membership:_DOWNGRADE",

@@ -13,7 +13,7 @@ from pyetcd import logs
 from pyetcd.member._stalls import IDLE, _Stalls
 from pyetcd.member.client_requests.reads import ImmediateReads
 from pyetcd.member.replication._ahead import Ahead
-from pyetcd.member.replication.snapshot_in import Installer
+from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.proto import errors
 from pyetcd.raft import MemoryStorage, Node
 from pyetcd.storage.backend import Backend
@@ -32,6 +32,7 @@ class StallGuard:
         node: Node,
         log_cache: MemoryStorage,
         backend: Backend,
+        incoming: Incoming,
         installer: Installer,
         ahead: Ahead,
         reads: ImmediateReads,
@@ -43,6 +44,7 @@ class StallGuard:
         self._node = node
         self._log_cache = log_cache
         self._backend = backend
+        self._incoming = incoming
         self._installer = installer
         self._ahead = ahead
         self._reads = reads
@@ -51,7 +53,8 @@ class StallGuard:
     def tick(self) -> None:
         """Count the stalls of the database and of the commit index, and halt or resume the member."""
         node, stalls = self._node, self._stalls
-        stalls.database.tick(self._backend._awaited_step or self._installer._file_steps)
+        snapshot_step = self._installer._file_steps or self._incoming._awaited_step
+        stalls.database.tick(self._backend._awaited_step or snapshot_step)
         stalls.commits.tick(node.committed_index + 1 if node.last_index > node.committed_index else IDLE)
         if not node.restoring_index:  # raft's index includes a snapshot that is still being saved
             self.synced_index = node.stable_index

@@ -73,15 +73,9 @@ class ReceivedDatabase:
         self._files.close(self._fd)
         self._fd = None
 
-    def keep(self) -> None:
-        """Verify every page and durably rename the file. If this raises NotTheSnapshot, call `drop`."""
-        assert self._fd is None, "sync first"
-        self._verify()
-        self._files.rename(self._unfinished, self.path)
-        self._files.fsync_dir(self._directory)
-
     def _verify(self) -> None:
         """Raise NotTheSnapshot unless the file is an intact database at the snapshot's index."""
+        assert self._fd is None, "sync first"
         try:
             path = self._unfinished
             database = Database.open(self._files, path, read_only=True, checksums=False, rest=rest)
@@ -94,6 +88,11 @@ class ReceivedDatabase:
             raise NotTheSnapshot(str(error)) from None
         if index != self._index:
             raise NotTheSnapshot(f"the database is of index {index}, the snapshot of {self._index}")
+
+    def _name(self) -> None:
+        """Durably rename the verified file."""
+        self._files.rename(self._unfinished, self.path)
+        self._files.fsync_dir(self._directory)
 
     def drop(self) -> None:
         """Remove an incomplete or invalid file."""

@@ -19,6 +19,11 @@ ONCE_THERE = (
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
+        "stalls: nobody watches the file of a snapshot that is being received",
+        ("member/_stall_guard.py", " or self._incoming._awaited_step", ""),
+        schedule="a_received_snapshot_that_cannot_be_synced_is_a_stall",
+    ),
+    defect(
         "stalls: only memory bounds the running ahead",
         ("member/replication/_ahead.py", " and not self._is_halted", ""),
         schedule="a_member_stops_running_ahead_at_the_limit_of_its_flag",

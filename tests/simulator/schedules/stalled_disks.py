@@ -8,6 +8,7 @@ from functools import partial
 
 from pyetcd._native import RESPONSE
 from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN
+from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.proto import errors
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from pyetcd.proto.retries import TURNED_AWAY
@@ -31,6 +32,7 @@ MAINTENANCE = "/etcdserverpb.Maintenance/"
 READINESS = ("/readyz", "/health")
 LIVENESS = ("/livez", "/health?serializable=true")
 PASS, FAIL = [200, 200], [503, 503]
+SHORT_LOG = {"snapshot_catchup_entries": 5}
 
 Mend = Callable[[], None]
 
@@ -73,6 +75,11 @@ async def _check_lives(stage: Stage, machine: Machine) -> None:
 
 async def _status(stage: Stage, machine: Machine) -> StatusResponse:
     return await stage.ask(machine, MAINTENANCE + "Status", StatusRequest(), StatusResponse)
+
+
+async def _remove(stage: Stage, machine: Machine, through: Machine) -> str:
+    request = MemberRemoveRequest(ID=machine.member.id)
+    return await failure_of(stage.ask(through, MEMBERS + "Remove", request, MemberRemoveResponse))
 
 
 async def _keep_writing(stage: Stage, machine: Machine, seconds: float) -> None:
@@ -210,6 +217,29 @@ async def a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member(sta
     await stage.all_alike()
 
 
+async def _check_hang_within_a_transfer(stage: Stage, part: str, is_due: Callable[[Incoming], bool]) -> None:
+    leader, follower, sound = await _settled(stage)
+    links = stage.cut_off(follower)
+    for _ in range(150):
+        await stage.put(leader, KEY)
+    stage.heal(follower, links)
+    await stage.until(lambda: is_due(follower.member.incoming), "it gets no snapshot", step=0.00005)
+    follower.disk.hang(part)
+    await _keep_writing(stage, leader, 11.0)
+    assert follower.member.stranding.cause.name == "HUNG_DATABASE"
+    assert await _remove(stage, sound, leader) == errors.UNHEALTHY.message
+    follower.disk.end_hang()
+    await stage.all_alike()
+
+
+async def a_received_snapshot_that_cannot_be_written_is_a_stall(stage: Stage) -> None:
+    await _check_hang_within_a_transfer(stage, "file system", lambda incoming: incoming._attempts > 0)
+
+
+async def a_received_snapshot_that_cannot_be_synced_is_a_stall(stage: Stage) -> None:
+    await _check_hang_within_a_transfer(stage, "database", lambda incoming: incoming.finishing > 0)
+
+
 async def the_status_of_a_stalled_log_shows_what_it_has_synced(stage: Stage) -> None:
     leader, follower, _ = await _settled(stage)
     before = await _status(stage, follower)
@@ -251,22 +281,17 @@ async def a_leader_whose_database_hangs_hands_over_to_a_sound_one(stage: Stage) 
 
 async def a_removal_does_not_count_on_a_hung_disk(stage: Stage) -> None:
     leader, hung, sound = await _settled(stage)
-
-    async def remove(machine: Machine, through: Machine) -> str:
-        request = MemberRemoveRequest(ID=machine.member.id)
-        return await failure_of(stage.ask(through, MEMBERS + "Remove", request, MemberRemoveResponse))
-
     for hang in (_hang_database, _hang_log):
         mend = hang(hung)
         await _keep_writing(stage, leader, 1.5)
         for through in stage.machines:
-            assert await remove(sound, through) == errors.UNHEALTHY.message
+            assert await _remove(stage, sound, through) == errors.UNHEALTHY.message
         mend()
         await stage.all_alike()
     _hang_log(hung)
     await _keep_writing(stage, leader, 15.0)
-    assert await remove(sound, leader) == errors.UNHEALTHY.message, "also once it has stopped applying"
-    assert await remove(hung, leader) == ""
+    assert await _remove(stage, sound, leader) == errors.UNHEALTHY.message, "also once it has halted"
+    assert await _remove(stage, hung, leader) == ""
 
 
 async def a_hung_database_with_a_full_buffer_takes_no_more_entries(stage: Stage) -> None:
@@ -337,10 +362,9 @@ SCHEDULES = (
     Schedule(a_sound_member_is_unhealthy_while_nothing_commits),
     Schedule(a_slow_disk_that_keeps_up_passes_all_checks),
     Schedule(a_defragmentation_hides_no_dead_disk),
-    Schedule(
-        a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member,
-        settings={"snapshot_catchup_entries": 5},
-    ),
+    Schedule(a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member, settings=SHORT_LOG),
+    Schedule(a_received_snapshot_that_cannot_be_written_is_a_stall, settings=SHORT_LOG),
+    Schedule(a_received_snapshot_that_cannot_be_synced_is_a_stall, settings=SHORT_LOG),
     Schedule(the_status_of_a_stalled_log_shows_what_it_has_synced),
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
     Schedule(slow_disks_cause_no_election),
@@ -349,7 +373,7 @@ SCHEDULES = (
     Schedule(a_hung_database_with_a_full_buffer_takes_no_more_entries, settings={"backend_batch_limit": 100}),
     Schedule(
         entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed,
-        settings={"snapshot_catchup_entries": 5, "memory_budget_bytes": MEMORY_BUDGET_BYTES_MIN},
+        settings={**SHORT_LOG, "memory_budget_bytes": MEMORY_BUDGET_BYTES_MIN},
     ),
     Schedule(a_leader_that_is_heard_now_and_then_does_not_delay_stranding),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyetcd._native import Map
 from pyetcd.storage.backend import COMMIT_WRITES, Backend
 from pyetcd.storage.files import OsFiles
+from pyetcd.storage.received import ReceivedDatabase
 from pyetcd.storage.wal.replay import Replay
 from pyetcd.storage.wal.scan import E
 
@@ -34,6 +35,12 @@ def _pinned_bytes(backend: Backend) -> int:
 
 
 pinned_bytes = property(_pinned_bytes)
+
+
+def _keep(received: ReceivedDatabase) -> None:
+    """Verify every page and durably rename the file. If this raises NotTheSnapshot, call `drop`."""
+    received._verify()
+    received._name()
 
 
 def locate(replay: Replay[E], index: int) -> tuple[str, int]:

@@ -344,6 +344,7 @@ class Parts:
             node=opened.node,
             log_cache=opened.storage,
             backend=self.backend,
+            incoming=self.incoming,
             installer=self.installer,
             ahead=self._ahead,
             reads=self._immediate_reads,

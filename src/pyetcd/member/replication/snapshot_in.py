@@ -15,6 +15,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from functools import partial
+from itertools import count
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
@@ -66,6 +67,11 @@ class Incoming:
         create = partial(ReceivedDatabase, self._files, self._data_dir.snap, index, self._attempts)
         return _Sink(create, self._operations, self)
 
+    @property
+    def _awaited_step(self) -> int:
+        """The number of the file operation that is waiting for the disk, or 0."""
+        return self._operations.awaited_step
+
 
 class _Operations:
     """Runs the file operations of all transfers in the executor, one at a time and in order.
@@ -75,16 +81,21 @@ class _Operations:
     """
 
     def __init__(self, executor: Executor) -> None:
+        self.awaited_step = 0
         self._executor = executor
+        self._steps = count(1)
         self._running: asyncio.Future[None] | None = None
         self._cleanups: list[Callable[[], None]] = []
 
-    async def run(self, work: Callable[[], None]) -> None:
-        """Run `work` after the earlier operations. Raises PeerRefusal if it fails."""
+    async def run(self, work: Callable[[], None], *, is_long: bool = False) -> None:
+        """Run `work` after the earlier operations. Raises PeerRefusal if it fails.
+
+        Work that `is_long` even on a sound disk does not count as waiting for it.
+        """
         while self._running is not None:
             await asyncio.wait([self._running])
         try:
-            await asyncio.shield(self._start(work))
+            await asyncio.shield(self._start(work, is_long=is_long))
         except (OSError, NotTheSnapshot) as error:
             raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
 
@@ -95,7 +106,8 @@ class _Operations:
         else:
             self._cleanups.append(work)
 
-    def _start(self, work: Callable[[], None]) -> asyncio.Future[None]:
+    def _start(self, work: Callable[[], None], *, is_long: bool = False) -> asyncio.Future[None]:
+        self.awaited_step = 0 if is_long else next(self._steps)
         self._running = asyncio.get_running_loop().run_in_executor(self._executor, work)
         self._running.add_done_callback(self._ended)
         return self._running
@@ -103,7 +115,7 @@ class _Operations:
     def _ended(self, work: asyncio.Future[None]) -> None:
         if not work.cancelled():
             work.exception()  # retrieve it, since its transfer may be gone
-        self._running = None
+        self._running, self.awaited_step = None, 0
         if self._cleanups:
             self._start(self._cleanups.pop(0))
 
@@ -132,7 +144,8 @@ class _Sink:
         try:
             await self._operations.run(lambda: self._file().sync())
             incoming.sync_seconds.append(self._loop.time() - sync_began)
-            await self._operations.run(lambda: self._file().keep())
+            await self._operations.run(lambda: self._file()._verify(), is_long=True)
+            await self._operations.run(lambda: self._file()._name())
         finally:
             incoming.finishing -= 1
         incoming.save_seconds.append(self._loop.time() - self._began)
