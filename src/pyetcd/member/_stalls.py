@@ -35,18 +35,18 @@ class Stall:
         self, node: Node, tick_ms: int, limit_seconds: float, warning: str = "", all_clear: str = ""
     ) -> None:
         self.ticks = 0
+        self.step = IDLE
         self._node = node
         self._tick_ms = tick_ms
         self._limit_seconds = limit_seconds
         self._warning = warning
         self._all_clear = all_clear
-        self._step = IDLE
 
     def tick(self, step: int) -> None:
         """Count one tick. `step` identifies what the work is waiting for, or is IDLE."""
         was_hanging = self.hangs
-        self.ticks = self.ticks + 1 if step != IDLE and step == self._step else 0
-        self._step = step
+        self.ticks = self.ticks + 1 if step != IDLE and step == self.step else 0
+        self.step = step
         if self._warning and self.hangs != was_hanging:
             fields = {"local-member-id": f"{self._node.id:x}"}
             if self.hangs:

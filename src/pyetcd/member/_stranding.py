@@ -92,7 +92,7 @@ class Stranding:
         self._unanswered_ticks = 0  # since a read index last arrived
         self._unapplied_ticks = 0  # for which the member has been behind, and has not come closer
         self._read_index = 0  # the latest
-        self._progress = (0, 0, 0)  # the last tick's applied index, oldest write and chunks of snapshots
+        self._progress = (0, 0, 0)  # the last tick's applied index, step of the log and chunks of snapshots
         self._unreachable: list[int] = []  # as last logged
         self._has_no_quorum = False  # as known when the leader was given up
         self._absent_ticks: dict[int, int] = {}  # for which a voter was unreachable while a leader was heard
@@ -184,7 +184,7 @@ class Stranding:
         """Count the ticks in which the others have committed more, and this member has not come closer."""
         consensus, incoming = self._consensus, self._incoming
         write = consensus.oldest_write
-        progress = (consensus.applied_index, write, 0 if write else incoming.chunks)
+        progress = (consensus.applied_index, self._stalls.log.step, 0 if write else incoming.chunks)
         # A snapshot helps nothing while the log hangs.
         has_snapshot = not write and (incoming.finishing > 0 or consensus.is_saving_snapshot)
         is_working = progress != self._progress or consensus.is_applying or has_snapshot

@@ -425,11 +425,11 @@ class Consensus:
         self._write_held()
 
     def _awaited_write(self) -> int:
-        """Return the sequence number of the log's next write if an append or a marker waits for it, or 0."""
+        """Return a number that grows with each sync of the log if an append or a marker waits, or 0."""
         last_append = self._appending[-1].sequence if self._appending else 0
         last = max(last_append, self._markers[-1].sequence if self._markers else 0)
         done = self._wal.completed() if last else 0
-        return done + 1 if done < last else 0
+        return done + 1 + self._wal._cut_syncs if done < last else 0
 
     def resume(self) -> None:
         """Continue applying, now that the entry or snapshot that took several turns is done."""

@@ -58,7 +58,7 @@ class SlowDisks:
         return self._stalls.log.ticks
 
     def tick(self, write: int, is_full: bool) -> None:
-        """Count one tick. `write` is the sequence number of the oldest unfinished log write, or 0. `is_full`
+        """Count one tick. `write` identifies the sync for which the log is waiting, or is 0. `is_full`
         means that the database accepts no more writes."""
         self._stalls.log.tick(write)
         self._sound_ticks = 0 if self._stalls.log.hangs else self._sound_ticks + 1

@@ -117,6 +117,7 @@ class Wal:
         self._done = 0  # the last result of the appender's `completed`
         self._synced_by = 0  # everything appended is on disk once this sequence number completes
         self._cut: _Cut | None = None
+        self._cut_syncs = 0  # that have ended within cuts, while `completed()` stood still
         self._tmp_count = 0
         self._next: Future[tuple[str, int]] | None = None
         self._is_second_try = False
@@ -402,6 +403,7 @@ class Wal:
     def _name(self, cut: _Cut) -> None:
         """Give the new segment its name. This runs in the executor, once its head is on disk."""
         files = self._files
+        self._cut_syncs += 1  # that of the head
         try:
             if is_stale(files, cut.old.fd):
                 seg.close(files, cut.old)
@@ -410,6 +412,7 @@ class Wal:
             files.fsync(cut.old.fd)
         except OSError as error:
             raise named(error, cut.old.path) from None
+        self._cut_syncs += 1
         files.rename(cut.tmp, cut.new.path)
         files.fsync_dir(self._directory)
         _log.info("created a new WAL segment", {"path": cut.new.path})
