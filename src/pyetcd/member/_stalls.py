@@ -7,7 +7,7 @@ Every part that reacts to a disk asks this one, so all thresholds are here:
 | --- | --- | --- |
 | `is_noticeable` | 0.2 s | The member declines the leadership. Status shows only what its log has synced. |
 | `hangs` | an election timeout | It is logged. Neither a leader nor `member remove` counts on the member. |
-| `is_unhealthy` | half of the limit | `/readyz` and `/health` wait. |
+| `is_unhealthy` | half of the limit | `/readyz` and `/health` wait, until a later step is quicker. |
 | `is_over_limit` | `--disk-stall-limit` | The member stops running ahead, and linearizable reads wait. |
 
 Time is counted in ticks, so that a paused machine does not mistake its disk for slow.
@@ -41,10 +41,13 @@ class Stall:
         self._limit_seconds = limit_seconds
         self._warning = warning
         self._all_clear = all_clear
+        self._former_seconds = 0.0  # of the step just before this one
 
     def tick(self, step: int) -> None:
         """Count one tick. `step` identifies what the work is waiting for, or is IDLE."""
         was_hanging = self.hangs
+        if step != self.step:
+            self._former_seconds = 0.0 if step == IDLE else self.seconds
         self.ticks = self.ticks + 1 if step != IDLE and step == self.step else 0
         self.step = step
         if self._warning and self.hangs != was_hanging:
@@ -68,7 +71,9 @@ class Stall:
 
     @property
     def is_unhealthy(self) -> bool:
-        return self.seconds >= self._limit_seconds / 2
+        """Whether this stall or the one just before it is long. Otherwise a disk whose syncs outlast every
+        request would pass for healthy after each of them."""
+        return max(self.seconds, self._former_seconds) >= self._limit_seconds / 2
 
     @property
     def is_over_limit(self) -> bool:
@@ -96,7 +101,7 @@ class _Stalls:
 
     @property
     def are_unhealthy(self) -> bool:
-        return self.disk.is_unhealthy or self.commits.is_unhealthy
+        return self.log.is_unhealthy or self.database.is_unhealthy or self.commits.is_unhealthy
 
     def is_as_bad(self, peer_seconds: float) -> bool:
         """Return whether a peer's disk hangs much like this member's. One that is only slow does not."""

@@ -5,13 +5,18 @@ from tests.simulator.defects.defect import defect
 ONCE_THERE = (
     defect(
         "stalls: health checks ignore the member's disks",
-        ("member/_stalls.py", "self.disk.is_unhealthy or ", ""),
+        ("member/_stalls.py", "self.log.is_unhealthy or self.database.is_unhealthy or ", ""),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
         "stalls: health checks pass while nothing commits",
         ("member/_stalls.py", " or self.commits.is_unhealthy", ""),
         schedule="a_sound_member_is_unhealthy_while_nothing_commits",
+    ),
+    defect(
+        "stalls: health checks pass after each sync, however slow",
+        ("member/_stalls.py", "max(self.seconds, self._former_seconds)", "self.seconds"),
+        schedule="a_disk_whose_every_sync_is_too_slow_passes_no_check",
     ),
     defect(
         "stalls: nobody watches the database",

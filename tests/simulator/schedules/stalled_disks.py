@@ -202,6 +202,21 @@ async def the_syncs_of_a_new_segment_do_not_add_up_to_one_stall(stage: Stage) ->
         assert member._stalls.log.seconds < 4.5
 
 
+async def a_disk_whose_every_sync_is_too_slow_passes_no_check(stage: Stage) -> None:
+    """Each sync ends a stall, but no write succeeds in time."""
+    [sole] = await _settled(stage)
+    sole.disk.sync_seconds = lambda: 8.0
+    writing = asyncio.create_task(_keep_writing(stage, sole, 40.0))
+    await asyncio.sleep(5.5)
+    for _ in range(4):
+        assert await _probe(stage, sole, READINESS, 7.2) == FAIL
+    await _check_lives(stage, sole)
+    sole.disk.be_quick()
+    await writing
+    await asyncio.sleep(8.0)
+    assert await _probe(stage, sole, READINESS) == PASS
+
+
 async def a_defragmentation_hides_no_dead_disk(stage: Stage) -> None:
     leader, follower, _ = await _settled(stage)
     follower.disk.hang("database")
@@ -374,6 +389,7 @@ SCHEDULES = (
     Schedule(a_sound_member_is_unhealthy_while_nothing_commits),
     Schedule(a_slow_disk_that_keeps_up_passes_all_checks),
     Schedule(the_syncs_of_a_new_segment_do_not_add_up_to_one_stall),
+    Schedule(a_disk_whose_every_sync_is_too_slow_passes_no_check, size=1),
     Schedule(a_defragmentation_hides_no_dead_disk),
     Schedule(a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member, settings=SHORT_LOG),
     Schedule(a_received_snapshot_that_cannot_be_written_is_a_stall, settings=SHORT_LOG),
