@@ -59,6 +59,11 @@ ONCE_THERE = (
         schedule="a_leader_whose_database_hangs_hands_over_to_a_sound_one",
     ),
     defect(
+        "stalls: a leader hands over to disks that are just as slow",
+        ("member/replication/slow_disks.py", " and self._prompt_ticks >= node.election_ticks", ""),
+        schedule="disks_that_overtake_each_other_cause_no_election",
+    ),
+    defect(
         "stalls: a removal counts on a hung disk",
         ("member/admin/reconfigure.py", "voter.id not in hung", "True"),
         schedule="a_removal_does_not_count_on_a_hung_disk",

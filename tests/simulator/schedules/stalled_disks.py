@@ -296,6 +296,15 @@ async def slow_disks_cause_no_election(stage: Stage) -> None:
     _check_undisturbed(stage)
 
 
+async def disks_that_overtake_each_other_cause_no_election(stage: Stage) -> None:
+    """All are equally slow, and each sync of the leader may be the last to end."""
+    machines = await _settled(stage)
+    for machine in machines:
+        machine.disk.sync_seconds = partial(stage.around.chance.uniform, 0.8, 1.3)
+    await asyncio.gather(*(_keep_writing(stage, machine, 60.0) for machine in machines))
+    _check_undisturbed(stage)
+
+
 async def a_leader_whose_database_hangs_hands_over_to_a_sound_one(stage: Stage) -> None:
     leader, *followers = await _settled(stage)
     sound, hung = sorted(followers, key=lambda machine: machine.member.id)  # a tie would go to the higher ID
@@ -397,6 +406,7 @@ SCHEDULES = (
     Schedule(the_status_of_a_stalled_log_shows_what_it_has_synced),
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
     Schedule(slow_disks_cause_no_election),
+    Schedule(disks_that_overtake_each_other_cause_no_election),
     Schedule(a_leader_whose_database_hangs_hands_over_to_a_sound_one),
     Schedule(a_removal_does_not_count_on_a_hung_disk),
     Schedule(a_hung_database_with_a_full_buffer_takes_no_more_entries, settings={"backend_batch_limit": 100}),

@@ -3,7 +3,7 @@
 In etcd one loop writes the log and handles heartbeats, so a stuck write leads to an election. Here heartbeats
 continue during a write, so the leader hands over by itself:
 
-* Its log hangs, and a quorum of the others has committed past it.
+* Its log hangs, and a quorum of the others commits past it without delay.
 * Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 * Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
@@ -51,6 +51,7 @@ class SlowDisks:
         self._stalls = stalls or _Stalls(node)
         self._rivals = rivals
         self._sound_ticks = 0  # since its own log last hung
+        self._prompt_ticks = 0  # since commits last stalled noticeably
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
 
     @property
@@ -62,6 +63,7 @@ class SlowDisks:
         means that the database accepts no more writes."""
         self._stalls.log.tick(write)
         self._sound_ticks = 0 if self._stalls.log.hangs else self._sound_ticks + 1
+        self._prompt_ticks = 0 if self._stalls.commits.is_noticeable else self._prompt_ticks + 1
         self._stalls.proposals.tick(int(is_full))
         if self._node.is_leader and not self._node.transferee:
             self._resign_if_due()
@@ -95,9 +97,14 @@ class SlowDisks:
         return self._rivals is None or self._rivals.could_lead(id)
 
     def _is_left_behind(self) -> bool:
-        """Whether the others, by a quorum of their own, have committed more than is on disk here."""
-        own = self._node.progress().get(self._node.id)
-        return own is not None and own.match < self._node.committed_index
+        """Whether the others, by a quorum of their own, have promptly committed more than is on disk here.
+
+        Disks that are as slow as this one overtake it now and then, but they delay the commits.
+        """
+        node = self._node
+        own = node.progress().get(node.id)
+        is_passed = own is not None and own.match < node.committed_index
+        return is_passed and self._prompt_ticks >= node.election_ticks
 
     def _best_transferee(self, is_able: Callable[[int], bool]) -> int:
         """Return another able voter, or NONE. Among equals, an active one with the longest log wins."""
