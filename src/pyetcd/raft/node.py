@@ -52,6 +52,7 @@ class Node:
 
     def __init__(self, config: Config) -> None:
         self._drops_appends = False  # set it while there is no room for entries; the leader repeats them
+        self._has_full_log = False  # likewise, while too many bytes wait for their sync
         self._raft = start.restart(config)
         self._async = config.async_storage
         self._applies_unstable = not config.async_storage
@@ -84,7 +85,7 @@ class Node:
         """Return whether this is an append that would wait behind a disk that hangs, or whose response
         would. The leader repeats one after each heartbeat."""
         is_hung = len(self._appending) >= UNSTABLE_READYS_MAX and not self._applies_unstable
-        return (is_hung or self._drops_appends) and message.type is MessageType.MsgApp
+        return (is_hung or self._has_full_log or self._drops_appends) and message.type is MessageType.MsgApp
 
     def propose(self, payloads: list[bytes]) -> None:
         """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.

@@ -74,6 +74,11 @@ ONCE_THERE = (
         schedule="a_hung_database_with_a_full_buffer_takes_no_more_entries",
     ),
     defect(
+        "stalls: only the leader bounds the bytes before a hung log",
+        ("raft/node.py", " or self._has_full_log", ""),
+        schedule="a_hung_log_takes_only_so_much_from_a_leader_without_a_bound",
+    ),
+    defect(
         "stalls: entries pile up behind a snapshot",
         ("member/_stall_guard.py", "if self._installer.in_progress and", "if False and"),
         schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",

@@ -305,6 +305,19 @@ async def disks_that_overtake_each_other_cause_no_election(stage: Stage) -> None
     _check_undisturbed(stage)
 
 
+async def a_hung_log_takes_only_so_much_from_a_leader_without_a_bound(stage: Stage) -> None:
+    """Go's leader counts only messages. These values are too small for ours to count their bytes."""
+    leader, follower, _ = await _settled(stage)
+    limits.apply(LIMITS | limits.tiny("member.replication.consensus._UNSYNCED_BYTES_MAX"))
+    mend = _hang_log(follower)
+    before = follower.member.log_bytes_written
+    for _ in range(30):
+        await stage.put(leader, KEY, bytes(20_000))
+    assert follower.member.log_bytes_written - before < 3 * 20_000
+    mend()
+    await stage.all_alike()
+
+
 async def a_leader_whose_database_hangs_hands_over_to_a_sound_one(stage: Stage) -> None:
     leader, *followers = await _settled(stage)
     sound, hung = sorted(followers, key=lambda machine: machine.member.id)  # a tie would go to the higher ID
@@ -407,6 +420,7 @@ SCHEDULES = (
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
     Schedule(slow_disks_cause_no_election),
     Schedule(disks_that_overtake_each_other_cause_no_election),
+    Schedule(a_hung_log_takes_only_so_much_from_a_leader_without_a_bound),
     Schedule(a_leader_whose_database_hangs_hands_over_to_a_sound_one),
     Schedule(a_removal_does_not_count_on_a_hung_disk),
     Schedule(a_hung_database_with_a_full_buffer_takes_no_more_entries, settings={"backend_batch_limit": 100}),

@@ -57,6 +57,9 @@ from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.wal import Wal
 
 WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dropped
+# Beyond this, the leader's appends are dropped. Go's leader sends 512 of any size, and at twice as much the
+# log thread's queue would block the loop.
+_UNSYNCED_BYTES_MAX = 128 << 20
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
 Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
@@ -304,6 +307,7 @@ class Consensus:
             has_proposed = self._propose_batch()
             applied_before = self.applied_index
             self._take_readys()
+            self.node._has_full_log = self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX
             self._campaign_if_alone()
             if has_proposed:
                 self._record_batch()
