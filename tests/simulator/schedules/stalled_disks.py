@@ -305,6 +305,17 @@ async def disks_that_overtake_each_other_cause_no_election(stage: Stage) -> None
     _check_undisturbed(stage)
 
 
+async def a_leader_with_a_dead_disk_gives_way_to_slow_ones(stage: Stage) -> None:
+    """Once halted, it would renew no lease, but still revoke them."""
+    leader, *followers = await _settled(stage)
+    for machine in followers:
+        machine.disk.sync_seconds = lambda: 1.5
+    await _keep_writing(stage, followers[0], 5.0)
+    _hang_log(leader)
+    await _keep_writing(stage, followers[0], 4.5)
+    assert leader.member.leader != leader.member.id
+
+
 async def a_hung_log_takes_only_so_much_from_a_leader_without_a_bound(stage: Stage) -> None:
     """Go's leader counts only messages. These values are too small for ours to count their bytes."""
     leader, follower, _ = await _settled(stage)
@@ -420,6 +431,7 @@ SCHEDULES = (
     Schedule(a_leader_that_reaches_too_few_disks_gives_way, size=5),
     Schedule(slow_disks_cause_no_election),
     Schedule(disks_that_overtake_each_other_cause_no_election),
+    Schedule(a_leader_with_a_dead_disk_gives_way_to_slow_ones),
     Schedule(a_hung_log_takes_only_so_much_from_a_leader_without_a_bound),
     Schedule(a_leader_whose_database_hangs_hands_over_to_a_sound_one),
     Schedule(a_removal_does_not_count_on_a_hung_disk),

@@ -3,7 +3,7 @@
 In etcd one loop writes the log and handles heartbeats, so a stuck write leads to an election. Here heartbeats
 continue during a write, so the leader hands over by itself:
 
-* Its log hangs, and a quorum of the others commits past it without delay.
+* Its log hangs, and a quorum of the others has committed past it.
 * Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 * Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
@@ -72,7 +72,7 @@ class SlowDisks:
         stalls = self._stalls
         patience = PATIENCE_TIMEOUTS * self._node.election_ticks
         has_waited = max(stalls.disk.ticks, stalls.proposals.ticks) >= patience or stalls.disk.is_over_limit
-        if stalls.log.hangs and self._is_left_behind():
+        if stalls.log.hangs and self._is_left_behind() and not self._may_be_no_slower():
             reason = "the log is waiting for its disk, and the other members are ahead"
             self._resign(reason, self._best_transferee(lambda id: True))
         elif has_waited:
@@ -97,14 +97,17 @@ class SlowDisks:
         return self._rivals is None or self._rivals.could_lead(id)
 
     def _is_left_behind(self) -> bool:
-        """Whether the others, by a quorum of their own, have promptly committed more than is on disk here.
+        """Whether the others, by a quorum of their own, have committed more than is on disk here."""
+        own = self._node.progress().get(self._node.id)
+        return own is not None and own.match < self._node.committed_index
 
-        Disks that are as slow as this one overtake it now and then, but they delay the commits.
+    def _may_be_no_slower(self) -> bool:
+        """Whether the others' disks may be just as slow as this one, and have overtaken it by chance.
+
+        Slow commits suggest that. The doubt ends at two election timeouts, by which etcd loses such a leader.
         """
-        node = self._node
-        own = node.progress().get(node.id)
-        is_passed = own is not None and own.match < node.committed_index
-        return is_passed and self._prompt_ticks >= node.election_ticks
+        timeout_ticks = self._node.election_ticks
+        return self._prompt_ticks < timeout_ticks and self._stalls.log.ticks < 2 * timeout_ticks
 
     def _best_transferee(self, is_able: Callable[[int], bool]) -> int:
         """Return another able voter, or NONE. Among equals, an active one with the longest log wins."""
