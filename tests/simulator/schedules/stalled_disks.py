@@ -8,6 +8,7 @@ from functools import partial
 
 from pyetcd._native import RESPONSE
 from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN
+from pyetcd.member._stranding import Cause
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.proto import errors
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse
@@ -239,7 +240,7 @@ async def a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member(sta
         await stage.until(lambda: follower.member.installer.in_progress > 0, "it gets no snapshot")
         follower.disk.hang("database")
     await _keep_writing(stage, leader, 11.0)
-    assert follower.member.stranding.cause.name == "HUNG_DATABASE"
+    assert follower.member.stranding.cause is Cause.HUNG_DATABASE
     follower.disk.end_hang()
     await stage.all_alike()
 
@@ -253,7 +254,7 @@ async def _check_hang_within_a_transfer(stage: Stage, part: str, is_due: Callabl
     await stage.until(lambda: is_due(follower.member.incoming), "it gets no snapshot", step=0.00005)
     follower.disk.hang(part)
     await _keep_writing(stage, leader, 11.0)
-    assert follower.member.stranding.cause.name == "HUNG_DATABASE"
+    assert follower.member.stranding.cause is Cause.HUNG_DATABASE
     assert await _remove(stage, sound, leader) == errors.UNHEALTHY.message
     follower.disk.end_hang()
     await stage.all_alike()
