@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import random
 import select
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -34,6 +36,7 @@ from pyetcd.raft import (
 from pyetcd.raft.codec import conf_change_of, encode_conf_change
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
+from tests.support.waiting import until
 
 MEMBER = 0x8E9E05C52164694D
 DEADLINE_SECONDS = 60.0
@@ -63,6 +66,26 @@ class LogThread:
         self.completed = completed
         yield
         self.completed = self._appender.completed
+
+
+class SlowFiles(OsFiles):
+    """While `is_slow`, each sync but the log thread's counts in `begun`, and waits for one of `ends`."""
+
+    def __init__(self) -> None:
+        self.is_slow = False
+        self.begun = 0
+        self.ends = threading.Semaphore(0)
+
+    def _wait(self) -> None:
+        if self.is_slow:
+            self.begun += 1
+            self.ends.acquire(timeout=DEADLINE_SECONDS)
+
+    def fsync(self, fd: int) -> None:
+        self._wait()
+
+    def fsync_dir(self, path: str) -> None:
+        self._wait()
 
 
 class Log:
@@ -103,7 +126,13 @@ class Member:
     """
 
     def __init__(
-        self, directory: Path, *, busy_on: bytes | None = None, applying_bytes: int = 1 << 20
+        self,
+        directory: Path,
+        *,
+        busy_on: bytes | None = None,
+        applying_bytes: int = 1 << 20,
+        files: OsFiles | None = None,
+        **of_new_log: Any,
     ) -> None:
         self.wake = Wake()
         self.appender = LogThread(self.wake)
@@ -120,7 +149,7 @@ class Member:
         path = str(directory / "wal")
         fresh = not (directory / "wal").exists()
         if fresh:
-            self.wal = Wal.create(OsFiles(), path, metadata(MEMBER, 1), self.appender)
+            self.wal = Wal.create(files or OsFiles(), path, metadata(MEMBER, 1), self.appender, **of_new_log)
         else:
             self.wal, replay = Wal.open(OsFiles(), path, self.appender, entry=Entry)
             assert replay.hard_state is not None
@@ -348,6 +377,28 @@ def test_a_failed_write_ends_it_and_what_was_not_durable_is_never_applied(tmp_pa
     assert member.applied == []
     assert [failure.errno for failure in member.failures if isinstance(failure, OSError)] == [28]
     member.close()
+
+
+def test_each_sync_of_a_new_segment_ends_the_stall(tmp_path: Path) -> None:
+    files = SlowFiles()
+    with ThreadPoolExecutor(1) as executor:
+        member = Member(tmp_path, files=files, executor=executor, segment_bytes=4096)
+        member.lead()
+        executor.submit(setattr, files, "is_slow", True).result()  # once the next segment's file is ready
+        consensus = member.consensus
+        consensus.propose(bytes(4096))
+        member.until(lambda: len(member.applied) == 1)
+        consensus.propose(b"behind the cut")
+        member.until(lambda: files.begun == 1 and consensus.writing_ticks > 3)
+        files.ends.release()
+        until(lambda: files.begun == 2)
+        consensus.tick()
+        assert consensus.writing_ticks == 0
+        assert len(member.applied) == 1
+        files.is_slow = False
+        files.ends.release()
+        member.until(lambda: len(member.applied) == 2)
+        member.close()
 
 
 def forwarded(*datas: bytes) -> Message:

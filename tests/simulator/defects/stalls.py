@@ -29,11 +29,6 @@ ONCE_THERE = (
         schedule="a_received_snapshot_that_cannot_be_synced_is_a_stall",
     ),
     defect(
-        "stalls: the syncs of a new segment count as one",
-        ("member/replication/consensus.py", " + self._wal._cut_syncs", ""),
-        schedule="the_syncs_of_a_new_segment_do_not_add_up_to_one_stall",
-    ),
-    defect(
         "stalls: only memory bounds the running ahead",
         ("member/replication/_ahead.py", " and not self._is_halted", ""),
         schedule="a_member_stops_running_ahead_at_the_limit_of_its_flag",

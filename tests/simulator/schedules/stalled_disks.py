@@ -191,18 +191,6 @@ async def a_slow_disk_that_keeps_up_passes_all_checks(stage: Stage) -> None:
     await defragmenting
 
 
-async def the_syncs_of_a_new_segment_do_not_add_up_to_one_stall(stage: Stage) -> None:
-    """There are three. The simulator takes the last two together, because one job makes them."""
-    _, follower, _ = await _settled(stage)
-    member = follower.member
-    follower.disk.sync_seconds = lambda: 2.0
-    segment = member._opened.wal.named_segment
-    while member._opened.wal.named_segment is segment:
-        await stage.put(follower, KEY, bytes(1000), seconds=0.1)
-        await asyncio.sleep(0.1)
-        assert member._stalls.log.seconds < 4.5
-
-
 async def a_disk_whose_every_sync_is_too_slow_passes_no_check(stage: Stage) -> None:
     """Each sync ends a stall, but no write succeeds in time."""
     [sole] = await _settled(stage)
@@ -422,7 +410,6 @@ SCHEDULES = (
     Schedule(members_whose_disks_all_stay_hung_keep_their_clients_and_leader),
     Schedule(a_sound_member_is_unhealthy_while_nothing_commits),
     Schedule(a_slow_disk_that_keeps_up_passes_all_checks),
-    Schedule(the_syncs_of_a_new_segment_do_not_add_up_to_one_stall),
     Schedule(a_disk_whose_every_sync_is_too_slow_passes_no_check, size=1),
     Schedule(a_defragmentation_hides_no_dead_disk),
     Schedule(a_disk_that_hangs_while_a_snapshot_is_installed_strands_its_member, settings=SHORT_LOG),
