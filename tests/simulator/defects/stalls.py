@@ -55,12 +55,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", " and not self._may_be_no_slower()", ""),
+        ("member/replication/slow_disks.py", " and (has_waited or self._is_much_slower())", ""),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", " and self._stalls.log.ticks < 2 * timeout_ticks", ""),
+        ("member/replication/slow_disks.py", "(has_waited or ", "("),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
     ),
     defect(

@@ -288,9 +288,10 @@ async def slow_disks_cause_no_election(stage: Stage) -> None:
 async def disks_that_overtake_each_other_cause_no_election(stage: Stage) -> None:
     """All are equally slow, and each sync of the leader may be the last to end."""
     machines = await _settled(stage)
-    for machine in machines:
-        machine.disk.sync_seconds = partial(stage.around.chance.uniform, 0.8, 1.3)
-    await asyncio.gather(*(_keep_writing(stage, machine, 60.0) for machine in machines))
+    for seconds in ((0.8, 1.3), (1.0, 4.0)):
+        for machine in machines:
+            machine.disk.sync_seconds = partial(stage.around.chance.uniform, *seconds)
+        await asyncio.gather(*(_keep_writing(stage, machine, 40.0) for machine in machines))
     _check_undisturbed(stage)
 
 
@@ -301,7 +302,7 @@ async def a_leader_with_a_dead_disk_gives_way_to_slow_ones(stage: Stage) -> None
         machine.disk.sync_seconds = lambda: 1.5
     await _keep_writing(stage, followers[0], 5.0)
     _hang_log(leader)
-    await _keep_writing(stage, followers[0], 4.5)
+    await _keep_writing(stage, followers[0], 7.0)
     assert leader.member.leader != leader.member.id
 
 
