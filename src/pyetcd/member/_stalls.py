@@ -1,5 +1,5 @@
-"""Knows the *stall* of a member's log, database and commit index: the time for which pending work has not
-advanced. An idle disk has none, and a slow one begins anew with each sync.
+"""Knows the *stall* of a member's log, database, commits and applying: the time for which pending work has
+not advanced. An idle disk has none, and a slow one begins anew with each sync.
 
 Every part that reacts to a disk asks this one, so all thresholds are here:
 
@@ -91,6 +91,7 @@ class _Stalls:
         )
         self.proposals = stall()  # that wait for room in the database's buffer
         self.commits = stall()  # of the entries that wait for a quorum
+        self.applying = stall()  # of the committed entries
         self.hang_seconds = node.election_ticks * tick_ms / 1000
         self._limit_seconds = limit_seconds
 

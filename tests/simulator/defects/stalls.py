@@ -55,13 +55,18 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", " and (has_waited or self._is_much_slower())", ""),
+        ("member/replication/slow_disks.py", " and is_due:", ":"),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", "(has_waited or ", "("),
+        ("member/replication/slow_disks.py", "is_due = has_waited or ", "is_due = "),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
+    ),
+    defect(
+        "stalls: a leader that cannot apply waits for its log",
+        ("member/replication/slow_disks.py", "stalls.applying.is_noticeable or ", ""),
+        schedule="a_leader_at_its_memory_bound_revokes_no_renewed_lease",
     ),
     defect(
         "stalls: a removal counts on a hung disk",

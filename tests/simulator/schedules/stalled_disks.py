@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from pyetcd._native import RESPONSE
@@ -16,12 +16,16 @@ from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
     DefragmentRequest,
     DefragmentResponse,
+    MemberAddRequest,
+    MemberAddResponse,
     MemberRemoveRequest,
     MemberRemoveResponse,
     StatusRequest,
     StatusResponse,
 )
 from pyetcd.raft import Message, MessageType
+from tests.simulator.schedules.ahead_of_disks import OFF
+from tests.simulator.schedules.guarantees import leased_key, renewed
 from tests.simulator.schedules.stage import LIMITS, MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world import limits
 from tests.simulator.world.client import GO_CLIENT
@@ -296,7 +300,6 @@ async def disks_that_overtake_each_other_cause_no_election(stage: Stage) -> None
 
 
 async def a_leader_with_a_dead_disk_gives_way_to_slow_ones(stage: Stage) -> None:
-    """Once halted, it would renew no lease, but still revoke them."""
     leader, *followers = await _settled(stage)
     for machine in followers:
         machine.disk.sync_seconds = lambda: 1.5
@@ -304,6 +307,67 @@ async def a_leader_with_a_dead_disk_gives_way_to_slow_ones(stage: Stage) -> None
     _hang_log(leader)
     await _keep_writing(stage, followers[0], 7.0)
     assert leader.member.leader != leader.member.id
+    await _check_takes_writes(stage, followers[0])
+
+
+async def a_leader_whose_dead_database_blocks_all_writes_gives_way_to_slow_disks(stage: Stage) -> None:
+    """They fall idle, and then count as sound."""
+    leader, *followers = await _settled(stage)
+    for machine in followers:
+        machine.disk.sync_seconds = lambda: 1.5
+    _hang_database(leader)
+    writing = asyncio.create_task(_keep_writing(stage, followers[0], 60.0))
+    for first in range(0, 600, 100):
+        await failure_of(stage.put_many(followers[0], range(first, first + 100)))
+    assert leader.member.backend.full
+    await asyncio.sleep(7.0)
+    assert leader.member.leader != leader.member.id
+    await _check_takes_writes(stage, followers[0])
+    writing.cancel()
+
+
+async def _check_takes_writes(stage: Stage, machine: Machine) -> None:
+    """Slow disks may need several rounds for an election."""
+    end = stage.world.now + 30.0
+    while failure := await failure_of(stage.put(machine, KEY)):
+        assert stage.world.now < end, failure
+        await asyncio.sleep(0.5)
+
+
+async def _check_keeps_leases(stage: Stage, stop_applying: Callable[[Machine], Awaitable[object]]) -> None:
+    """All logs hang for a moment, so the others seem slow too. Only the leader's stays hung."""
+    leader, *followers = await _settled(stage)
+    lease = await leased_key(stage, leader, ttl=3)
+
+    async def keep_alive() -> None:
+        for _ in range(10):
+            await asyncio.gather(renewed(stage, followers[0], lease, 1.0), asyncio.sleep(1.0))
+
+    renewing = asyncio.create_task(keep_alive())
+    _hang_log(leader)
+    for machine in followers:
+        asyncio.get_running_loop().call_later(1.0, _hang_log(machine))
+    await stage.put(followers[0], KEY)
+    await stop_applying(followers[0])
+    await renewing
+    assert await stage.get(followers[0], b"leased"), "a lease that was renewed in time has expired"
+
+
+async def a_leader_at_its_memory_bound_revokes_no_renewed_lease(stage: Stage) -> None:
+    async def fill(machine: Machine) -> None:
+        for _ in range(18):
+            await failure_of(stage.put(machine, KEY, bytes(1_000_000)))
+
+    await _check_keeps_leases(stage, fill)
+
+
+async def a_leader_that_cannot_apply_a_change_of_members_revokes_no_renewed_lease(stage: Stage) -> None:
+    learner = MemberAddRequest(peerURLs=["http://10.0.0.99:2380"], isLearner=True)
+    await _check_keeps_leases(stage, lambda at: stage.ask(at, MEMBERS + "Add", learner, MemberAddResponse))
+
+
+async def a_leader_that_does_not_apply_ahead_revokes_no_renewed_lease(stage: Stage) -> None:
+    await _check_keeps_leases(stage, lambda machine: stage.put(machine, KEY))
 
 
 async def a_hung_log_takes_only_so_much_from_a_leader_without_a_bound(stage: Stage) -> None:
@@ -421,6 +485,13 @@ SCHEDULES = (
     Schedule(slow_disks_cause_no_election),
     Schedule(disks_that_overtake_each_other_cause_no_election),
     Schedule(a_leader_with_a_dead_disk_gives_way_to_slow_ones),
+    Schedule(
+        a_leader_whose_dead_database_blocks_all_writes_gives_way_to_slow_disks,
+        settings={"backend_batch_limit": 100},
+    ),
+    Schedule(a_leader_at_its_memory_bound_revokes_no_renewed_lease),
+    Schedule(a_leader_that_cannot_apply_a_change_of_members_revokes_no_renewed_lease),
+    Schedule(a_leader_that_does_not_apply_ahead_revokes_no_renewed_lease, settings={"features": OFF}),
     Schedule(a_hung_log_takes_only_so_much_from_a_leader_without_a_bound),
     Schedule(a_leader_whose_database_hangs_hands_over_to_a_sound_one),
     Schedule(a_removal_does_not_count_on_a_hung_disk),

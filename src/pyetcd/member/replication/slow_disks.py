@@ -3,7 +3,7 @@
 In etcd one loop writes the log and handles heartbeats, so a stuck write leads to an election. Here heartbeats
 continue during a write, so the leader hands over by itself:
 
-* Its log hangs, and a quorum of the others has committed past it much sooner.
+* Its log hangs, and a quorum of the others has committed past it much sooner, or it cannot apply that.
 * Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 * Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
@@ -74,7 +74,9 @@ class SlowDisks:
         stalls = self._stalls
         patience = PATIENCE_TIMEOUTS * self._node.election_ticks
         has_waited = max(stalls.disk.ticks, stalls.proposals.ticks) >= patience or stalls.disk.is_over_limit
-        if stalls.log.hangs and self._is_left_behind() and (has_waited or self._is_much_slower()):
+        # Forwarded renewals wait until all is applied, and their leases would run out meanwhile.
+        is_due = has_waited or stalls.applying.is_noticeable or self._is_much_slower()
+        if stalls.log.hangs and self._is_left_behind() and is_due:
             reason = "the log is waiting for its disk, and the other members are ahead"
             self._resign(reason, self._best_transferee(lambda id: True))
         elif has_waited:
