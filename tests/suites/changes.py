@@ -89,6 +89,19 @@ CHANGES = {
             r"if failpoint.Validate(c, s.Failpoint, s.Profile) != nil {"
             r" s.Failpoint = failpoint.KillFailpoint }; \g<0>",
         ),
+        # Two of those scenarios are about compaction, and only their failpoint would have caused one.
+        Edit(
+            "robustness/scenarios/scenarios.go",
+            r'Name: "Issue(17780|19179)",\s+Profile: traffic\.Profile\{',
+            r"\g<0> Compaction: &traffic.CompactionDefault,",
+            places=2,
+        ),
+        # A run that misses its fault is cancelled, and would compare no hashes. Let it settle, and compare.
+        Edit(
+            "robustness/main_test.go",
+            r"err = client\.CheckEndOfTestHashKV\(",
+            r"if ctx.Err() != nil { time.Sleep(5 * time.Second); ctx = t.Context() }; \g<0>",
+        ),
     ),
     KUBERNETES: (
         # Wherever a test would embed a new etcd, it starts a new process with the same settings.

@@ -35,6 +35,7 @@ def polls(revisions) -> str:
 
 
 LEAKED_CUT = polls(range(500)) + MISSED_CUT
+OWN_BUG = '{"level":"error","msg":"internal error in the event loop; please report it"}\n'
 
 
 def output(status: str, **subtests: str) -> str:
@@ -90,6 +91,11 @@ def test_a_failure_after_the_tests_own_result_counts(end: str) -> None:
     assert judge(CASE, f"=== RUN\n--- PASS: TestA (0.1s)\n{end}").outcome is Outcome.FAILED
 
 
+@pytest.mark.parametrize("text", [output("PASS"), "the cause\n" + output("FAIL", broken="FAIL")])
+def test_a_bug_that_a_member_logs_fails_the_test(text: str) -> None:
+    assert judge(CASE, OWN_BUG + text, LISTED).outcome is Outcome.FAILED
+
+
 def test_a_scenario_of_robustness_passes_only_with_all_validations() -> None:
     case, log = Case(ETCD, "robustness", "TestA"), MISSED_CUT + output("PASS")
     assert judge(case, log).outcome is Outcome.PASSED
@@ -119,8 +125,9 @@ def test_a_run_without_its_fault_is_repeated_and_counted_apart() -> None:
         LEAKED_CUT + "    main_test.go:4: the hashes differ\n",
         polls([*range(400), *[400] * 100]) + MISSED_CUT,
         polls(range(50)) + MISSED_CUT,
+        OWN_BUG + LEAKED_CUT,
     ],
-    ids=["any failure", "stale read", "lost event", "no restart", "further error", "no commit", "no status"],
+    ids=["any failure", "stale read", "lost event", "no restart", "hashes", "no commit", "no status", "bug"],
 )
 def test_a_violation_is_never_repeated(log: str) -> None:
     assert settled(log + output("FAIL"), output("PASS")) == (Outcome.FAILED, 0)

@@ -1,8 +1,9 @@
 """Judges the output of a Go test, and decides whether it may run again.
 
 Only output that reports a pass is a pass: a crash, a time-out and a pattern that matches nothing all fail.
-So does a failure that comes after the test's own result. The exit status is not used, because etcd's programs
-end with 1 if a goroutine of their own is left after the last test, which says nothing about the server.
+So do a failure that comes after the test's own result, and a member that logs a bug of its own, at which Go
+etcd would panic. The exit status is not used, because etcd's programs end with 1 if a goroutine of their own
+is left after the last test, which says nothing about the server.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from enum import Enum
 
 from tests.suites.catalog import KUBERNETES, Case
 from tests.suites.known import KNOWN, Known
+from tests.support.own_faults import OWN_FAULT
 
 RUNS_MAX = 5  # of a scenario whose fault is not triggered
 
@@ -61,6 +63,8 @@ def judge(case: Case, output: str, known: Sequence[Known] = KNOWN) -> Verdict:
     statuses = _statuses(case, output)
     if not statuses:
         return Verdict(Outcome.FAILED, (f"{case} has crashed or not run",))
+    if own_fault := OWN_FAULT.search(output):
+        return Verdict(Outcome.FAILED, (f"{case} has a member that logged: {own_fault[0]}",))
     excuses = {
         name: _excuse(name, status, output, known) for name, status in statuses.items() if status != "PASS"
     }
@@ -123,5 +127,6 @@ def _is_untriggered(output: str) -> bool:
         and _has_ended(output)
         and _has_kept_up(output)
         and _is_validated(output)
+        and not OWN_FAULT.search(output)
         and all(_FOLLOWS_FROM_IT.search(error) for error in errors)
     )

@@ -1,0 +1,5 @@
+"""Recognizes the log lines with which a member reports a bug of its own, and then serves on."""
+
+import re
+
+OWN_FAULT = re.compile(r'(internal error in|request handler failed)[^"\n]*')
