@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import random
-import re
 import shutil
 import tempfile
 import time
@@ -25,6 +24,7 @@ from tests.soak import faults, like_kubernetes, load
 from tests.soak.deployment import Site
 from tests.soak.restoring import check_restore, unexpired
 from tests.soak.usage import OF_DISK, Usage, growing, usage_of
+from tests.support.own_faults import OWN_FAULT
 
 FAULT_SECONDS = (3, 8, 25)  # on each side of the limits for a stall; the longest also needs a snapshot
 CALM_SECONDS = 10
@@ -32,7 +32,6 @@ CLIENTS = 3
 LEVELLING_SECONDS = 3600  # in a shorter run, the log and the caches still fill while the usage is judged
 # The check of a history must see the creation of each key that is deleted in it.
 SHORT_LIVED = (Load.prefix, like_kubernetes.EVENTS, "leased/", "lock/")
-OWN_FAULT = re.compile(r"(internal error|request handler failed).*")
 
 
 class Soak:
@@ -65,6 +64,8 @@ class Soak:
             member = self._random.choice(self._cluster.members)
             for step in load.STEPS:
                 load.take(step, member, self._site.nameless)
+        self._check()
+        self._api_server.check_expiry()
         print("faults:", dict(self._faults))
         print("faults that ended their member:", dict(self._deaths))
         print("calls in checked histories:", {each.value: self._calls[each] for each in Outcome})
@@ -105,6 +106,7 @@ class Soak:
                 clients.wait_writes(CLIENTS)
             clients.pause(CALM_SECONDS / 2)
             if fault in faults.DEADLY and not victim.running:
+                assert fault is faults.killed or victim.wait_end() == 1, f"a crash:\n{victim.log_end()}"
                 self._deaths[fault.__name__] += 1
                 self._cluster.restart(victim)
             clients.pause(CALM_SECONDS)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
@@ -52,7 +51,7 @@ def disk_failing(site: Site, member: Member) -> Iterator[None]:
     with site.volumes[member].failing(extents_of(log)):
         member.thaw()
         yield
-        assert member.wait_end() != os.EX_OK
+        member.wait_end()
 
 
 SURVIVABLE: tuple[Fault, ...] = (cut_off, frozen, disk_frozen)

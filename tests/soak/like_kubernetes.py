@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import threading
+import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +12,7 @@ from contextlib import contextmanager
 
 import pyetcd
 from pyetcd.client.txn import mod_revision, put, when
+from tests.support.waiting import until
 
 USER = "apiserver"
 PREFIX = "/registry/"
@@ -21,7 +23,7 @@ STEPS_A_LIST = 30
 PAUSE_SECONDS = 0.1
 EVENT_TTL, OWN_TTL = 10, 30
 CACHE_SECONDS = 60
-OF_FAULTS = (pyetcd.Unavailable, pyetcd.OutcomeUnknown, pyetcd.LeaseNotFound)
+OF_FAULTS = (pyetcd.Unavailable, pyetcd.OutcomeUnknown)
 
 
 def add_user(root: pyetcd.Client) -> None:
@@ -48,7 +50,7 @@ class ApiServer:
 
     @contextmanager
     def working(self) -> Iterator[None]:
-        stopping = threading.Event()
+        stopping, before = threading.Event(), dict(self._written)
         with ThreadPoolExecutor(1) as thread:
             work = thread.submit(self._work, stopping)
             try:
@@ -56,6 +58,7 @@ class ApiServer:
             finally:
                 stopping.set()
             work.result()
+        assert self._written != before, "no guarded update has succeeded"
 
     def check(self) -> None:
         """Fail if the lease or an acknowledged update is lost, or if the cache differs from the store."""
@@ -68,10 +71,18 @@ class ApiServer:
         lost = [key for key, written in self._written.items() if cached[key].mod_revision < written]
         assert not lost, f"acknowledged updates are lost: {lost}"
 
+    def check_expiry(self) -> None:
+        """Fail unless the last events go with their leases."""
+        until(lambda: not self._client.list(EVENTS), "the expiry of the events", 3 * EVENT_TTL)
+
     def _work(self, stopping: threading.Event) -> None:
         while not stopping.wait(PAUSE_SECONDS):
+            began = time.monotonic()
             try:
                 self._step()
+            except pyetcd.LeaseNotFound:
+                assert time.monotonic() - began >= EVENT_TTL, "a lease has ended early"
+                self.steps["LeaseNotFound"] += 1
             except OF_FAULTS as error:
                 self.steps[type(error).__name__] += 1
             else:
