@@ -17,7 +17,7 @@ settings.register_profile(
 )
 settings.load_profile("pyetcd")
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.cluster_stage", "tests.support.failures"]
+pytest_plugins = ["tests.support.failures", "tests.support.cluster_stage"]
 
 
 def pytest_configure() -> None:

@@ -45,6 +45,8 @@ jobs:
       - name: Run the part as root, which containers need
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/ci "$PART"
       - if: failure()
+        run: sudo chmod -R a+rX build # etcd's tests leave folders that only root may read
+      - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: failures-${{ matrix.part }}

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.failures import keep_on_failure
+
 FOLDER = Path(__file__).parents[1] / "clusters"
 UNMARKED = "TEST_WITHOUT_CLUSTERS"  # in the environment, which also reaches a test's part in a namespace
 
@@ -37,7 +39,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _public_clusters_need_the_mark() -> Iterator[None]:
-    """The tests' own harnesses call `need_mark` themselves, but `pyetcd.testing` cannot."""
+    """The tests' own harnesses call `need_mark` themselves, and keep their logs. `pyetcd.testing` cannot."""
     from pyetcd.testing import Cluster  # only after the session has checked the compiled modules
 
     start = Cluster.start
@@ -45,6 +47,8 @@ def _public_clusters_need_the_mark() -> Iterator[None]:
     @wraps(start)
     def checked(cluster: Cluster, *arguments: float, **named: float) -> None:
         need_mark(len(cluster))
+        for member in cluster:
+            keep_on_failure(f"{member.name}-{id(cluster):x}.log", member.log)
         start(cluster, *arguments, **named)
 
     with pytest.MonkeyPatch.context() as patch:

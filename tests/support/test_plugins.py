@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 BAD_TESTS = """
+import pyetcd.testing
 import pytest
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import OURS
@@ -35,6 +36,10 @@ def test_harness(tmp_path):
 
 def test_public(etcd_cluster):
     pass
+
+def test_public_logs(tmp_path):
+    with pyetcd.testing.cluster(tmp_path, 1):
+        assert 3 == 4
 """
 
 
@@ -43,7 +48,7 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("session")
     (folder / "test_bad.py").write_text(BAD_TESTS)
     (folder / "test_import.py").write_text("import absent")
-    plugins = ["-p", "tests.support.cluster_stage", "-p", "tests.support.failures"]
+    plugins = ["-p", "tests.support.failures", "-p", "tests.support.cluster_stage"]
     options = ["-n1", "--basetemp=temporary", "-o", "tmp_path_retention_policy=failed"]
     command = [sys.executable, "-m", "pytest", *plugins, *options]
     assert subprocess.run(command, cwd=folder, env=os.environ | {"KEEP_FAILURES": "kept"}).returncode == 1
@@ -55,6 +60,7 @@ def test_unmarked_clusters_fail_and_each_failure_has_one_line_with_its_reason(ke
     assert sorted((kept / "tests.txt").read_text().splitlines()) == [
         f"test_bad.py::test_harness: {unmarked}",
         f"test_bad.py::test_public: {unmarked}",
+        "test_bad.py::test_public_logs: assert 3 == 4",
         "test_bad.py::test_server: assert 1 == 2",
         "test_bad.py::test_setup: ValueError: two lines",
         "test_import.py: E ModuleNotFoundError: No module named 'absent'",
@@ -62,7 +68,7 @@ def test_unmarked_clusters_fail_and_each_failure_has_one_line_with_its_reason(ke
 
 
 def test_only_the_logs_of_failed_tests_are_kept(kept: Path) -> None:
-    of_server, of_member = sorted(kept.rglob("*.log"))
+    of_server, of_public, of_member = sorted(kept.rglob("*.log"))
     assert of_member == kept / "test_bad/test_setup0/m1.log"
-    for log in of_server, of_member:
+    for log in of_server, of_public, of_member:
         assert "ready to serve client requests" in log.read_text()
