@@ -18,7 +18,7 @@ TEST_CLUSTERS = $(PYTEST) -m clusters -n $(CLUSTER_WORKERS) $(ARGS)
 PART = $(strip $(foreach word,$(ARGS),$(if $(findstring tests,$(word)),$(word))))
 # These need only the build of `make test`. A whole file of tests/client also runs against other servers.
 QUICK = $(filter-out tests/client/%,$(shell grep ^tests tests/quick.txt))
-BEYOND_QUICK = $(filter-out $(foreach path,$(QUICK),$(path) $(path)::% $(path)/% $(path)[%),$(PART))
+BEYOND_QUICK = $(filter-out $(foreach path,$(QUICK),$(path) $(path)::% $(path)/% $(path)[%),$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
 .PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
