@@ -9,6 +9,7 @@ import subprocess
 import sys
 import termios
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
@@ -47,6 +48,7 @@ def on_terminal(ctl: Etcdctl, command: list[str], typed: Typed) -> tuple[int, by
                 seen += read
             if not prompt.endswith(b"\n"):
                 _await_silence(ours)
+            _await_sleep(process.pid)
             os.write(ours, keys)
         while read := _read(ours, 4096):
             seen += read
@@ -71,6 +73,12 @@ def _read(terminal: int, count: int) -> bytes:
 def _await_silence(terminal: int) -> None:
     """Wait until what is typed is not shown any more: real etcdctl asks first, and then turns that off."""
     until(lambda: not termios.tcgetattr(terminal)[3] & termios.ECHO, "the echo is off", pause_seconds=0.001)
+
+
+def _await_sleep(pid: int) -> None:
+    """Wait until the program reads. CPython misses a Ctrl-C that arrives microseconds before it blocks."""
+    status = Path(f"/proc/{pid}/status")
+    until(lambda: "(sleeping)" in status.read_text(), "the program waits for input", pause_seconds=0.001)
 
 
 Same = Callable[[list[str], Typed], tuple[int, bytes]]
