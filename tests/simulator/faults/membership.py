@@ -5,8 +5,8 @@ machine of one that was removed. `Reconfiguring` asks for the changes. It repeat
 unknown until the member list shows it, so that no forgotten request strikes later.
 
 With the autopilot, the operator leaves the machine of a member that has lost its data alone, unless they add
-it again as a voter, or have removed all peers that its flags name. The other changes go on while it is
-healed, and some race with the autopilot's.
+it again as a voter, have removed all peers that its flags name, or it was away for too long. The other
+changes go on while it is healed, and some race with the autopilot's.
 """
 
 from __future__ import annotations
@@ -57,6 +57,7 @@ class Staffing:
         self._random = around.chance
         self._ends: dict[int, float] = {}  # by the ID of a removed member: when its machine is cleared
         self._started_for: set[int] = set()  # the new IDs for which a removed member was started again
+        self._listed_as: dict[str, Member] = {}  # by the machine's name: its latest member
 
     def _lingering(self) -> float:
         return 5 * self._random.random() ** 2
@@ -93,6 +94,11 @@ class Staffing:
         One that was removed before it noticed a rollback exits every time, until its machine is cleared.
         """
         cluster = self._cluster
+        if listed is not None:
+            self._listed_as[machine.name] = listed
+        elif self._has_returned_too_late(machine):
+            cluster.retire(machine)
+            return
         if listed is not None and machine is not cluster.lost:
             machine.member_id = listed.id
         if listed is not None and machine.is_removed and not machine.is_up:
@@ -107,6 +113,16 @@ class Staffing:
             machine.settings["initial_cluster"] = cluster.initial_cluster()
         if machine is cluster.lost or (listed is not None and not listed.client_urls):
             self._correct_outdated_peers(machine)
+
+    def _has_returned_too_late(self, machine: Machine) -> bool:
+        """Whether the autopilot has taken its new ID back, and it waits for its data to be moved aside."""
+        former, lines = self._listed_as.get(machine.name), self._cluster.journal.lines
+        if former is None or former.has_served:
+            return False
+        taken_back = f"removed the learner {former.hex_id}, because it has never started".encode()
+        return any(taken_back in line for *_, line in lines) and any(
+            name == machine.name and b"to bring it back, move" in line for _, name, _, line in lines
+        )
 
     def _correct_outdated_peers(self, machine: Machine) -> None:
         """Restart a waiting member with the present peers, if all those in its flags have been removed."""
