@@ -53,7 +53,7 @@ class Flood:
         chance = self._around.chance
         while not self.is_stopped:
             await asyncio.sleep(chance.uniform(2.0, 15.0))
-            if self._cluster.is_lulled:
+            if self._cluster.is_lulled or self.is_stopped:
                 continue
             machine = chance.choice(self._cluster.machines)
             await chance.choice((self._write, self._write, self._read, self._read, self._watch))(machine)
