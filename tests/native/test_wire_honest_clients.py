@@ -29,6 +29,7 @@ from tests.native.wire_harness import (
 )
 from tests.support.real_time import ahead_of_timer
 
+CANCEL = 8  # HTTP/2's error code
 HALF_CLOSED_SECONDS = 2  # `HALF_CLOSED_MAX` in http1.rs
 
 
@@ -145,6 +146,24 @@ def test_a_call_ends_at_its_deadline_though_its_client_says_nothing(harness: Har
     assert time.monotonic() - begun > 0.25
     assert event.call == harness.wait("UNARY" if path.endswith("Hold") else "OPEN")[0].call
     assert raw.status(1) == ("4", "context deadline exceeded")
+
+
+def test_a_deadline_within_a_reply_resets_its_stream(harness: Harness) -> None:
+    """grpc-go would report trailers after half a message as `Internal: unexpected EOF`."""
+
+    def begin() -> Raw:
+        harness.seen.clear()
+        raw = Raw(harness.port)
+        raw.request(1, "/test.Echo/Hold", grpc_timeout="500m")
+        call = harness.wait("UNARY")[0].call
+        harness.server.reply_in_parts(call, 8)
+        harness.server.send_many([(call, b"half")])
+        raw.until(DATA, 1)
+        return raw
+
+    raw = ahead_of_timer(0.5, begin)
+    assert raw.until(RST_STREAM, 1).payload == struct.pack(">I", CANCEL)
+    assert harness.wait("CANCEL")
 
 
 def test_deadlines_are_kept_whatever_their_order(harness: Harness, raw: Raw) -> None:

@@ -111,9 +111,12 @@ async fn until<T>(
     deadline: Option<Instant>,
     work: impl std::future::Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    match deadline {
-        Some(deadline) => tokio::time::timeout_at(deadline, work).await.unwrap_or_else(|_| Err(too_late())),
-        None => work.await,
+    let Some(deadline) = deadline else { return work.await };
+    match tokio::time::timeout_at(deadline, work).await {
+        // A server resets a call at its deadline, and that may be seen before the timer.
+        Ok(Err(status)) if status.code == CANCELLED && Instant::now() >= deadline => Err(too_late()),
+        Ok(outcome) => outcome,
+        Err(_) => Err(too_late()),
     }
 }
 
@@ -324,4 +327,17 @@ fn name_of(reason: Reason) -> String {
     ];
     let code = u32::from(reason);
     names.get(code as usize).map_or_else(|| format!("unknown error code {code}"), ToString::to_string)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reset_after_the_deadline_counts_as_the_deadline() {
+        for (left, code) in [(Duration::ZERO, DEADLINE_EXCEEDED), (Duration::from_secs(3600), CANCELLED)] {
+            let reset = async { Err::<(), _>(Status::new(CANCELLED, "reset")) };
+            assert_eq!(until(Some(Instant::now() + left), reset).await.unwrap_err().code, code);
+        }
+    }
 }

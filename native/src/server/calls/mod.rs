@@ -514,6 +514,7 @@ impl Wire {
 
     fn finish_sink(self: &Rc<Self>, call: &Call, sink: Sink, status: Status) {
         let ended_well = status.code == 0;
+        let is_half_sent = call.owed_bytes.is_some_and(|owed| owed > 0);
         match (sink, call.kind) {
             (Sink::H2, Kind::Grpc) => {
                 call.connection.answer(|session| session.fail(call.stream_id, StatusCode::OK, &status));
@@ -521,6 +522,10 @@ impl Wire {
             (Sink::H2, Kind::Http) => {
                 let (status, headers, body) = outflow::failure(&status.message);
                 call.connection.answer(|session| session.answer(call.stream_id, status, headers, body, &self.queues));
+            }
+            // grpc-go would report trailers after half a message as an internal error. Its own server resets too.
+            (Sink::H2Open, _) if is_half_sent && status.code == grpc::DEADLINE_EXCEEDED => {
+                call.connection.answer(|session| session.reset(call.stream_id, Reason::Cancel));
             }
             (Sink::H2Open, kind) => {
                 let end = match kind {
