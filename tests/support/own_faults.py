@@ -2,4 +2,4 @@
 
 import re
 
-OWN_FAULT = re.compile(r'(internal error in|request handler failed)[^"\n]*')
+OWN_FAULT = re.compile(r'(internal error|request handler failed)[^"\n]*')

@@ -10,6 +10,8 @@ Every part that reacts to a disk asks this one, so all thresholds are here:
 | `is_unhealthy` | half of the limit | `/readyz` and `/health` wait, until a later step is quicker. |
 | `is_over_limit` | `--disk-stall-limit` | The member stops running ahead, and linearizable reads wait. |
 
+A leader whose log hangs hands over as soon as a stall of applying is noticeable.
+
 Time is counted in ticks, so that a paused machine does not mistake its disk for slow.
 """
 
