@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import grpc
@@ -29,7 +30,8 @@ from tests.clusters.rpc import Client
 RESOURCES = (b"/registry/pods/", b"/registry/leases/", b"/registry/events/")
 SERVERS = 4  # API servers at each member
 WRITERS = 6
-WRITES = 150  # of each writer
+ROUNDS = 3  # each with a compaction
+WRITES = 50  # of each writer in each round
 NAMES = 40  # of each resource, so that writers meet
 DROPPED = "raft proposal dropped"  # what etcd says, of code Unknown, while leadership is handed over
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
@@ -41,37 +43,28 @@ class Writer:
     def __init__(self, client: Client, seed: int) -> None:
         self._requests = Requests(client)
         self._random = random.Random(seed)
-        self._seed = seed
         self._lease = 0
-        self.written = self.refused = 0
-        self.error: BaseException | None = None
-        self.thread = threading.Thread(target=self._run, daemon=True)
+        self.refused = 0
 
-    def _run(self) -> None:
-        try:
-            while self.written < WRITES:
+    def write_round(self) -> None:
+        for _ in range(WRITES):
+            try:
                 self._write()
-            self._expire()
-        except BaseException as error:
-            self.error = error
+            except grpc.RpcError as error:  # a change of leader may fail a call
+                if error.code() != grpc.StatusCode.UNAVAILABLE and error.details() != DROPPED:
+                    raise
 
     def _write(self) -> None:
         resource = self._random.choice(RESOURCES)
         key = resource + b"default/object-%02d" % self._random.randrange(NAMES)
         held: KeyValue | None = KeyValue()
         while held is not None:  # as the API server: what the refusal has told is tried again
-            try:
-                done, held = self._attempt(key, held)
-            except grpc.RpcError as error:
-                if error.code() != grpc.StatusCode.UNAVAILABLE and error.details() != DROPPED:
-                    raise
-                return  # the leader has changed; nobody knows, and nobody needs to
+            done, held = self._attempt(key, held)
             if done:
-                self.written += 1
                 return
             self.refused += 1
         if self._random.random() < 0.02:
-            self._expire()
+            self.expire()
 
     def _attempt(self, key: bytes, held: KeyValue) -> tuple[bool, KeyValue | None]:
         if held.mod_revision and self._random.random() < 0.3:
@@ -86,7 +79,7 @@ class Writer:
             self._lease = grant(self._requests.client, 600)
         return self._lease
 
-    def _expire(self) -> None:
+    def expire(self) -> None:
         """A lease ends: many objects go in one revision."""
         if self._lease:
             revoke = LeaseRevokeRequest(ID=self._lease)
@@ -183,20 +176,20 @@ def test_no_watch_cache_of_an_api_server_is_stale_or_misses_an_event(
         writers = [
             Writer(cluster.members[number % size].client, SEED * 100 + number) for number in range(WRITERS)
         ]
-        for writer in writers:
-            writer.thread.start()
-        rounds = 0
-        while any(writer.thread.is_alive() for writer in writers):
-            cycle.compact(cycle.look())
-            rounds += 1
-            if size > 1 and rounds % 3 == 1:
+        pool = stack.enter_context(ThreadPoolExecutor(WRITERS))
+        compared = cycle.look()
+        for number in range(ROUNDS):
+            writing = [pool.submit(writer.write_round) for writer in writers]
+            cycle.compact(compared)
+            if size > 1 and number == 1:
                 cluster.move_leader(cluster.follower())
-            late = WatchCaches(cluster.members[rounds % size].client, RESOURCES, notified=rounds % 2 == 0)
+            late = WatchCaches(cluster.members[number % size].client, RESOURCES, notified=number % 2 == 0)
             servers.append(stack.enter_context(late))  # one that lists and watches in the midst of it
+            compared = cycle.look()
+            for each in writing:
+                each.result()
         for writer in writers:
-            writer.thread.join()
-            if writer.error is not None:
-                raise writer.error
+            writer.expire()
         final = cycle.look()
         for server in servers[: size * SERVERS : SERVERS]:  # one of each member that is notified
             server.wait_told()
@@ -213,4 +206,4 @@ def test_no_watch_cache_of_an_api_server_is_stale_or_misses_an_event(
         assert member.client.get(COMPACT_KEY) == b"%d" % cycle.compacted
     assert cycle.compared > len(servers) * len(RESOURCES)
     assert sum(writer.refused for writer in writers) > WRITERS, "guards were met"
-    assert min(cache.events for cache in servers[0].caches) > WRITES / 2
+    assert min(cache.events for cache in servers[0].caches) > ROUNDS * WRITES / 2
