@@ -7,13 +7,13 @@ import copy
 
 import pytest
 
-from pyetcd.mvcc.answer import finish
+from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.compaction import CompactionConfig, decimal_size
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.revision import bucket_key, revision_of
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.errors import COMPACTED, FUTURE_REVISION
-from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
+from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest
 from pyetcd.storage import schema
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
@@ -44,6 +44,35 @@ def test_a_compaction_is_refused_below_the_last_one_and_above_the_present() -> N
         with pytest.raises(FUTURE_REVISION):
             store.compact(store.revision + 1)
         assert store.compact_revision == 20
+        await store.compacted()
+        await store.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("range_end", [b"", b"\0"], ids=["one key", "all keys"])
+def test_a_transaction_still_reads_its_own_revision_if_a_compaction_overtakes_its_condition(
+    range_end: bytes,
+) -> None:
+    async def run() -> None:
+        store = fresh(MemoryBackend(), batch_limit=1000)
+        for number in range(2500):
+            store.put_simple(b"%04d" % number, b"old")
+        request = TxnRequest(
+            compare=[Compare(key=b"\0", range_end=b"\0", target=Compare.VERSION, version=1)],
+            success=[RequestOp(request_range=RangeRequest(key=b"0000", range_end=range_end))],
+        )
+        expected = finish(store.txn_read(request))
+        overtaken = store.txn_read(request)
+        assert not isinstance(overtaken, Answer), "the condition takes several slices"
+
+        store.put_simple(b"0000", b"new")
+        store.compact(store.revision)
+        for _ in range(20):  # the compaction goes as far as it may
+            await asyncio.sleep(0)
+
+        answer = finish(overtaken)
+        assert (answer.revision, answer.body) == (expected.revision, expected.body)
         await store.compacted()
         await store.close()
 

@@ -62,11 +62,14 @@ def has_filters(request: RangeRequest) -> bool:
 
 
 def resolve(revision: int, current: int, compacted: int) -> int:
-    """The main revision a request reads at. Raises COMPACTED or FUTURE_REVISION."""
+    """The main revision a request reads at. Raises COMPACTED or FUTURE_REVISION if the request names one.
+
+    A transaction's `current` is pinned, so it can be read even if a compaction has passed it meanwhile.
+    """
+    if revision <= 0:
+        return current
     if revision > current:
         raise errors.FUTURE_REVISION
-    if revision <= 0:
-        revision = current
     if revision < compacted:
         raise errors.COMPACTED
     return revision
