@@ -6,13 +6,14 @@ uWSGI forks like that. So every way into the client calls `notice` before it use
 from __future__ import annotations
 
 import os
-from _thread import LockType, allocate_lock
 from collections.abc import Callable
 from importlib import import_module
 
+from pyetcd.client._thread_lock import ThreadLock
+
 _pid = os.getpid()
 _handlers: list[Callable[[], None]] = []
-_locks: dict[int, LockType] = {}  # by process, because a fork may copy a lock that is held
+_locks: dict[int, ThreadLock] = {}  # by process, because a fork may copy a lock that is held
 
 in_child = _handlers.append
 """Register a function that drops inherited state. It must neither wait nor call `notice`."""
@@ -28,7 +29,7 @@ def notice() -> None:
     """Run the handlers if this is the first call since a fork. Other threads wait for them."""
     global _pid
     if (pid := os.getpid()) != _pid:
-        with _locks.setdefault(pid, allocate_lock()):
+        with _locks.setdefault(pid, ThreadLock()):
             if pid != _pid:
                 for handler in _handlers:
                     handler()

@@ -13,9 +13,9 @@ takes no lock, so that finalizers and signal handlers can call it.
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections import deque
 
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.codec import WatchResponse
 
 WATCH_BYTES_MAX = 16 << 20
@@ -32,7 +32,7 @@ class Budget:
     """The buffers of one client. A buffer counts until it is closed, even if its stream has ended."""
 
     def __init__(self) -> None:
-        self.lock = RLock()
+        self.lock = ThreadLock()
         self.size_bytes = 0
         self.buffers: set[Buffer] = set()
         self.closed: deque[Buffer] = deque()

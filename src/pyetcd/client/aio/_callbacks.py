@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections import deque
 from collections.abc import Callable
 from typing import TypeVar
 
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._workers import Job
 from pyetcd.client.aio.connection import Connection
@@ -50,7 +50,7 @@ class Listener:
         self._callback = callback
         self._ended = ended
         self._subject = subject
-        self._lock = RLock()
+        self._lock = ThreadLock()
         self._state = False
         self._unreported: deque[bool] = deque()
         self._job = Job(connection, "callbacks", self._report)

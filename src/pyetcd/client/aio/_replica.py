@@ -6,13 +6,13 @@ the application, while holding that lock, so no reader can hold the mirror up.
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections.abc import Callable
 from typing import Self
 from weakref import WeakSet
 
 from pyetcd.client import forks
 from pyetcd.client._mirrored import Backlog, MirrorSnapshot, difference
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.aio import runtime
 from pyetcd.client.arguments import to_wait
 from pyetcd.client.results import Change, Event, KeyValue
@@ -23,7 +23,7 @@ class Replica:
     """The keys of a prefix at `revision`, which is 0 until they are loaded."""
 
     def __init__(self) -> None:
-        self.lock = RLock()  # a signal handler may read while its thread does
+        self.lock = ThreadLock()  # a signal handler may read while its thread does
         self.items: dict[bytes, KeyValue] = {}
         self.revision = 0
         self.backlogs: WeakSet[Backlog] = WeakSet()

@@ -6,7 +6,6 @@ a cluster that is away delays no work for another.
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections.abc import Awaitable, Callable
 from functools import partial
 from heapq import heappop, heappush
@@ -15,6 +14,7 @@ from math import inf
 from time import monotonic
 from weakref import WeakValueDictionary
 
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.log import logger
@@ -50,7 +50,7 @@ class Job:
 class _Workers:
     def __init__(self, name: str) -> None:
         self._name = name
-        self._lock = RLock()  # a signal handler may close what its thread is starting
+        self._lock = ThreadLock()  # a signal handler may close what its thread is starting
         self._queue: list[tuple[float, int, Job]] = []  # a heap; an entry counts while its job is due then
         self._numbers = count()
         self._idle: list[runtime.Bell] = []

@@ -3,11 +3,11 @@
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections import deque
 from collections.abc import Callable
 from typing import TypeVar
 
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._workers import Job
 from pyetcd.client.blocking.connection import Connection
@@ -51,7 +51,7 @@ class Listener:
         self._callback = callback
         self._ended = ended
         self._subject = subject
-        self._lock = RLock()
+        self._lock = ThreadLock()
         self._state = False
         self._unreported: deque[bool] = deque()
         self._job = Job(connection, "callbacks", self._report)

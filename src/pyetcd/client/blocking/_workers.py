@@ -7,7 +7,6 @@ a cluster that is away delays no work for another.
 
 from __future__ import annotations
 
-from _thread import RLock
 from collections.abc import Callable
 from functools import partial
 from heapq import heappop, heappush
@@ -16,6 +15,7 @@ from math import inf
 from time import monotonic
 from weakref import WeakValueDictionary
 
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.log import logger
@@ -51,7 +51,7 @@ class Job:
 class _Workers:
     def __init__(self, name: str) -> None:
         self._name = name
-        self._lock = RLock()  # a signal handler may close what its thread is starting
+        self._lock = ThreadLock()  # a signal handler may close what its thread is starting
         self._queue: list[tuple[float, int, Job]] = []  # a heap; an entry counts while its job is due then
         self._numbers = count()
         self._idle: list[runtime.Bell] = []

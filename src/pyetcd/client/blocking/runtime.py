@@ -13,7 +13,6 @@ import select
 import sys
 import threading
 from _queue import Empty, SimpleQueue
-from _thread import RLock
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -22,6 +21,7 @@ from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 from pyetcd._native import Calls, Channel, Wake
 from pyetcd.client import _green, forks
 from pyetcd.client._blocks import enters_result
+from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.policy import Reply, failure
 from pyetcd.net.dialing import Deadline
 
@@ -111,7 +111,7 @@ class _Reactor:
         self.idle_pollers: list[_Poller] = []
         self.inboxes: dict[int, _Inbox[Reply]] = {}
         # Keeps a reply from arriving before its inbox is registered. A signal handler may take it again.
-        self.lock = RLock()
+        self.lock = ThreadLock()
         self._poller: _Poller | None = None
         self._has_thread = False
 
