@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from itertools import product
 from pathlib import Path
 
 from pyetcd.config.features import FeatureGates
@@ -51,7 +52,7 @@ async def _check_serves(stage: Stage, machine: Machine, calls: int = 20) -> int:
 
 async def _cut_power(stage: Stage, machine: Machine) -> None:
     machine.lose_power()
-    machine.disk.hangs = False
+    machine.disk.end_hang()
     machine.power_back()
     stage.start_again(machine)
     await stage.serves(machine)
@@ -96,8 +97,8 @@ async def a_deposed_leader_whose_disk_hangs_drops_its_own_entries(stage: Stage) 
 async def a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut(stage: Stage) -> None:
     """It is not taken for one that has lost its log, and serves only once it has caught up."""
     leader, follower, _ = await _settled(stage)
-    for machine in (follower, leader):
-        machine.disk.hangs = True
+    for machine, part in product((follower, leader), ("disk", "log")):
+        machine.disk.hang(part)
         revision = await _check_serves(stage, machine)
         await _cut_power(stage, machine)
         assert machine.member.store.revision == revision
