@@ -34,6 +34,7 @@ def commands_under(heading: str) -> list[str]:
 
 MARK, DETACH, CHECK, DELETE_HISTORY, TAKE_OVER = commands_under("As a subchart")
 UPGRADE_WITH_SUBCHART = DETACH.replace("-f external.yaml", "")
+(REPAIR_FLAGS,) = re.findall(r"add `(--.*?)`", section("If you have missed a step"))
 
 
 class Operator:
@@ -184,5 +185,7 @@ def test_each_missed_step_can_be_made_up_for(site: Site, operator: Operator) -> 
     operator.run("helm rollback store 1")
     site.until(lambda: has_go_etcd_failed(site, f"{NAME}-2"), "Go etcd to refuse the data")
     holder.await_write()
-    operator.run(MARK, DETACH, CHECK, DELETE_HISTORY, f"{TAKE_OVER} --set protectQuorum=false")
+    operator.run(MARK, DETACH, CHECK, DELETE_HISTORY, f"{TAKE_OVER} {REPAIR_FLAGS}")
+    check_takeover(site, members, holder)
+    operator.run(TAKE_OVER)
     check_takeover(site, members, holder)
