@@ -30,7 +30,7 @@ FETCHED = re.compile(r"""<(?:script|img|link|iframe|source)\b[^>]*(?:src|href)=[
 # Flags of other programs, in commands that pages show.
 OF_KUBERNETES = {"grace-period", "no-hooks", "reset-then-reuse-values", "reuse-values"}
 OF_BENCHMARKS = {"megabytes", "members", "scale"}
-OF_HELM = {"force-conflicts", "rollback-on-failure", "take-ownership"}
+OF_HELM = {"force-conflicts", "rollback-on-failure", "set", "take-ownership", "wait"}
 NOT_OURS = {"logger"} | OF_KUBERNETES | OF_BENCHMARKS | OF_HELM
 
 
