@@ -98,6 +98,11 @@ def identities(site: Site) -> str:
     )
 
 
+def grace_periods(site: Site) -> set[int]:
+    """Return the seconds for which the members' pods may wait for the quorum before they end."""
+    return {site.api.get(f"pods/{NAME}-{n}")["spec"]["terminationGracePeriodSeconds"] for n in range(3)}
+
+
 def has_go_etcd_failed(site: Site, pod: str) -> bool:
     now = site.api.get(f"pods/{pod}")
     if not now or now["spec"]["containers"][0]["image"] != GO_36:
@@ -187,5 +192,7 @@ def test_each_missed_step_can_be_made_up_for(site: Site, operator: Operator) -> 
     holder.await_write()
     operator.run(MARK, DETACH, CHECK, DELETE_HISTORY, f"{TAKE_OVER} {REPAIR_FLAGS}")
     check_takeover(site, members, holder)
+    assert grace_periods(site) == {30}
     operator.run(TAKE_OVER)
     check_takeover(site, members, holder)
+    assert grace_periods(site) == {30 * 24 * 3600}
