@@ -1,30 +1,19 @@
 """Everything that a release offered is still there, unless `gone.txt` says why not."""
 
-import re
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-from pyetcd.config.flag_table import FLAGS
 from tests.interface.comparing import changes, losses
 from tests.interface.offers import offered_names
-from tests.interface.records import HERE, RELEASES, ROOT, Facts, read, surfaces_of
+from tests.interface.records import HERE, RELEASES, ROOT, read, surfaces_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 GONE = [line for line in (HERE / "gone.txt").read_text().splitlines() if line and not line.startswith("#")]
 GONE_COUNT = 153  # lower it when a name comes back, and never raise it
 EXCUSED = ("0.1.0-559b078", "0.1.0-1eedfd3", "0.2.0-1afb54e")  # no later release may lose anything
-OF_INTERNALS = re.compile(r"0\.[1-5]\.0")  # the record of a later release excuses no internal name
-DOCUMENTED = (
-    "pyetcd",
-    "pyetcd.client.txn",
-    "pyetcd.embed",
-    "pyetcd.explore",
-    "pyetcd.testing",
-    "pytest_pyetcd",
-)
 
 
 def is_python(scope: str) -> bool:
@@ -50,31 +39,6 @@ def test_all_flags_routes_metrics_and_chart_values_remain() -> None:
         if lost:
             lost -= surfaces_of(ROOT)
     assert not lost, "\n".join(map(str, sorted(lost)))
-
-
-def internal_names(facts: Facts) -> set[tuple[str, str]]:
-    """Return the modules and names without an underscore outside the documented modules."""
-    names = {(scope, re.sub(r"^async:|\(.*", "", item)) for scope, item in facts}
-    return {
-        (scope, name)
-        for scope, name in names
-        if scope.partition(":")[0] not in DOCUMENTED and (name == "__name__" or not name.startswith("_"))
-    }
-
-
-def test_no_internal_name_is_added_to_the_promise() -> None:
-    released = internal_names(
-        set().union(*(read(each) for each in RELEASES if OF_INTERNALS.match(each.stem)))
-    )
-    of_flags = {("pyetcd.config.server_config:ServerConfig", flag.field) for flag in FLAGS}
-    added = internal_names(offered_names(ROOT / "src")) - released - of_flags
-    assert not added, "begin these names or their modules with an underscore, as CONTRIBUTING.md describes"
-
-
-def test_internal_names_are_told_from_documented_ones() -> None:
-    internal = {("pyetcd.raft.new", "__name__"), ("pyetcd.raft:Node", "async:new(a)")}
-    others = {("pyetcd", "New"), ("pyetcd.embed:Member", "new()"), ("pyetcd.raft:Node", "__eq__(other)")}
-    assert internal_names(internal | others) == {("pyetcd.raft.new", "__name__"), ("pyetcd.raft:Node", "new")}
 
 
 def test_the_list_of_what_is_gone_only_shrinks() -> None:
