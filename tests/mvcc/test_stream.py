@@ -74,6 +74,15 @@ def test_a_stream_shows_the_revision_it_began_at() -> None:
     assert rest[-1].revision == 101
 
 
+def test_a_stream_without_a_revision_outlasts_a_compaction_before_its_first_slice() -> None:
+    store = filled(5)
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)
+    store.put_simple(b"x", b"y")
+    store._reader.compact_revision = store.revision
+    [message] = filter(None, stream)
+    assert (message.revision, RangeResponse.FromString(b"".join(message.body)).count) == (store.revision, 6)
+
+
 def test_a_stream_fails_when_a_compaction_overtakes_it() -> None:
     store = filled(100)
     stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)

@@ -240,16 +240,14 @@ class Store:
     def range_stream(
         self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool] | None = None
     ) -> Stream:
-        """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration."""
-        stream = range_stream(self._reader, request, self._writer.revision, max_request_bytes, has_room)
-        return self._counted(stream, self._reader)
+        """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration.
 
-    def _counted(self, stream: Stream, reader: Reader) -> Stream:
-        """Count a stream's messages, and end the stream if the database is replaced.
-
-        etcd counts one range per message and one for counting the remaining keys. A stream can be idle for a
-        long time if its client does not read.
+        The stream takes its revision in its first slice, so that no compaction passes it while it is queued.
+        It can be idle for a long time if its client does not read, and ends if the database is replaced
+        meanwhile. As in etcd, each message counts as a range, and so does counting the remaining keys.
         """
+        reader = self._reader
+        stream = range_stream(reader, request, self._writer.revision, max_request_bytes, has_room)
         try:
             for message in stream:
                 if message is not None:
