@@ -170,7 +170,7 @@ def test_after_a_pause_only_the_leader_asks_a_quorum_before_it_handles_a_renewal
                 requester = Mock(may_renew=Mock(return_value=True), **outcomes)
                 member.renewals.renew(7, requester)
                 assert requester.not_primary.called == (member.leader != member.id)
-                assert requester.may_renew.called == (member.leader != member.id)
+                assert not requester.renewed.called
 
     virtual_time.run(scenario())
 

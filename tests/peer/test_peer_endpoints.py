@@ -78,7 +78,7 @@ def test_a_member_that_does_not_lead_knows_nothing_of_leases() -> None:
 
 def test_a_member_that_is_behind_says_so() -> None:
     member = FakeMember()
-    member.behind = True
+    member.error = errors.TIMEOUT_WAIT_APPLIED_INDEX()
     text = b"waiting for node to catch up its applied index has timed out\n"
     assert ask(member, Request("POST", "/leases", body=b"\x08\x01")) == (408, TEXT, text)
 
@@ -86,7 +86,9 @@ def test_a_member_that_is_behind_says_so() -> None:
 def test_a_member_that_stops_says_so() -> None:
     member = FakeMember()
     member.catch_up = AsyncMock(side_effect=errors.STOPPED())
-    assert ask(member, Request("POST", "/leases", body=b"\x08\x01"))[0] == 503
+    assert ask(member, Request("GET", "/members"))[0] == 503
+    member.error = errors.STOPPED()
+    assert ask(member, Request("POST", "/leases", body=b"\x08\x01"))[0] == 400, "the follower tries again"
 
 
 def test_a_lease_request_without_a_body_is_refused() -> None:

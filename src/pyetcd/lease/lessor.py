@@ -17,7 +17,8 @@ Rules that hold here:
 * The replicated state (`_leases`, `_lease_of`, the bucket) never depends on the clock. Only `grant`,
   `revoke`, `checkpoint`, `attach`, `detach` and `replace` change it.
 * An ordinary renewal changes only the lease's expiry. It writes no log entry and does not touch the queue.
-* While a renewal waits, no lease ends that was alive when it arrived (`hold_at`).
+* A renewal that must wait counts from its arrival (`extend`). Meanwhile no lease ends that was alive then
+  (`hold_at`).
 * A key is attached to at most one lease. The store detaches the keys of a revoked lease as it deletes them,
   which may be later. Until then, `_lease_of` names a lease that no longer exists.
 * No step handles all leases or all keys at once. `background` frees large containers.
@@ -339,6 +340,12 @@ class Lessor:
             lease.expiry = max(expiry, now + lease.ttl_seconds)  # so its queue entry can stay
         self.renewed += 1
         return lease.ttl_seconds
+
+    def extend(self, lease_id: int) -> None:
+        """Give a lease that is alive its full TTL, for a renewal that cannot be confirmed yet."""
+        lease = self._leases.get(lease_id)
+        if self.is_primary and lease is not None and (expiry := self._expiry(lease)) > self._judged_at():
+            self._live_until(lease, max(expiry, self._clock() + lease.ttl_seconds))
 
     def hold_at(self, when: float) -> None:
         """End no lease that was alive at this time, until the next call. Infinity ends the hold."""

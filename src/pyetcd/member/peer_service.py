@@ -80,14 +80,14 @@ class PeerService:
 
     async def renew(self, lease_id: int) -> int:
         renewal = _Renewal()
-        self._member.renewals.renew(lease_id, renewal, caught_up=True)
+        self._member.renewals.renew_forwarded(lease_id, renewal)
         if not renewal.ttl.has_ended:
             self._member.turn.soon()
         return await renewal.ttl.wait()
 
     def renew_at_once(self, lease_id: int) -> int:
         renewal = _Attempt()
-        self._member.renewals.renew(lease_id, renewal, caught_up=True)
+        self._member.renewals.renew_forwarded(lease_id, renewal)
         renewal.is_over = True
         if renewal.ttl == ASK_ALONE:
             self._member.turn.soon()
@@ -96,7 +96,7 @@ class PeerService:
     def _renew_without_waiting(self, lease_id: int) -> int | None:
         # An earlier message of this turn may have ended the leadership, which the lessor learns only later.
         is_leader = self._member.consensus.node.is_leader
-        return self._member.renewals._renew_without_waiting(lease_id) if is_leader else None
+        return self._member.renewals.renew_without_waiting(lease_id) if is_leader else None
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor

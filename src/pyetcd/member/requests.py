@@ -228,6 +228,14 @@ class Waiters:
         return entries
 
 
+def first_tag(data: bytes) -> int:
+    """Return the first byte of an entry's request, or 0. We put the header before it, and Go etcd behind."""
+    at = 0
+    if data.startswith(_HEADER_TAG) and (behind := varint_end(data, 2, len(data))):
+        at = behind + varint_of(data, 2, behind)
+    return data[at] if at < len(data) else 0
+
+
 def _header_of(data: bytes) -> bytes:
     """Return an entry's header bytes, or empty bytes if it does not begin with a header."""
     if not data.startswith(_HEADER_TAG) or len(data) < 4:

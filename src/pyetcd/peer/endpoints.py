@@ -121,7 +121,8 @@ class Serving(Protocol):
         """Wait until the current commit index is applied. May be cancelled or raise TimeoutError."""
 
     async def renew(self, lease_id: int) -> int:
-        """Renew a lease and return its TTL in seconds. Raises LEASE_NOT_FOUND or NotPrimary."""
+        """Renew a lease and return its TTL in seconds, unless a committed entry revokes it. Raises
+        LEASE_NOT_FOUND, NotPrimary or TIMEOUT_WAIT_APPLIED_INDEX."""
 
     def renew_at_once(self, lease_id: int) -> int:
         """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or ASK_ALONE."""
@@ -130,7 +131,7 @@ class Serving(Protocol):
         """Renew a lease and return its TTL, or None. Unlike `renew_at_once`, it then begins nothing."""
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
-        """Look up a lease. Raises LEASE_NOT_FOUND or NotPrimary."""
+        """Look up a lease after a linearizable read. Raises LEASE_NOT_FOUND or NotPrimary."""
 
     async def release_place(self, place: Release) -> None:
         """As leader, release an abandoned place in a lock queue. Raises EtcdError."""
@@ -297,7 +298,7 @@ class PeerHandlers:
         return answer
 
     async def renew(self, request: HttpRequest, meta: Meta) -> Response:
-        asked = await self._asked_of_lessor(request, LeaseKeepAliveRequest)
+        asked = _lease_request(request, LeaseKeepAliveRequest)
         if isinstance(asked, tuple):
             return asked
         try:
@@ -306,6 +307,8 @@ class PeerHandlers:
             return _error(404, LEASE_NOT_FOUND)
         except NotPrimary:
             return _error(400, NOT_PRIMARY)
+        except errors.TIMEOUT_WAIT_APPLIED_INDEX:
+            return _error(408, LEASE_BEHIND)
         except EtcdError as error:
             return _error(400, error.message)
         return _renewed(asked.ID, ttl)
@@ -316,12 +319,10 @@ class PeerHandlers:
         leases = decode_numbers(request.body)
         if leases is None:
             return _error(400, "error unmarshalling request")
-        if not await self._has_caught_up():
-            return _error(408, LEASE_BEHIND)
         return 200, (), encode_numbers([self._serving.renew_at_once(lease_id) for lease_id in leases])
 
     async def time_to_live(self, request: HttpRequest, meta: Meta) -> Response:
-        asked = await self._asked_of_lessor(request, LeaseInternalRequest)
+        asked = _lease_request(request, LeaseInternalRequest)
         if isinstance(asked, tuple):
             return asked
         if not asked.HasField("LeaseTimeToLiveRequest"):
@@ -354,13 +355,6 @@ class PeerHandlers:
         except EtcdError as error:
             return _error(503, error.message)
         return 200, (), b""
-
-    async def _asked_of_lessor(self, request: HttpRequest, kind: type[M]) -> M | Response:
-        """Parse a lease request and wait for the log to be applied. Return it, or an error response."""
-        asked = _lease_request(request, kind)
-        if isinstance(asked, tuple):
-            return asked
-        return asked if await self._has_caught_up() else _error(408, LEASE_BEHIND)
 
     async def _has_caught_up(self) -> bool:
         """Wait until the current commit index is applied. Return False on timeout."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.message import Message
@@ -219,15 +220,15 @@ def test_a_log_that_stays_behind_ends_the_stream() -> None:
     line = primary()
     line.committed_index += 1
     line.ask(1)
-    line.leases.tick(line.loop.now + 0.9)
+    line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 0.1)
     assert line.end is None
-    line.leases.tick(line.loop.now + 1.0)
+    line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds)
     assert line.end == (UNAVAILABLE, errors.TIMEOUT_WAIT_APPLIED_INDEX.message)
     line.catch_up()
     assert line.answers == []
 
 
-def test_without_the_fast_path_every_renewal_waits_for_the_log() -> None:
+def test_without_the_fast_path_a_renewal_waits_for_entries_that_may_revoke_its_lease() -> None:
     line = primary("FastLeaseKeepAlive=false")
     line.grant(1)
     line.ask(1)
@@ -270,7 +271,7 @@ def test_no_lease_ends_while_a_renewal_that_came_in_time_waits() -> None:
     line.ask(1, 2)
     line.loop.advance(3)
     lessor = line.leases.lessor
-    assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(1)))) == ([], 0)
+    assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(2)))) == ([], 0)
     line.member.is_certain = True
     reads.pop()[0]()
     assert line.answers == [(1, TTL), (2, TTL)]
@@ -289,8 +290,8 @@ def test_a_renewal_that_came_too_late_saves_no_lease_by_waiting() -> None:
 
 
 @pytest.mark.parametrize("end", ["failure", "cancellation", "silence"])
-def test_leases_end_again_however_the_wait_of_a_renewal_ends(end: str) -> None:
-    line, reads = uncertain_at_the_last_second(1)
+def test_however_the_wait_of_a_renewal_ends_its_lease_lives_and_the_others_end(end: str) -> None:
+    line, reads = uncertain_at_the_last_second(1, 2)
     line.ask(1)
     line.loop.advance(3)
     run, fail = reads.pop()
@@ -302,7 +303,40 @@ def test_leases_end_again_however_the_wait_of_a_renewal_ends(end: str) -> None:
     else:
         line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 3)
     line.loop.advance(0)
-    assert [each.kind for each in line.proposals] == [REVOKE]
+    assert [each.request.ID for each in line.proposals] == [2]
+    line.loop.advance(TTL - 3.5)
+    assert [each.request.ID for each in line.proposals] == [2]
+    line.loop.advance(1)
+    assert [each.request.ID for each in line.proposals] == [2, 1], "its TTL counts from the renewal's arrival"
+
+
+def test_a_renewal_without_permission_saves_no_lease_by_waiting() -> None:
+    line, reads = uncertain_at_the_last_second(1)
+    line.member.auth.enabled, line.member.identity = True, SimpleNamespace(caller=lambda meta: None)
+    line.ask(1)
+    line.loop.advance(1.5)
+    assert line.end == (errors.USER_EMPTY.code, errors.USER_EMPTY.message)
+    assert (reads, [each.kind for each in line.proposals]) == ([], [REVOKE])
+
+
+def test_a_lease_that_nobody_renews_ends_while_one_renewal_after_another_waits() -> None:
+    line, _ = uncertain_at_the_last_second(1, 2)
+    for _ in range(int(ServerConfig().request_timeout_seconds) + 2):
+        line.member.renewals.renew_forwarded(1, Mock(may_renew=lambda lease_id: True))
+        line.loop.advance(1)
+        line.leases.tick(line.loop.now)
+    line.loop.advance(0)
+    assert [each.request.ID for each in line.proposals] == [2]
+
+
+def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
+    line = primary("FastLeaseKeepAlive=false")
+    line.grant(1)
+    line.committed_index += 1
+    line.ask(1)
+    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, fail: answered(3))
+    line.leases.demote()
+    assert line.answers == [(1, 3)]
 
 
 def test_a_lease_does_not_end_while_its_renewal_waits_for_the_log() -> None:

@@ -44,6 +44,7 @@ from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.jobs import Jobs
+from pyetcd.member.leasing._revocations import Revocations
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
@@ -424,7 +425,9 @@ class Parts:
             background=self.background.start_job,
             last_index=lambda: opened.node.last_index,
         )
-        self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"))
+        revocations = Revocations(self, opened.node.entries_after)
+        is_fast = config.feature("FastLeaseKeepAlive")
+        self.renewals = Renewals(self.leases, self, is_fast, revocations.is_pending)
         self.leader_leases = LeaderLeases(
             leases=self.leases,
             node=opened.node,

@@ -5,14 +5,18 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | case | the renewal waits for |
 | --- | --- |
 | this member was suspended or cut off, and may no longer lead | a linearizable read |
-| the lease is unknown, or FastLeaseKeepAlive is off | all committed entries, since one may grant the lease |
+| a committed entry revokes the lease | all committed entries, unless FastLeaseKeepAlive skips this |
+| the lease is unknown | all committed entries, since one may grant the lease |
 | the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 
-A wait must not cost a lease whose renewal came in time, nor those whose renewals queue behind it on a stream.
-So until it is over, no lease ends that was alive when it began. That only delays ends and promises nothing,
-so a leader that has been replaced may do it too.
+As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal.
+
+A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
+lease gets its TTL when the wait begins. Nor must it cost those whose renewals queue behind it on a stream. So
+until it is over, no lease ends that was alive when it began. Both only delay ends and promise nothing, so a
+leader that has been replaced may do them too.
 """
 
 from __future__ import annotations
@@ -76,35 +80,53 @@ class _Waiting:
 
 
 class Renewals:
-    """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive."""
+    """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive.
 
-    def __init__(self, leases: Leases, member: Certainty, is_fast: bool) -> None:
+    `is_revoked` is `Revocations.is_pending`. Without it, any entry that is not applied may revoke any lease.
+    """
+
+    def __init__(
+        self,
+        leases: Leases,
+        member: Certainty,
+        is_fast: bool,
+        is_revoked: Callable[[int], bool] | None = None,
+    ) -> None:
         self._leases = leases
         self._member = member
         self._is_fast = is_fast
+        self._is_revoked: Callable[[int], bool] = is_revoked or (lambda lease_id: not leases.is_applied)
 
     def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
-        """Renew a lease. `caught_up` says that the requester has waited for the committed entries."""
-        if not self._member.is_certain:
-            requester = self._waiting(requester)
-            self._member.when_current(partial(self._try, lease_id, requester, caught_up), requester.failed)
-        elif self._is_fast or caught_up:
-            self._try(lease_id, requester, caught_up)
-        else:
-            self._catch_up(lease_id, self._waiting(requester))
+        """Renew a lease for a client. `caught_up` says that it has waited for the committed entries."""
+        self._begin(lease_id, requester, self._is_fast or caught_up)
 
-    def _renew_without_waiting(self, lease_id: int) -> int | None:
+    def renew_forwarded(self, lease_id: int, requester: Requester) -> None:
+        """Renew a lease for a follower."""
+        self._begin(lease_id, requester, is_fast=False)
+
+    def renew_without_waiting(self, lease_id: int) -> int | None:
         """Renew a lease and return its TTL, or do nothing if any case of the table might apply."""
-        if not (self._member.is_certain and self._leases.is_applied):
+        if not self._member.is_certain or self._is_revoked(lease_id):
             return None
         ttl = self._leases.lessor.renew(lease_id)
         return None if isinstance(ttl, NotRenewed) else ttl
 
-    def _waiting(self, requester: Requester) -> Requester:
-        return requester if isinstance(requester, _Waiting) else _Waiting(self._leases, requester)
+    def _begin(self, lease_id: int, requester: Requester, is_fast: bool) -> None:
+        is_certain = self._member.is_certain
+        if is_certain and (is_fast or not self._leases.lessor.is_primary or not self._is_revoked(lease_id)):
+            self._try(lease_id, requester, caught_up=False)
+        elif requester.may_renew(lease_id):
+            requester = self._waiting(lease_id, requester)
+            wait = self._leases.when_caught_up if is_certain else self._member.when_current
+            wait(partial(self._try, lease_id, requester, caught_up=True), requester.failed)
 
-    def _catch_up(self, lease_id: int, requester: Requester) -> None:
-        self._leases.when_applied(partial(self._try, lease_id, requester, caught_up=True), requester.failed)
+    def _waiting(self, lease_id: int, requester: Requester) -> Requester:
+        """Count a renewal that has to wait, and hold the other leases until it has an outcome."""
+        if isinstance(requester, _Waiting):
+            return requester
+        self._leases.lessor.extend(lease_id)
+        return _Waiting(self._leases, requester)
 
     def _try(self, lease_id: int, requester: Requester, caught_up: bool, is_current: bool = False) -> None:
         """Make one attempt. `is_current` says that the requester has waited for a linearizable read."""
@@ -116,9 +138,9 @@ class Renewals:
             requester.renewed(lease_id, ttl)
             return
         if ttl is NotRenewed.NOT_PRIMARY:
-            requester.not_primary(lease_id, partial(self._try, lease_id, requester, caught_up=False))
+            requester.not_primary(lease_id, partial(self.renew, lease_id, requester))
             return
-        requester = self._waiting(requester)
+        requester = self._waiting(lease_id, requester)
         retry = partial(self._try, lease_id, requester, caught_up=False)
         fail = requester.failed
         if ttl is NotRenewed.EXPIRED:
@@ -131,4 +153,4 @@ class Renewals:
             last_try = partial(self._try, lease_id, requester, caught_up=True, is_current=True)
             self._member.when_current(last_try, fail)
         else:
-            self._catch_up(lease_id, requester)
+            leases.when_caught_up(partial(self._try, lease_id, requester, caught_up=True), fail)
