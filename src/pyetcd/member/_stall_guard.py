@@ -51,12 +51,11 @@ class StallGuard:
         self._backlog_bytes_max = backlog_bytes_max
 
     def tick(self) -> None:
-        """Count the stalls of the database, of the commits and of applying. Halt or resume the member."""
+        """Count the stalls of the database and of the commits. Halt or resume the member."""
         node, stalls = self._node, self._stalls
         snapshot_step = self._installer._file_steps or self._incoming._awaited_step
         stalls.database.tick(self._backend._awaited_step or snapshot_step)
         stalls.commits.tick(node.committed_index + 1 if node.last_index > node.committed_index else IDLE)
-        stalls.applying.tick(node.applied_index + 1 if node.committed_index > node.applied_index else IDLE)
         if not node.restoring_index:  # raft's index includes a snapshot that is still being saved
             self.synced_index = node.stable_index
         node._drops_appends = self._lacks_room_for_entries()

@@ -1,5 +1,5 @@
-"""Knows the *stall* of a member's log, database, commits and applying: the time for which pending work has
-not advanced. An idle disk has none, and a slow one begins anew with each sync.
+"""Knows the *stall* of a member's log, database and commits: the time for which pending work has not
+advanced. An idle disk has none, and a slow one begins anew with each sync.
 
 Every part that reacts to a disk asks this one, so all thresholds are here:
 
@@ -9,8 +9,6 @@ Every part that reacts to a disk asks this one, so all thresholds are here:
 | `hangs` | an election timeout | It is logged. Neither a leader nor `member remove` counts on the member. |
 | `is_unhealthy` | half of the limit | `/readyz` and `/health` wait, until a later step is quicker. |
 | `is_over_limit` | `--disk-stall-limit` | The member stops running ahead, and linearizable reads wait. |
-
-A leader whose log hangs hands over as soon as a stall of applying is noticeable.
 
 Time is counted in ticks, so that a paused machine does not mistake its disk for slow.
 """
@@ -93,7 +91,6 @@ class _Stalls:
         )
         self.proposals = stall()  # that wait for room in the database's buffer
         self.commits = stall()  # of the entries that wait for a quorum
-        self.applying = stall()  # of the committed entries
         self.hang_seconds = node.election_ticks * tick_ms / 1000
         self._limit_seconds = limit_seconds
 

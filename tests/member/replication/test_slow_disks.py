@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.member.member import Member
+from pyetcd.member.replication.slow_disks import PATIENCE_TIMEOUTS
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import MessageType
 from tests.member.virtual_time import run
@@ -68,18 +69,28 @@ def test_members_whose_disks_are_all_slow_elect_a_leader(tmp_path: Path, seconds
     run(main())
 
 
-@pytest.mark.parametrize("seconds", [inf, 2.0])
-def test_a_leader_whose_disk_hangs_hands_leadership_over_and_nobody_waits(
-    tmp_path: Path, seconds: float
-) -> None:
+def test_a_leader_whose_disk_is_slow_stays_and_nobody_waits(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with voting(tmp_path) as voters:
+            leader = await voters.led()
+            voters.disk(leader).seconds = 2 * ELECTION_SECONDS
+            assert await slowest_put(voters.others(leader)[0], SECONDS) < 0.2
+            assert voters.leader is leader
+
+    run(main())
+
+
+def test_a_leader_whose_disk_hangs_hands_leadership_over_and_nobody_waits(tmp_path: Path) -> None:
     async def main() -> None:
         async with voting(tmp_path) as voters:
             leader = await voters.led()
             follower = voters.others(leader)[0]
-            voters.disk(leader).seconds = seconds
+            voters.disk(leader).seconds = inf
+            assert await slowest_put(follower, (PATIENCE_TIMEOUTS - 1) * ELECTION_SECONDS) < 0.2
+            assert voters.leader is leader
             assert await slowest_put(follower, 2 * ELECTION_SECONDS) < 0.2
-            if seconds == inf:  # what is not on disk here is not applied here, whoever has committed it
-                assert (content(leader), len(content(follower))) == ([], 1)
+            # What is not on disk here is not applied here, whoever has committed it.
+            assert (content(leader), len(content(follower))) == ([], 1)
             successor = await voters.led()
             assert successor is not leader
             assert await slowest_put(follower, SECONDS) < 0.2
@@ -97,7 +108,7 @@ def test_a_stalled_leader_without_a_successor_steps_down(tmp_path: Path) -> None
             voters.network.lost = {MessageType.MsgTimeoutNow}
             voters.disk(leader).seconds = inf
             await put(voters.others(leader)[0], b"k", b"v")
-            await asyncio.sleep(1.5 * ELECTION_SECONDS)
+            await asyncio.sleep((PATIENCE_TIMEOUTS + 0.5) * ELECTION_SECONDS)
             assert leader.consensus.node.is_leader
             await asyncio.sleep(ELECTION_SECONDS)
             assert not leader.consensus.node.is_leader

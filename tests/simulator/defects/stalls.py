@@ -55,18 +55,55 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", " and is_due:", ":"),
+        ("member/replication/slow_disks.py", "if has_waited and stalls.log", "if stalls.log"),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", "is_due = has_waited or ", "is_due = "),
+        ("member/replication/slow_disks.py", "if has_waited and stalls.log", "if False and stalls.log"),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
     ),
     defect(
-        "stalls: a leader that cannot apply waits for its log",
-        ("member/replication/slow_disks.py", "stalls.applying.is_noticeable or ", ""),
-        schedule="a_leader_at_its_memory_bound_revokes_no_renewed_lease",
+        "stalls: a leader hands over among equal disks if it cannot apply",
+        (
+            "member/_stalls.py",
+            "self.commits = stall()",
+            "self.applying, self.commits = stall(), stall()",
+        ),
+        (
+            "member/_stall_guard.py",
+            "        if not node.restoring_index:",
+            "        lags = node.committed_index > node.applied_index\n"
+            "        stalls.applying.tick(node.applied_index + 1 if lags else IDLE)\n"
+            "        if not node.restoring_index:",
+        ),
+        (
+            "member/replication/slow_disks.py",
+            "if has_waited and stalls.log",
+            "if (has_waited or stalls.applying.is_noticeable) and stalls.log",
+        ),
+        schedule="changes_of_members_on_equally_slow_disks_cause_no_handover",
+    ),
+    defect(
+        "stalls: a leader takes frequent commits for quicker disks",
+        (
+            "member/replication/slow_disks.py",
+            "self._sound_ticks = 0  #",
+            "self._sound_ticks = self._longest = 0  #",
+        ),
+        (
+            "member/replication/slow_disks.py",
+            "        self._stalls.proposals.tick(",
+            "        longest = self._longest if self._stalls.log.ticks else 0\n"
+            "        self._longest = max(longest, self._stalls.commits.ticks)\n"
+            "        self._stalls.proposals.tick(",
+        ),
+        (
+            "member/replication/slow_disks.py",
+            "if has_waited and stalls.log",
+            "if (has_waited or stalls.log.ticks >= 5 * self._longest) and stalls.log",
+        ),
+        schedule="five_equally_slow_disks_cause_no_handover",
     ),
     defect(
         "stalls: a removal counts on a hung disk",

@@ -7,6 +7,7 @@ import os
 from contextlib import suppress
 from unittest import mock
 
+from pyetcd.member.replication.slow_disks import PATIENCE_TIMEOUTS
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
@@ -381,7 +382,7 @@ async def leader_whose_disk_hangs(stage: Stage) -> None:
     leader.disk.hangs = True
     other = stage.others(leader)[0]
     await stage.put(other, b"key")
-    await asyncio.sleep(4.0)
+    await asyncio.sleep((PATIENCE_TIMEOUTS + 0.5) * stage.cluster.election_seconds)
     await stage.put(other, b"key")
     assert other.member is not None
     assert leader.member is not None

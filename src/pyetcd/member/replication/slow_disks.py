@@ -3,10 +3,10 @@
 In etcd one loop writes the log and handles heartbeats, so a stuck write leads to an election. Here heartbeats
 continue during a write, so the leader hands over by itself:
 
-* Its log hangs, and a quorum of the others has committed past it much sooner, or it cannot apply that.
-* Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 * Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
+* It has waited that long, its log hangs, and a quorum of the others has committed past it.
+* Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 
 If nobody takes over within an election timeout, it steps down. If nobody could, it keeps leading, so that
 reads work on, and writes resume with the disks. But if its followers' logs stop all commits up to the stall
@@ -24,7 +24,6 @@ from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
 
 PATIENCE_TIMEOUTS: Final = 5  # election timeouts; less than a request's timeout, so requests still succeed
-_SLOWER_FACTOR: Final = 5  # two followers that sync in turn stall the commits for only half of a sync
 
 _log = logs.get("member")
 
@@ -52,7 +51,6 @@ class SlowDisks:
         self._stalls = stalls or _Stalls(node)
         self._rivals = rivals
         self._sound_ticks = 0  # since its own log last hung
-        self._commit_ticks_max = 0  # the longest stall of the commits during that of its log
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
 
     @property
@@ -64,8 +62,6 @@ class SlowDisks:
         means that the database accepts no more writes."""
         self._stalls.log.tick(write)
         self._sound_ticks = 0 if self._stalls.log.hangs else self._sound_ticks + 1
-        longest = self._commit_ticks_max if self._stalls.log.ticks else 0
-        self._commit_ticks_max = max(longest, self._stalls.commits.ticks)
         self._stalls.proposals.tick(int(is_full))
         if self._node.is_leader and not self._node.transferee:
             self._resign_if_due()
@@ -74,9 +70,7 @@ class SlowDisks:
         stalls = self._stalls
         patience = PATIENCE_TIMEOUTS * self._node.election_ticks
         has_waited = max(stalls.disk.ticks, stalls.proposals.ticks) >= patience or stalls.disk.is_over_limit
-        # Forwarded renewals wait until all is applied, and their leases would run out meanwhile.
-        is_due = has_waited or stalls.applying.is_noticeable or self._is_much_slower()
-        if stalls.log.hangs and self._is_left_behind() and is_due:
+        if has_waited and stalls.log.hangs and self._is_left_behind():
             reason = "the log is waiting for its disk, and the other members are ahead"
             self._resign(reason, self._best_transferee(lambda id: True))
         elif has_waited:
@@ -104,11 +98,6 @@ class SlowDisks:
         """Whether the others, by a quorum of their own, have committed more than is on disk here."""
         own = self._node.progress().get(self._node.id)
         return own is not None and own.match < self._node.committed_index
-
-    def _is_much_slower(self) -> bool:
-        """Whether its log has stalled far longer than any commit meanwhile. Disks that are just as slow as
-        this one overtake it now and then, but they delay the commits."""
-        return self._stalls.log.ticks >= _SLOWER_FACTOR * self._commit_ticks_max
 
     def _best_transferee(self, is_able: Callable[[int], bool]) -> int:
         """Return another able voter, or NONE. Among equals, an active one with the longest log wins."""
