@@ -43,7 +43,9 @@ def test_a_few_random_runs_break_no_rule() -> None:
     assert "3 runs" in simulate("--seeds=1-3", "--run-seconds=10", "--workers=1")
 
 
-@pytest.mark.parametrize("seed", ["7", "28", "6"], ids=["with faults", "with a careless operator", "drills"])
+@pytest.mark.parametrize(
+    "seed", ["7", "28", "6", "10"], ids=["with faults", "with a careless operator", "drills", "slow disks"]
+)
 def test_the_same_seed_gives_the_same_run(seed: str) -> None:
     first = simulate("--seed", seed, "--run-seconds", "5")
     assert "digest" in first

@@ -87,9 +87,35 @@ ONCE_THERE = (
         ("member/ticker.py", "return began", "return self._ticked_at"),
         schedule="answers_that_wait_for_a_replaced_leader",
     ),
+    defect(
+        "a forwarded renewal fails if the leader needs a second to apply its log",
+        ("member/leasing/renewals.py", "or self._is_revoked(lease_id):", "or not self._leases.is_applied:"),
+        (
+            "peer/endpoints.py",
+            "        try:\n            ttl = await self._serving.renew(",
+            "        if not await self._has_caught_up():\n            return _error(408, LEASE_BEHIND)\n"
+            "        try:\n            ttl = await self._serving.renew(",
+        ),
+        schedule="a_slow_leader_keeps_the_leases_that_are_renewed",
+    ),
 )
 
 IMAGINED = (
+    defect(
+        "a forwarded renewal waits for entries that do not concern its lease",
+        ("member/leasing/_revocations.py", "return self._indexes.get(lease_id, 0) > applied", "return True"),
+        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+    ),
+    defect(
+        "a forwarded renewal is confirmed behind a committed revocation",
+        ("member/leasing/renewals.py", "requester, is_fast=False)", "requester, is_fast=True)"),
+        schedule="a_lagging_leader_confirms_no_renewal_of_a_revoked_lease",
+    ),
+    defect(
+        "a forwarded renewal is confirmed at once by a leader that may have been replaced",
+        ("member/leasing/renewals.py", "if not self._member.is_certain or self", "if self"),
+        schedule="a_leader_without_a_quorum_confirms_no_forwarded_renewal",
+    ),
     defect(
         "a renewal is granted by a leader that was suspended",
         ("member/ticker.py", "return now < self._certain_until", "return True"),

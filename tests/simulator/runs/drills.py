@@ -13,6 +13,7 @@ import tempfile
 import traceback
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,7 +29,7 @@ from tests.simulator.schedules import (
     quota,
     slow_disks,
 )
-from tests.simulator.schedules.stage import Stage
+from tests.simulator.schedules.stage import Schedule, Stage
 from tests.simulator.world.client import CallFailed
 
 DRILL_SECONDS = 3.0  # of `--run-seconds`, for each drill. It takes as long as it needs.
@@ -48,12 +49,6 @@ class Drill(NamedTuple):
     seed: int
 
 
-def draw(seed: int, seconds: float) -> list[Drill]:
-    choice = random.Random(seed)
-    count = min(max(1, int(seconds / DRILL_SECONDS)), len(NAMES))
-    return [Drill(name, choice.getrandbits(32)) for name in choice.sample(NAMES, count)]
-
-
 def _settings(choice: random.Random) -> dict[str, object]:
     return {
         "heartbeat_interval_ms": choice.choice((100, 200)),
@@ -67,9 +62,21 @@ class DrillRun:
 
     def __init__(self, seed: int, seconds: float, schedule: Sequence[Drill] | None = None) -> None:
         self.seed = seed
-        self.schedule = draw(seed, seconds) if schedule is None else list(schedule)
+        self.schedule = self.draw(seed, seconds) if schedule is None else list(schedule)
         self._root = Path(tempfile.mkdtemp(prefix=f"seed-{seed}-"))
-        self._stage: Stage | None = None  # of the latest drill
+        self._drill: Drill | None = None  # the latest
+        self._stage: Stage | None = None  # of that drill
+
+    @staticmethod
+    def draw(seed: int, seconds: float) -> list[Drill]:
+        choice = random.Random(seed)
+        count = min(max(1, int(seconds / DRILL_SECONDS)), len(NAMES))
+        return [Drill(name, choice.getrandbits(32)) for name in choice.sample(NAMES, count)]
+
+    @staticmethod
+    def script_of(drill: Drill) -> Schedule:
+        schedule = SCHEDULES[drill.name]
+        return replace(schedule, settings={**_settings(random.Random(drill.seed)), **schedule.settings})
 
     def close(self) -> None:
         if self._stage is not None:
@@ -91,8 +98,8 @@ class DrillRun:
     def _play(self, drill: Drill) -> Stage:
         self.close()
         self._root.mkdir(0o700)
-        schedule = SCHEDULES[drill.name]
-        settings = {**_settings(random.Random(drill.seed)), **schedule.settings}
+        self._drill, schedule = drill, self.script_of(drill)
+        settings = dict(schedule.settings)
         self._stage = stage = Stage(self._root, schedule.size, settings, schedule.quotas, drill.seed)
         try:
             schedule.play_on(stage)
@@ -105,4 +112,4 @@ class DrillRun:
         """Return the flags and the log lines of the drill that has failed."""
         assert self._stage is not None, "a drill has failed"
         cluster = self._stage.cluster
-        return [f"a drill; flags: {cluster.settings}", *story(violation, [], cluster.journal.story())]
+        return [f"{self._drill}; flags: {cluster.settings}", *story(violation, [], cluster.journal.story())]

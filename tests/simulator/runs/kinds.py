@@ -8,10 +8,12 @@ from typing import Any
 from tests.simulator.runs.careless.run import CarelessRun
 from tests.simulator.runs.drills import DrillRun
 from tests.simulator.runs.plan import PILOTED_EVERY
+from tests.simulator.runs.slow_spells import SlowRun
 from tests.simulator.runs.with_faults import Run
 
 CARELESS_REMAINDER = 4  # of the seeds that have a careless operator, after a division by `PILOTED_EVERY`
 DRILL_REMAINDER = 6
+SLOW_REMAINDER = 2
 
 
 def is_careless(seed: int) -> bool:
@@ -22,8 +24,14 @@ def has_drills(seed: int) -> bool:
     return seed % PILOTED_EVERY == DRILL_REMAINDER
 
 
+def has_slow_spells(seed: int) -> bool:
+    return seed % PILOTED_EVERY == SLOW_REMAINDER
+
+
 def run_of(seed: int, seconds: float, schedule: Sequence[Any] | None = None) -> Run | CarelessRun | DrillRun:
-    """`schedule` replaces the faults, blunders or drills that the seed would draw."""
+    """`schedule` replaces the faults, blunders, drills or spells that the seed would draw."""
+    if has_slow_spells(seed):
+        return SlowRun(seed, seconds, schedule)
     if has_drills(seed):
         return DrillRun(seed, seconds, schedule)
     return (CarelessRun if is_careless(seed) else Run)(seed, seconds, schedule)

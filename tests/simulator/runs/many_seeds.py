@@ -22,7 +22,7 @@ from types import FrameType
 
 from tests.clusters.history import Violation
 from tests.simulator.runs import shrinking
-from tests.simulator.runs.kinds import has_drills, is_careless, run_of
+from tests.simulator.runs.kinds import has_drills, has_slow_spells, is_careless, run_of
 from tests.simulator.runs.plan import PILOTED_EVERY
 from tests.simulator.runs.with_faults import Report
 from tests.simulator.world.patches import install, prepare
@@ -70,6 +70,8 @@ def main(arguments: list[str]) -> int:
             seeds = filter(is_careless, seeds)
         if options.drills:
             seeds = filter(has_drills, seeds)
+        if options.slow_disks:
+            seeds = filter(has_slow_spells, seeds)
         return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
 
 
@@ -81,6 +83,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--autopilot", action="store_true", help="only the seeds that run with it")
     parser.add_argument("--careless", action="store_true", help="only the seeds with a careless operator")
     parser.add_argument("--drills", action="store_true", help="only the seeds that drill the autopilot")
+    parser.add_argument("--slow-disks", action="store_true", help="only the seeds whose disks stay slow")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")

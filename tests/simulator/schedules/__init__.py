@@ -24,6 +24,7 @@ MODULES = (
     "healing_decisions",
     "quota",
     "slow_disks",
+    "slow_spells",
     "differing_data",
     "first_entries",
     "flow_control",

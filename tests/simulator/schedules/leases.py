@@ -10,13 +10,16 @@ from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
+    LeaseRevokeRequest,
+    LeaseRevokeResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
     TxnRequest,
     TxnResponse,
 )
 from pyetcd.raft import Message, MessageType
-from tests.simulator.schedules.guarantees import leased_key
+from tests.simulator.schedules.ahead_of_disks import OFF
+from tests.simulator.schedules.guarantees import leased_key, renewed
 from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.stage import KV, Schedule, Stage
 from tests.simulator.world import limits
@@ -24,6 +27,7 @@ from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.machine import Machine
 
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
+REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
 LOCK = "/v3lockpb.Lock/Lock"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 TTL = 2
@@ -104,6 +108,32 @@ async def a_revocation_that_times_out_spares_the_next_lease_of_its_id(stage: Sta
     assert machine.member.state.lessor.exists(7), "the new lease has ended"
 
 
+async def a_lagging_leader_confirms_no_renewal_of_a_revoked_lease(stage: Stage) -> None:
+    """It goes on confirming those of other leases."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    revoked, other = [await leased_key(stage, leader, 60) for _ in range(2)]
+    await stage.until(lambda: leader.member.is_certain, "no heartbeat is answered")
+    leader.disk.hang("log")
+    await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=revoked), LeaseRevokeResponse)
+    assert leader.member.leases.lessor.exists(revoked), "it has applied the revocation"
+    assert await renewed(stage, follower, revoked) == 0
+    assert await renewed(stage, follower, other) == 60
+
+
+async def a_leader_without_a_quorum_confirms_no_forwarded_renewal(stage: Stage) -> None:
+    """It is cut off with one follower, and raft lets it lead for up to two election timeouts."""
+    leader = await stage.leader()
+    follower, *majority = stage.others(leader)
+    lease = await leased_key(stage, leader, 60)
+    await asyncio.sleep(0.3)
+    links = [(one.name, other.name) for one in (leader, follower) for other in majority]
+    stage.cluster.network.cut([*links, *(link[::-1] for link in links)])
+    await asyncio.sleep(stage.cluster.election_seconds + 0.05)
+    assert leader.member.consensus.node.is_leader, "it has stepped down already"
+    assert await renewed(stage, follower, lease) == 0
+
+
 async def queued(stage: Stage, machine: Machine, lease: int) -> tuple[Stream, bytes]:
     """Ask for the lock with a new lease of this ID. Return the open call and the key of its place."""
     grant = LeaseGrantRequest(ID=lease, TTL=600)
@@ -166,6 +196,8 @@ SCHEDULES = (
     Schedule(a_lease_ends_on_time_when_its_leader_returns),
     Schedule(a_leader_returns_after_its_revocation_has_timed_out),
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
+    Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
+    Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

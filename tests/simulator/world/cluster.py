@@ -18,6 +18,7 @@ from tests.clusters.history import Violation
 from tests.simulator.checks.journal import Journal
 from tests.simulator.checks.pin_rules import watch_pins
 from tests.simulator.checks.raft_rules import RaftRules
+from tests.simulator.checks.renewal_rules import watch_renewals
 from tests.simulator.checks.request_rules import RequestRules
 from tests.simulator.world.archive_store import SimulatedStore
 from tests.simulator.world.clock import World
@@ -47,6 +48,7 @@ class Watched(Machine):
             self._rules.watch(member, self.has_lost_data, self._fail)
         self._requests.watch(member, self._fail)
         watch_pins(member, self._fail)
+        watch_renewals(member, self._fail)
 
     def _fail(self, what: str) -> None:
         """Raise Violation after this turn, because the member would catch it."""

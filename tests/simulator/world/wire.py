@@ -127,6 +127,7 @@ class Server:
         self._sending: dict[GrpcCall, None] = {}  # those that may have a backlog
         self._count = 0
         self._addresses: list[str] = []
+        self.on_http_reply: Callable[[int, int, bytes], object] = lambda call, status, body: None
         self.goodbyes = 0
         self.is_closed = False
         around.servers.append(self)
@@ -227,6 +228,7 @@ class Server:
 
     def http_reply(self, call: int, status: int, headers: Headers, body: Body, end: bool = True) -> None:
         connection = self._calls.get(call)
+        self.on_http_reply(call, status, joined(body))
         if isinstance(connection, Exchange):
             connection.answer(status, headers, joined(body), end)
 
