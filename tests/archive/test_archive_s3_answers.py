@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.archive import s3
-from pyetcd.archive.errors import ArchiveError, Taken
+from pyetcd.archive.errors import ArchiveError, Damaged, Taken
 from pyetcd.archive.s3_errors import cause_of
 from pyetcd.archive.stores import open_store
 from tests.archive.s3_servers import Scripted, use_only
@@ -66,6 +66,18 @@ def test_a_conflict_counts_as_taken_only_if_the_object_is_there(
     server.answers = [CONFLICT, (200, b"theirs")]
     with pytest.raises(Taken):
         open_store(server.place).create("a", [b"data"])
+
+
+@pytest.mark.parametrize(
+    ("answer", "cause"), [((404, b"no route"), "404 Not Found"), (refusal(404, "NoSuchUser"), "NoSuchUser")]
+)
+def test_only_the_answer_no_such_key_means_that_an_object_is_missing(
+    server: Scripted, answer: tuple[int, bytes], cause: str
+) -> None:
+    server.answers = [answer]
+    with pytest.raises(ArchiveError, match=f"^cannot read .*{cause}$") as raised:
+        open_store(server.place).read("a")
+    assert not isinstance(raised.value, Damaged)
 
 
 def test_temporary_credentials_send_their_session_token(

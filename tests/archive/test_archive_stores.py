@@ -7,7 +7,7 @@ import errno
 import json
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
@@ -16,7 +16,7 @@ from pathlib import Path
 import boto3
 import pytest
 
-from pyetcd.archive import objects
+from pyetcd.archive import objects, stores
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken, Unreadable
 from pyetcd.archive.objects import Objects, read_key
 from pyetcd.archive.stores import Directory, ObjectStore, open_store
@@ -113,10 +113,39 @@ def test_a_directory_that_disappears_is_not_created_again(tmp_path: Path) -> Non
 def test_the_disk_below_a_mount_point_is_not_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = Directory(str(tmp_path))
     with monkeypatch.context() as mounted:
-        mounted.setattr(os.path, "ismount", lambda path: True)
+        mounted.setattr(stores, "_is_mount_point", lambda path: True)
         assert store.folders() == []
     with pytest.raises(ArchiveError, match="no longer mounted"):
         store.create("a/b/c", [b""])
+
+
+@pytest.mark.parametrize("unreadable", ["archive", "archive/a/b"])
+def test_a_directory_that_cannot_be_examined_is_not_taken_for_absent(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, unreadable: str
+) -> None:
+    def stat(path: str, real: Callable[[str], os.stat_result] = os.stat) -> os.stat_result:
+        if path == str(tmp_path / unreadable):
+            raise OSError(errno.ESTALE, "Stale file handle")
+        return real(path)
+
+    (tmp_path / "archive").mkdir()
+    with monkeypatch.context() as stale:
+        stale.setattr(os, "stat", stat)
+        with pytest.raises(ArchiveError, match=r"^cannot write .*: Stale file handle$"):
+            Directory(str(tmp_path / "archive"), may_create=True).create("a/b/c", [b"data"])
+    assert not list((tmp_path / "archive").iterdir())
+
+
+def test_a_mount_that_cannot_be_examined_is_not_taken_for_unmounted(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(path: str) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    store = Directory("/proc")
+    assert "self" in store.folders()
+    with monkeypatch.context() as failing:
+        failing.setattr(os, "stat", fail)
+        with pytest.raises(ArchiveError, match=r"^cannot list /proc: Input/output error$"):
+            store.folders()
 
 
 def test_a_full_disk_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pyetcd.archive import times
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.times import parse_time, shown
 
@@ -60,3 +61,12 @@ def test_an_unclear_time_is_refused(text: str, cause: str) -> None:
 @pytest.mark.parametrize("zone", ["", " UTC", " +01:00"])
 def test_a_period_since_a_date_begins_at_its_midnight(day: str, zone: str) -> None:
     assert parse_time(day + zone, NOW, begins_period=True) == parse_time(f"{day} 00:00{zone}", NOW)
+
+
+def test_a_zone_whose_file_cannot_be_read_is_not_called_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(name: str) -> None:
+        raise PermissionError("Permission denied")
+
+    monkeypatch.setattr(times, "ZoneInfo", refuse)
+    with pytest.raises(ArchiveError, match="Permission denied"):
+        parse_time("14:05 Europe/Berlin", NOW)

@@ -178,7 +178,7 @@ class S3Bucket:
             yield
         except (BaseError, OSError, ValueError) as error:
             reason = cause_of(error)
-            if isinstance(error, FileNotFoundError) and reason != "NoSuchBucket":
+            if reason == "NoSuchKey":  # any other 404 may come from a proxy that has lost its server
                 raise Missing(f"{name} is missing") from None
             raise ArchiveError(f"cannot {verb} {self._location}/{name}{self._server}: {reason}") from None
 

@@ -50,6 +50,20 @@ def open_store(place: str, *, may_create: bool = False) -> ObjectStore:
     return Directory(place, may_create)
 
 
+def _is_absent(path: str) -> bool:
+    """Return whether the system says "no such file". Unlike `os.path.exists`, raise any other OSError."""
+    try:
+        os.stat(path)
+    except FileNotFoundError:
+        return True
+    return False
+
+
+def _is_mount_point(path: str) -> bool:
+    """Return whether a directory is on another device than its parent. Raises OSError."""
+    return os.stat(path).st_dev != os.stat(os.path.dirname(os.path.realpath(path, strict=True))).st_dev
+
+
 class Directory:
     """A store in a directory.
 
@@ -69,11 +83,11 @@ class Directory:
         """Check the root directory, yield a name's path, and turn OSError into ArchiveError."""
         path = os.path.join(self._root, name).rstrip("/")
         try:
-            if self._may_create and not os.path.exists(self._root):
+            if self._may_create and _is_absent(self._root):
                 self._files.mkdir(self._root, parents=True)
                 self._files.fsync_dir(os.path.dirname(self._root))
             self._may_create = False
-            if os.path.ismount(os.path.realpath(self._root, strict=True)):
+            if _is_mount_point(self._root):
                 self._was_mounted = True
             elif self._was_mounted:
                 raise ArchiveError(f"{self._root} is no longer mounted")
@@ -93,7 +107,7 @@ class Directory:
 
     def _make_folder(self, folder: str) -> None:
         """Create a folder and its parents below the root, durably."""
-        if folder != self._root and not os.path.isdir(folder):
+        if folder != self._root and _is_absent(folder):
             self._make_folder(os.path.dirname(folder))
             with suppress(FileExistsError):
                 self._files.mkdir(folder)

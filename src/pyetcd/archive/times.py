@@ -136,6 +136,6 @@ def _zone(name: str, now: float) -> tzinfo | None:
     if name.upper() == local.tzname():
         return local.tzinfo
     if "/" in name:
-        with suppress(KeyError, ValueError, OSError):
+        with suppress(KeyError, ValueError, IsADirectoryError):
             return ZoneInfo(name)
     raise ValueError(f'the zone "{name}" is unknown or ambiguous')
