@@ -393,6 +393,51 @@ def test_hanging_disks_are_named_although_no_login_succeeds() -> None:
     assert "missing members" in problems(without_reads(1, links=0), is_listed=False)["quorum"].cure[0]
 
 
+def unserving(seen: Seen) -> Seen:
+    return changed(seen, read_seconds=None, error="timed out")
+
+
+HUNG_DATABASE, ALONE = "pyetcd_database_stall_seconds 20", 'etcd_network_known_peers{Remote="1"} 1'
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+@pytest.mark.parametrize("stall", [HUNG_DATABASE, "pyetcd_log_stall_seconds 20"])
+def test_a_sole_member_whose_disk_hangs_lacks_no_quorum(stall: str, is_listed: bool) -> None:
+    finding = only(unserving(member(1, f"{ALONE}\n{stall}")), is_listed=is_listed)
+    assert (finding.severity, finding.summary) == ("critical", "Requests fail, because the disk of m1 hangs.")
+    assert finding.cure == ("# Mend the disk that hangs at m1.",)
+
+
+def test_a_learner_that_knows_the_leader_does_not_hide_its_hanging_disk() -> None:
+    finding = only(unserving(member(1, HUNG_DATABASE)), member(2, is_learner=True))
+    assert finding.summary == "Requests fail, because the disk of m1 hangs."
+
+
+def test_hanging_disks_are_the_cause_with_or_without_a_leader() -> None:
+    for leader in 0, 1:
+        members = member(1, leader=leader), *(member(id, HUNG_DATABASE, leader=leader) for id in (2, 3))
+        assert only(*map(unserving, members)).summary == "Requests fail, because the disks of m2, m3 hang."
+
+
+def test_a_hanging_disk_is_the_cause_at_the_only_member_in_reach() -> None:
+    in_reach = without_reads(1, HUNG_DATABASE)
+    finding = only(in_reach, changed(member(2), status=None, read_seconds=None), HIDDEN)
+    assert finding.summary == "Requests fail, because the disk of m1 hangs."
+    assert finding.cure == ("# Mend the disk that hangs at m1.",)
+
+
+def test_a_cluster_that_has_a_leader_and_serves_nothing_lacks_no_quorum() -> None:
+    for members in (member(1),), three():
+        assert only(*map(unserving, members)).summary == "Requests fail, although the cluster has a leader."
+
+
+def test_a_hanging_disk_is_not_blamed_if_mending_it_would_give_no_quorum() -> None:
+    down = [changed(member(id), status=None, read_seconds=None) for id in (2, 3)]
+    assert "no quorum" in only(unserving(member(1, HUNG_DATABASE, leader=0)), *down).summary
+    apart = member(1, HUNG_DATABASE, leader=0), *three(leader=0)[1:]
+    assert "no quorum" in only(*map(unserving, apart)).summary
+
+
 @pytest.mark.parametrize(("links", "words"), [(2, "starved CPU"), (1, "Mend the links")])
 def test_the_links_are_blamed_only_if_one_is_down(links: int, words: str) -> None:
     [advice] = problems(without_reads(1, links=links), *three()[1:])["quorum"].cure

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import hashlib
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect
 
-from pyetcd import Client, Compacted, connect
+from pyetcd import Client, Compacted, EtcdError, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import hang_disk, preload
 from tests.clusters.programs import GO, OURS
 from tests.ui.browser import Tab
-from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Ui, pod
+from tests.ui.ui_harness import CONFIG_MAP, ETCDCTL, SECONDS, Ui, pod
 
 
 def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Client) -> None:
@@ -149,6 +150,24 @@ def test_a_member_whose_disk_hangs_is_marked_and_not_offered_as_the_leader(
         expect(tab.row(hung.client_url)).to_contain_text("disk hangs")
         expect(tab.row(hung.client_url)).not_to_contain_text("Make leader")
         tab.sees("2 of 3 members up, 1 with a hanging disk, 0 alarms")
+
+
+def test_the_page_the_doctor_and_top_name_the_hanging_disk_of_a_sole_member(
+    browser: Browser, tmp_path: Path
+) -> None:
+    cluster = Cluster(tmp_path, [OURS], disk_stall_limit="4s")
+    [member] = cluster.members
+    preload(member, "hanging_syncs")
+    cause = "Requests fail, because the disk of m1 hangs."
+    with cluster, Ui(f"--endpoints={member.client_url}") as ui, Tab(browser, ui) as tab:
+        hang_disk(member)
+        with connect(member.client_url, timeout=1) as client, pytest.raises(EtcdError):
+            client.put("key", "value")
+        tab.sees(cause)
+        tab.sees("Disk hangs, 0 of 1 member")
+        for command in ["doctor"], ["top", "--once"]:
+            words = [ETCDCTL, f"--endpoints={member.client_url}", "--command-timeout=2s", *command]
+            assert cause in subprocess.run(words, capture_output=True, text=True, timeout=SECONDS).stdout
 
 
 def test_keys_shows_a_tree_and_a_list_and_searches(tab: Tab, root: Client) -> None:

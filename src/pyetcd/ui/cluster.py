@@ -7,12 +7,13 @@ from typing import Final
 
 from pyetcd import doctor, explore
 from pyetcd.client.results import KeyValue
+from pyetcd.doctor.checks.members import outage_of
 from pyetcd.doctor.observing import unhashed
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.overview import overview_of
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
-from pyetcd.ui.outages import cause_of, trouble_of
+from pyetcd.ui.outages import cause_of
 from pyetcd.ui.values import preview
 
 DEFRAGMENT_SECONDS: Final = 600.0
@@ -52,9 +53,10 @@ def overview(context: Context) -> object:
         }
         for member, seen in zip(found.members, observed.members, strict=True)
     ]
+    outage = outage_of(observed)
     return fields(found) | {
         "members": members,
-        "trouble": trouble_of(found),
+        "trouble": outage and {"state": outage.state, "text": outage.summary},
         "report": report_on(context, observed),
         "serves": bool(observed.serving_endpoints),
         "has_archive": context.has_archive,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from itertools import combinations
+from typing import NamedTuple
 
 from pyetcd._quorum import quorum_of
 from pyetcd.doctor.checks.wording import (
@@ -28,8 +29,43 @@ _RESTORE_QUORUM = (
 )
 
 
+class Outage(NamedTuple):
+    """Why no member serves. `state` is a heading of a word or two, and `summary` a sentence."""
+
+    state: str
+    summary: str
+
+
+def outage_of(observed: Observed) -> Outage | None:
+    """Return why no member serves, or None if one does, or if only learners show that the cluster works."""
+    if any(seen.serves for seen in observed.members):
+        return None
+    voters = observed.voters
+    needed = quorum_of(len(voters))
+    running = [seen for seen in voters if observed.is_running(seen) and not seen.abstains]
+    hung = [seen for seen in running if seen._hang]
+    has_enough = _knows_all_voters(observed) and len(running) >= needed
+    has_leader = any(seen.status and seen.status.leader for seen in running)
+    if has_enough and hung and (has_leader or len(running) - len(hung) < needed):
+        cause = f"the disk of {names(hung)} hangs" if len(hung) == 1 else f"the disks of {names(hung)} hang"
+        return Outage("Disk hangs", f"Requests fail, because {cause}.")
+    if any(seen.member.is_learner and seen.knows_leader for seen in observed.members):
+        return None
+    if has_enough and has_leader:
+        return Outage("Stalled", "Requests fail, although the cluster has a leader.")
+    return Outage("No quorum", "The cluster has no quorum, so it serves no writes.")
+
+
+def _knows_all_voters(observed: Observed) -> bool:
+    """Return whether the voters are listed, or one shows that none is missing.
+
+    A login needs a commit, so the metrics may be all that is known.
+    """
+    return observed.is_listed or any(seen._has_all_links for seen in observed.voters)
+
+
 def quorum(observed: Observed) -> Iterator[Finding]:
-    """Report a quorum that is lost, has absent voters, or survives no failure."""
+    """Report a cluster that does not serve, and a quorum that has absent voters or survives no failure."""
     voters = observed.voters
     absent = [seen for seen in voters if not observed.takes_part(seen)]
     evidence = tuple(_why_absent(observed, seen) for seen in absent)
@@ -44,10 +80,9 @@ def quorum(observed: Observed) -> Iterator[Finding]:
             "# A member that has started without a quorum does not respond. Its log says what it waits for.",
         )
         yield Finding("quorum", "critical", summary="No member responds.", evidence=evidence, cure=cure)
-    elif not any(seen.serves or (seen.member.is_learner and seen.knows_leader) for seen in observed.members):
-        summary = "The cluster has no quorum, so it serves no writes."
-        cure = _cure_for_lost_quorum(observed)
-        yield Finding("quorum", "critical", summary=summary, evidence=evidence, cure=cure)
+    elif outage := outage_of(observed):
+        cure = _cure_for_outage(observed)
+        yield Finding("quorum", "critical", summary=outage.summary, evidence=evidence, cure=cure)
     elif not observed.is_listed or margin < 0 or sees_too_few:
         # A read has proved the quorum, or only learners respond.
         cure = ("# Name all voters in --endpoints, by addresses that work from here.",)
@@ -89,12 +124,13 @@ def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str
     return (*cure, *_warnings_about_copies(lost), *replacing(observed, lost))
 
 
-def _cure_for_lost_quorum(observed: Observed) -> tuple[str, ...]:
-    """Return how to get a quorum. A login needs a commit, so the metrics may be all that is known."""
+def _cure_for_outage(observed: Observed) -> tuple[str, ...]:
+    """Return how to make a cluster serve again."""
     voters = observed.voters
     hung = [seen for seen in voters if seen._hang]
-    knows_all = observed.is_listed or any(seen._has_all_links for seen in voters)
-    if knows_all and all(seen.status and not seen.abstains for seen in voters):
+    if _knows_all_voters(observed) and all(
+        observed.is_running(seen) and not seen.abstains for seen in voters
+    ):
         return tuple(map(_advice_for_running, hung or voters))
     return (*map(_advice_for_running, hung), *_RESTORE_QUORUM)
 

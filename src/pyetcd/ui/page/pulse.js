@@ -60,10 +60,9 @@ async function beat() {
   try {
     pulse.samples.push(await call("overview", {}, AbortSignal.timeout(PATIENCE_MS)));
     pulse.samples.splice(0, pulse.samples.length - SAMPLES_MAX);
-    const { serves, report, has_archive } = pulse.samples.at(-1);
+    const { trouble, has_archive } = pulse.samples.at(-1);
     session.has_archive = has_archive;
-    const lost = !serves && report.findings.find((each) => each.check === "quorum" && each.severity === "critical");
-    Object.assign(pulse, { trouble: lost ? { state: "No quorum", text: lost.summary } : null, refusal: null });
+    Object.assign(pulse, { trouble, refusal: null });
   } catch (error) {
     Object.assign(pulse, { trouble: blind(error), refusal: error.kind === "denied" && error });
   }
