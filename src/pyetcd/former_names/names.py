@@ -456,6 +456,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "pyetcd.ui.cluster": {"latest_overview": "pyetcd.former_names.retired.ui:latest_overview"},
     "pyetcd.ui.guard": {"Refused": "NotServed"},
+    "pyetcd.ui.outages": {"trouble_of": "pyetcd.former_names.retired.ui:trouble_of"},
     "pyetcd.ui.keys": {
         "IDLE_SECONDS": "pyetcd.ui.following:STEP_SECONDS",
         "changes": "pyetcd.ui.following:changes",
