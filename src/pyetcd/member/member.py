@@ -158,6 +158,11 @@ class Member(ReactingParts):
         await self.read_barrier()
         await check_fits_quota(self.backend, self.quota.limit_bytes, self.alarms)
 
+    def check_shares_hashes(self) -> None:
+        """Raise EtcdError if peers get no hash, because a Go leader would raise CORRUPT if it differs."""
+        if self.config.shadow:
+            raise EtcdError(errors.UNAVAILABLE, "a shadow withholds its hashes, so that it raises no alarm")
+
     # Start and stop
 
     async def check_initial_corruption(self) -> None:

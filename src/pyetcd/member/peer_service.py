@@ -117,10 +117,7 @@ class PeerService:
 
     async def hash_kv(self, revision: int) -> PeerHash:
         member = self._member
-        if member.config.shadow:
-            raise errors.EtcdError(
-                errors.UNAVAILABLE, "a shadow withholds its hashes, so that it raises no alarm"
-            )
+        member.check_shares_hashes()
         found = await member.upkeep.hash_kv(revision)
         return PeerHash(member.id, member.store.revision, found.hash, found.compact_revision, found.revision)
 
