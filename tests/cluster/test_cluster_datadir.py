@@ -114,6 +114,11 @@ def test_a_file_that_cannot_be_examined_does_not_count_as_missing(name: str, tmp
                 raise OSError(errno.EIO, "Input/output error")
             return super().file_size(path)
 
+        def is_dir(self, path: str) -> bool:
+            if path.endswith(name):
+                raise OSError(errno.EIO, "Input/output error")
+            return super().is_dir(path)
+
     with pytest.raises(DataDirError, match=f"{name}: input/output error") as refused:
         prepare(Unsure(), DataDir(str(tmp_path), ""))
     assert refused.type is DataDirError, "the autopilot would heal an Incomplete directory"

@@ -148,7 +148,10 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     ),
     *_functions("lease/lessor.py", FIXTURES, "Lessor.age"),
     *_functions(
-        "member/telemetry/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"
+        "member/telemetry/process_metrics.py",
+        "`patches` replaces it: it reads /proc",
+        "ProcessMetrics",
+        "open_descriptors",
     ),
     *_functions("member/bootstrap/discovery.py", DISCOVERY),
     *_functions("member/bootstrap/dns_members.py", DISCOVERY),

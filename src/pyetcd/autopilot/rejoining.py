@@ -419,9 +419,12 @@ class Rejoining:
                 return pleas.text(412, "this member has no such plea")
             await self._commit(self._pending_claim)
         except (OSError, DataDirError) as error:
-            self._logbook.note_lasting(Action.WAIT, f"cannot heal this member until its disk works: {error}")
+            self._wait_for_disk(error)
             return pleas.text(500, "the disk does not work")
         return pleas.text(*pleas.CONFIRMED)
+
+    def _wait_for_disk(self, error: Exception) -> None:
+        self._logbook.note_lasting(Action.WAIT, f"cannot heal this member until its disk works: {error}")
 
     async def _commit(self, claimant: Claimant) -> None:
         """Check that the disk works, and write the claim durably."""
@@ -465,16 +468,24 @@ class Rejoining:
         while not self._should_restart:
             self.damaged(member.damage())  # background work may have met it
             if self._data_error is not None:
-                data = member.incarnation_guard.identity
-                voters = await self._lists_of_voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
-                claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
-                refusal = self._refusal(data, claimant, list(voters.values()))
-                await self._request_new_id(claimant, voters, refusal)
+                await self._request_for(member)
             elif has_claim and any(each.id == member.id and each.has_served for each in cluster.list()):
                 with suppress(OSError):  # tried again
                     await self._finish_healing(member)
                     has_claim = False
             await asyncio.sleep(ASK_SECONDS)
+
+    async def _request_for(self, member: Member) -> None:
+        """Request a new ID for a running member, unless its directory cannot be read."""
+        cluster, data = member.cluster, member.incarnation_guard.identity
+        voters = await self._lists_of_voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
+        try:
+            claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
+            refusal = self._refusal(data, claimant, list(voters.values()))
+            await self._request_new_id(claimant, voters, refusal)
+        except OSError as error:
+            self._pending_claim = None
+            self._wait_for_disk(error)
 
     async def _finish_healing(self, member: Member) -> None:
         """Delete the claim. A former voter whose new ID does not mark it as one gets promoted first."""

@@ -153,8 +153,7 @@ def find_files(files: Files, place: DataDir) -> Found:
 
     Raise DataDirError if the file system cannot tell, because a member would replace what seems missing.
     """
-    has_log = _size(files, place.wal) is not None and wal.exists(files, place.wal)
-    found = Found(has_log, bool(_size(files, place.database)))
+    found = Found(has_log(files, place), bool(_size(files, place.database)))
     if found.has_database and not found.has_log:
         raise Incomplete(
             f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
@@ -165,6 +164,14 @@ def find_files(files: Files, place: DataDir) -> Found:
     return found
 
 
+def has_log(files: Files, place: DataDir) -> bool:
+    """Return whether there is a log. Raise DataDirError if the file system cannot tell."""
+    try:
+        return wal.exists(files, place.wal)
+    except OSError as error:
+        raise _inaccessible(place.wal, error) from None
+
+
 def _size(files: Files, path: str) -> int | None:
     """Return the size of what is at `path`, or None if there is certainly nothing."""
     try:
@@ -172,8 +179,12 @@ def _size(files: Files, path: str) -> int | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
-        why = f"cannot access data directory: {path}: {os_error(error)}"
-        raise DataDirError(f"{why}. Check its volume and its permissions") from None
+        raise _inaccessible(path, error) from None
+
+
+def _inaccessible(path: str, error: OSError) -> DataDirError:
+    why = f"cannot access data directory: {path}: {os_error(error)}"
+    return DataDirError(f"{why}. Check its volume and its permissions")
 
 
 def check_reachable(files: Files, place: DataDir) -> list[str]:

@@ -67,13 +67,16 @@ def read_identity(files: Files, place: DataDir) -> Identity | None:
 
 
 def has_other_log(files: Files, place: DataDir) -> bool:
-    """Return whether the log is not the one that `identity` names. A damaged log proves nothing."""
+    """Return whether the log is not the one that `identity` names. A damaged log proves nothing.
+
+    Raise OSError if the log cannot be read, because it may be a restored one, beside which no marker counts.
+    """
     recorded = read_identity(files, place)
     if recorded is None or not recorded.log:
         return False
     try:
         segment = _last_segment(files, place)
-    except (wal.WalError, OSError):
+    except wal.WalError:
         return False
     if segment is None or segment.metadata is None or segment.stop.damage:
         return False

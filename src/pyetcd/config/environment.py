@@ -54,7 +54,11 @@ def cleaned(environment: Mapping[str, str]) -> dict[str, str]:
 def _trimmed(flag_name: str, value: str) -> str:
     from pyetcd.storage.files import OsFiles
 
-    # The default data directory is named after the member.
-    if OsFiles().exists(f"{value}.etcd" if flag_name == "name" else value):
+    try:
+        # The default data directory is named after the member.
+        is_kept = OsFiles().exists(f"{value}.etcd" if flag_name == "name" else value)
+    except OSError:  # most values are no paths, but data may be behind these
+        is_kept = flag_name in ("data-dir", "wal-dir")
+    if is_kept:
         return value
     return value.rstrip("\r") if flag_name in _MATCHED_EXACTLY else value.strip()

@@ -25,7 +25,7 @@ from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster._standing.errors import Unfit
-from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.datadir import DataDir, has_log
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
@@ -58,7 +58,6 @@ from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.paging import Paging
-from pyetcd.storage.wal import exists
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -134,7 +133,7 @@ async def _start_and_serve(
             sockets = Sockets(host.passed_sockets(), reuse_port=config.socket_reuse_port)
             entrances = bind_all(config, certificates, sockets)
             undo.callback(entrances.close)
-            initialized = exists(files, config.effective_wal_dir)
+            initialized = has_log(files, DataDir(config.data_dir, config.wal_dir))
             initial = None if initialized else await find_initial(config, executor)
             local = local_address(config)
             log_start(config, member_initialized=initialized, initial=initial, local_address=local)

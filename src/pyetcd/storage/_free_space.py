@@ -52,9 +52,9 @@ def more_space(missing_bytes: int) -> str:
 
 
 def _volume_of(files: OsFiles, path: str) -> Volume | None:
-    while path and not files.exists(path):
-        path = os.path.dirname(path)
     try:
+        while path and not files.exists(path):
+            path = os.path.dirname(path)
         return files.volume(path or ".")
     except OSError:
         return None

@@ -39,13 +39,12 @@ def rename_over(files: Files, new: str, path: str) -> None:
 
 def remove_replaced(files: Files, new: str, path: str) -> None:
     """Remove the file that `rename_over` has moved aside, if any. If that fails, the next start does it."""
-    if not files.exists(_aside(path)):
-        return
     # A deleted file keeps its name until it is closed, and a backup may read it beyond the next replacement.
     unique = f"{path}.tmp.before.{os.path.basename(new)}"
     try:
-        files.rename(_aside(path), unique)
-        files.unlink(unique)
+        if files.exists(_aside(path)):
+            files.rename(_aside(path), unique)
+            files.unlink(unique)
     except OSError as error:
         _log.warn("failed to remove the replaced database", {"error": error})
 
@@ -54,15 +53,14 @@ def put_back(files: Files, path: str) -> None:
     """Undo a `rename_over` that a crash has interrupted. Raise DatabaseLocked if it is still under way."""
     if not files.exists(_aside(path)):
         return
-    directory, name = os.path.split(path)
     fd = files.open(_aside(path), write=True)
     try:
         if not files.flock(fd):
             raise DatabaseLocked(path)
-        if name not in files.listdir(directory):  # `exists` would take an error for a missing file
+        if not files.exists(path):
             _log.warn("putting back a database whose replacement was interrupted", {"path": _aside(path)})
             files.rename(_aside(path), path)
-        files.fsync_dir(directory)
+        files.fsync_dir(os.path.dirname(path))
     finally:
         files.close(fd)
 

@@ -8,6 +8,7 @@ Rules that hold here:
 * Open files are plain descriptors (`int`), because the native `Appender` writes to the same ones.
 * A short write is continued. A short read means that the file has ended.
 * Errors are Python's own `OSError`. None is translated or swallowed.
+* A path is absent only if the system says so. One that cannot be examined may hold somebody's data.
 * Data is durable only after `fdatasync` or `fsync`. A new, renamed or removed name is durable only after
   `fsync_dir`.
 * As in etcd, only the owner can read new files (0600) and directories (0700).
@@ -112,9 +113,11 @@ class Files(Protocol):
     def read(self, path: str) -> bytes:
         """Read a small file completely. A pipe is read once, and later calls return the same bytes."""
 
-    def exists(self, path: str) -> bool: ...
+    def exists(self, path: str) -> bool:
+        """Whether the name is taken, even by a dangling link. Raise OSError if that cannot be told."""
 
-    def is_dir(self, path: str) -> bool: ...
+    def is_dir(self, path: str) -> bool:
+        """Whether `path` leads to a directory. Raise OSError if that cannot be told."""
 
     def is_at(self, fd: int, path: str) -> bool:
         """Whether `path` leads to this open file. Raise OSError if that cannot be told."""
@@ -299,18 +302,17 @@ class OsFiles:
         return data
 
     def exists(self, path: str) -> bool:
-        return os.path.lexists(path)
+        return _status(path, follow=False) is not None
 
     def is_dir(self, path: str) -> bool:
-        return os.path.isdir(path)
+        found = _status(path)
+        return found is not None and stat.S_ISDIR(found.st_mode)
 
     def is_at(self, fd: int, path: str) -> bool:
         # Both are asked now, because some file systems keep an inode's number only for a while.
         opened = os.fstat(fd)  # its errors say nothing about the path; see `is_stale`
-        try:
-            return os.path.samestat(os.stat(path), opened)
-        except (FileNotFoundError, NotADirectoryError):
-            return False
+        found = _status(path)
+        return found is not None and os.path.samestat(found, opened)
 
     def file_size(self, path: str) -> int:
         return os.stat(path).st_size
@@ -351,6 +353,14 @@ class OsFiles:
             _fsync(fd)
         finally:
             os.close(fd)
+
+
+def _status(path: str, *, follow: bool = True) -> os.stat_result | None:
+    """Return the status of what is at `path`, or None if there is certainly nothing."""
+    try:
+        return os.stat(path, follow_symlinks=follow)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
 
 
 def _read_to_end(fd: int) -> bytes:

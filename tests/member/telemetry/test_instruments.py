@@ -256,11 +256,14 @@ def test_a_sandbox_may_hide_each_file_of_proc(hidden: str, metric: str, error: t
 
 def test_what_cannot_be_measured_is_0_so_that_sums_over_members_work() -> None:
     class WithoutProc(OsFiles):
-        def exists(self, path: str) -> bool:
-            return False
+        def open(self, path: str, **how: bool) -> int:
+            raise FileNotFoundError(path)
+
+        def listdir(self, path: str) -> list[str]:
+            raise FileNotFoundError(path)
 
     registry = Registry()
     ProcessMetrics(registry, WithoutProc(), float, float).close()
-    for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads"):
+    for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads", "os_fd_used"):
         assert f"\n{name} 0\n" in exposed(registry).decode()
     assert b"NaN" not in exposed(registry)

@@ -488,6 +488,46 @@ async def a_link_to_nowhere_costs_no_member(stage: Stage) -> None:
     assert victim.member_id in listed(leader)
 
 
+async def stays_put_without(stage: Stage, victim: Machine, path: str) -> None:
+    """Start a member while `path` cannot be examined. It must name the error, and change nothing."""
+    leader, kept = await stage.leader(), f"{victim.data_dir}.kept"
+    os.rename(path, kept)
+    os.symlink(path, path)  # even root cannot follow it
+    stage.start_again(victim)
+    await ends_with(stage, victim, Exception)
+    assert "too many levels of symbolic links" in str(victim.failure).lower(), (path, victim.failure)
+    await stage.until(lambda: not victim.is_up, "it does not exit")
+    assert (victim.member_id in listed(leader), aside(victim)) == (True, [])
+    assert not os.path.exists(DataDir(victim.data_dir).seen_cluster)
+    os.unlink(path)
+    os.rename(kept, path)
+
+
+async def unreadable_data_is_not_healed(stage: Stage) -> None:
+    victim, _ = stage.others(await settled(stage))
+    stage.cluster.look()
+    victim.kill()
+    victim.settings = {**victim.settings, **EXISTING}
+    place = DataDir(victim.data_dir)
+    [segment] = map(str, Path(place.wal).glob("*.wal"))
+    for path in (place.member, place.wal, segment, place.snap, place.database, place.identity):
+        await stays_put_without(stage, victim, path)
+    stage.start_again(victim)
+    await stage.serves(victim)
+    await stage.all_alike()
+
+
+async def a_marker_does_not_count_against_an_unreadable_log(stage: Stage) -> None:
+    """That log may be a restored one."""
+    victim, _, _, old_id = await spoiled(stage)
+    place = DataDir(victim.data_dir)
+    [segment] = map(str, Path(place.wal).glob("*.wal"))
+    for path in (segment, place.forgotten):
+        await stays_put_without(stage, victim, path)
+    stage.start_again(victim)
+    await healed(stage, victim, old_id)
+
+
 async def a_full_disk_costs_no_member(stage: Stage) -> None:
     victim, leader, _ = await unmounted(stage)
     stage.start_again(victim)
@@ -604,6 +644,8 @@ SCHEDULES = (
     Schedule(a_damaged_forced_directory_is_not_given_up_for_the_old_cluster, settings=PILOTED),
     Schedule(a_removed_member_stays_out_with_a_damaged_directory, settings=PILOTED),
     Schedule(a_link_to_nowhere_costs_no_member, settings=PILOTED),
+    Schedule(unreadable_data_is_not_healed, settings=PILOTED),
+    Schedule(a_marker_does_not_count_against_an_unreadable_log, settings=PILOTED),
     Schedule(a_full_disk_costs_no_member, settings=PILOTED),
     Schedule(a_late_volume_is_noticed, settings=PILOTED),
     Schedule(a_volume_that_comes_after_the_healing_is_healed_too, settings=PILOTED),

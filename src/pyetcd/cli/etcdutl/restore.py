@@ -13,7 +13,6 @@ hash and pages are verified before the log is created.
 
 from __future__ import annotations
 
-import glob
 import hashlib
 import os
 from collections.abc import Callable, Sequence
@@ -97,12 +96,12 @@ def restore(call: Invocation) -> None:
         bump,
     )
     log_setup.to_console()
-    rebuild = None
-    if _names_archive(call):
-        from pyetcd.cli.etcdutl.archive import rebuilder
-
-        rebuild = rebuilder(call)
     try:
+        rebuild = None
+        if _names_archive(call):
+            from pyetcd.cli.etcdutl.archive import rebuilder
+
+            rebuild = rebuilder(call)
         new = new_member(
             call.text("name"),
             call.text("initial-advertise-peer-urls"),
@@ -134,7 +133,13 @@ def _open_stream(path: str) -> AbstractContextManager[BinaryIO | None]:
 def _names_archive(call: Invocation) -> bool:
     if any(call.flags[name].changed for name in ("to-revision", "to-time", "timeline", "archive-key-file")):
         return True
-    return call.args[0].startswith("s3://") or bool(glob.glob("*/bases", root_dir=call.args[0]))
+    files, path = OsFiles(), call.args[0]
+    if path.startswith("s3://"):
+        return True
+    if path == "-" or not files.is_dir(path):
+        return False
+    names = [name for name in files.listdir(path) if name not in OF_THE_FILE_SYSTEM]
+    return any(files.exists(f"{path}/{name}/bases") for name in names)
 
 
 class CannotRestore(Exception):
@@ -202,7 +207,7 @@ class Restoration:
         """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
         try:
             names = self._files.listdir(directory)
-        except OSError:
+        except (FileNotFoundError, NotADirectoryError):  # a dangling link, or a file
             return False
         return all(name in (*OF_THE_FILE_SYSTEM, SEEN_CLUSTER) or ASIDE in name for name in names)
 

@@ -157,8 +157,6 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
-        if not self._files.exists("/proc/self"):
-            return
         # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
         lines = (line.split() for line in self._read("/proc/self/status").splitlines())
@@ -187,10 +185,7 @@ class ProcessMetrics:
         return sum(int(numbers[column]) for numbers in self._network)
 
     def _descriptors(self) -> int:
-        directory = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
-        if not self._files.exists(directory):
-            return 0
-        return len(self._files.listdir(directory)) - 1  # minus the one used for the listing
+        return open_descriptors(self._files)
 
     # Memory
 
@@ -202,6 +197,15 @@ class ProcessMetrics:
 
     def _last_collection(self) -> float:
         return self.pauses.last_at
+
+
+def open_descriptors(files: Files) -> int:
+    """Count the descriptors of this process, or return 0 if their list is hidden. Raises OSError."""
+    try:
+        names = files.listdir("/proc/self/fd" if sys.platform == "linux" else "/dev/fd")
+    except (FileNotFoundError, PermissionError):
+        return 0
+    return len(names) - 1  # minus the one used for the listing
 
 
 def _cpu_seconds() -> float:

@@ -29,8 +29,11 @@ NUMBER_BYTES: Final = 4  # the leading bytes of a key that hold its number
 def bench(call: Invocation) -> None:
     count, batch, fill = _checked(call)
     path = call.text("path") or tempfile.mktemp(prefix="bolt-bench-")  # the engine makes the file
-    if os.path.lexists(path):  # it would be removed at the end
-        raise ArgumentError(f"{gotext.quote(path)} already exists; remove it or name another file")
+    try:
+        if OsFiles().exists(path):  # it would be removed at the end
+            raise ArgumentError(f"{gotext.quote(path)} already exists; remove it or name another file")
+    except OSError as error:
+        raise ArgumentError(said("open", path, error)) from None
     for flag in ("cpuprofile", "memprofile", "blockprofile"):
         if call.text(flag):
             _tell(f"--{flag} has no effect: it is for Go's profiles")

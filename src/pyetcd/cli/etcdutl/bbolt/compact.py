@@ -21,9 +21,9 @@ def compact(call: Invocation) -> None:
     if os.path.exists(target) and os.path.samefile(call.args[0], target):
         raise ArgumentError("source and destination are the same database file")
     with whole(call) as source:
-        if files.exists(target) and files.file_size(target):
-            raise ArgumentError(f"output file {gotext.quote(target)} already exists")
         try:
+            if files.exists(target) and files.file_size(target):
+                raise ArgumentError(f"output file {gotext.quote(target)} already exists")
             after = pack(files, source, target, sync=not call.on("no-sync"))
         except OSError as error:
             raise ArgumentError(said("open", target, error)) from None

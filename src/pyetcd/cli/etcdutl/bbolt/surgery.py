@@ -192,9 +192,9 @@ def _copy_file(files: Files, source: str, target: str) -> None:
     with _reporting_errors(f"failed to open source file {gotext.quote(source)}: {{}}", source):
         fd = files.open(source)
     try:
-        if files.exists(target):
-            raise _NotCopied(f"output file {quoted} already exists")
         with _reporting_errors(f"failed to create output file {quoted}: {{}}", target):
+            if files.exists(target):
+                raise _NotCopied(f"output file {quoted} already exists")
             copy = files.open(target, create=True, exclusive=True)
         try:
             with _reporting_errors(
