@@ -16,12 +16,14 @@ from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
 from tests.native.wire_harness import refusing_address
 from tests.peer.go_cluster import free_port
+from tests.support.log_lines import warnings
 from tests.support.peer.sockets import CLUSTER_ID, Member, until
 
 MEGABYTE = bytes(1 << 20)
 LONG = 1 << 30
 ANSWER_SECONDS = 20.0
 KNOWN, STRANGER = 2, 99
+UNREAD = "failed to read Raft message"
 
 Work = Callable[[Member], Coroutine[Any, Any, None]]
 
@@ -138,7 +140,9 @@ def test_other_requests_are_short(path: str) -> None:
     play(work)
 
 
-def test_the_memory_of_concurrent_bodies_is_bounded_and_released(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_memory_of_concurrent_bodies_is_bounded_and_released(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setattr(message_in, "GATHERED_BYTES_MAX", 6 << 20)
 
     async def work(member: Member) -> None:
@@ -159,9 +163,13 @@ def test_the_memory_of_concurrent_bodies_is_bounded_and_released(monkeypatch: py
         assert receiver.gathered_bytes == 0
 
     play(work)
+    errors = [line["error"] for line in warnings(capfd, UNREAD)]
+    assert errors == ["too many raft messages are being received", "unexpected EOF"]
 
 
-def test_a_body_that_does_not_come_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_body_that_does_not_come_is_not_waited_for(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setattr(message_in, "BODY_SECONDS", 0.2)
 
     async def work(member: Member) -> None:
@@ -172,3 +180,4 @@ def test_a_body_that_does_not_come_is_not_waited_for(monkeypatch: pytest.MonkeyP
         assert member.transport._messages.gathered_bytes == 0
 
     play(work)
+    assert warnings(capfd, UNREAD) == [{"local-member-id": "1", "error": "i/o timeout"}]

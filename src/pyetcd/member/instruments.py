@@ -1,14 +1,16 @@
 """Binds a member's counters to etcd's metric names.
 
 Nothing is counted here. The packages count in plain attributes, and this module maps each to its metric. They
-collect durations in lists, which `MemberMetrics.gather` drains at every scrape and ten times a second.
+collect durations in lists, which `MemberMetrics.gather` drains at every scrape and ten times a second. So
+this is also where a slow sync of the log is reported, at no cost to the writes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Protocol
+from typing import Final, Protocol
 
+from pyetcd import logs
 from pyetcd.member._stranding import Cause
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.applying.quota import DEFAULT_BYTES
@@ -19,6 +21,10 @@ from pyetcd.metrics import Row
 from pyetcd.storage import schema
 from pyetcd.storage.backend import CommitTimes
 from pyetcd.storage.snap import Saved
+
+_SLOW_SYNC_SECONDS: Final = 1.0  # as in etcd, whatever the election timeout
+
+_log = logs.get("member")
 
 
 class LogThread(Protocol):
@@ -209,8 +215,13 @@ class Instruments:
         """Move the collected durations into the histograms."""
         member = self._member
         upkeep, compactions = member.upkeep, member.store.compactions
+        syncs = self._log.sync_seconds()
+        for took in syncs:
+            if took > _SLOW_SYNC_SECONDS:
+                expected = logs.duration(_SLOW_SYNC_SECONDS)
+                _log.warn("slow fdatasync", {"took": logs.duration(took), "expected-duration": expected})
         for seconds, name in (
-            (self._log.sync_seconds(), "etcd_disk_wal_fsync_duration_seconds"),
+            (syncs, "etcd_disk_wal_fsync_duration_seconds"),
             (self._log.write_seconds(), "etcd_disk_wal_write_duration_seconds"),
             (member.incoming.sync_seconds, "etcd_snap_db_fsync_duration_seconds"),
             (member.incoming.save_seconds, "etcd_snap_db_save_total_duration_seconds"),

@@ -101,6 +101,10 @@ class Unanswered(CallFailed):
     """The request may have been sent, but no response arrived."""
 
 
+class BadAnswer(CallFailed):
+    """A response arrived, but its body is not of the expected form."""
+
+
 class LeaseBehind(CallFailed):
     """The remote member has not applied all committed entries yet. The caller should retry."""
 
@@ -307,7 +311,7 @@ class Calls:
         try:
             return parse_bool(text)
         except GoValueError as error:
-            raise CallFailed(str(error)) from None
+            raise BadAnswer(str(error)) from None
 
     async def promote(
         self, url: Url, member_id: int, timeout_seconds: float, token: str | None = None
@@ -625,7 +629,12 @@ class Calls:
                 except CallFailed as error:
                     failure = error
                 fields = {"address": text + path, "remote-member-id": member.hex_id, "error": str(failure)}
-                _log.warn("failed to reach the peer URL", fields)
+                if not isinstance(failure, BadAnswer):
+                    _log.warn("failed to reach the peer URL", fields)
+                elif path == DOWNGRADE_ENABLED:
+                    _log.warn("failed to convert response", fields)
+                else:
+                    _log.warn("failed to unmarshal response", fields)
             raise failure
         finally:
             del failure  # its traceback holds this frame
@@ -659,32 +668,32 @@ def _shown(body: bytes) -> str:
 
 def _json(body: bytes, bytes_max: int) -> object:
     if len(body) > bytes_max:
-        raise CallFailed(f"the answer has {len(body)} bytes, more than {bytes_max}")
+        raise BadAnswer(f"the answer has {len(body)} bytes, more than {bytes_max}")
     try:
         found: object = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError) as error:
-        raise CallFailed(f"the answer is not JSON: {error}") from None
+        raise BadAnswer(f"the answer is not JSON: {error}") from None
     return found
 
 
 def _fields(found: object) -> Mapping[str, object]:
     """Return an object's fields as Go reads them: names ignore case, and null counts as absent."""
     if not isinstance(found, dict):
-        raise CallFailed(f"the answer is a JSON {type(found).__name__}, not an object")
+        raise BadAnswer(f"the answer is a JSON {type(found).__name__}, not an object")
     return {str(name).lower(): value for name, value in found.items() if value is not None}
 
 
 def _text(found: Mapping[str, object], name: str) -> str:
     value = found.get(name, "")
     if not isinstance(value, str):
-        raise CallFailed(f"{name} is a {type(value).__name__}")
+        raise BadAnswer(f"{name} is a {type(value).__name__}")
     return value
 
 
 def _integer(found: Mapping[str, object], name: str, allowed: range) -> int:
     value = found.get(name, 0)
     if type(value) is not int or value not in allowed:
-        raise CallFailed(f"{name} is not an integer in the allowed range")
+        raise BadAnswer(f"{name} is not an integer in the allowed range")
     return value
 
 
@@ -692,11 +701,11 @@ def _members(found: object) -> Sequence[Member]:
     if found is None:  # Go's empty list
         return ()
     if not isinstance(found, list):
-        raise CallFailed(f"the answer is a JSON {type(found).__name__}, not a list")
+        raise BadAnswer(f"the answer is a JSON {type(found).__name__}, not a list")
     try:
         return tuple(from_fields(each)[0] for each in found)
     except BadMember as error:
-        raise CallFailed(f"the answer has an invalid member: {error}") from None
+        raise BadAnswer(f"the answer has an invalid member: {error}") from None
 
 
 def _round_trips(found: object) -> Mapping[int, Sequence[float]]:

@@ -26,6 +26,7 @@ GATHERED_BYTES_MAX: Final = 256 << 20
 BODY_SECONDS: Final = 60.0
 
 Arrived = Callable[[bytes], None]  # answers the call
+_Failed = Callable[[str], None]  # is told why the body has not arrived
 
 
 class MessageReceiver:
@@ -37,9 +38,11 @@ class MessageReceiver:
         self.gathered_bytes = 0
         self._coming: set[_Body] = set()
 
-    def receive(self, call: int, known: bool, headers: Headers, arrived: Arrived) -> None:
+    def receive(
+        self, call: int, known: bool, headers: Headers, arrived: Arrived, failed: _Failed = lambda why: None
+    ) -> None:
         """Collect the body of `call` and pass it to `arrived`. `headers` go into an error response."""
-        body = _Body(self, call, MESSAGE_BYTES_MAX if known else STRANGER_BYTES_MAX, headers, arrived)
+        body = _Body(self, call, MESSAGE_BYTES_MAX if known else STRANGER_BYTES_MAX, headers, arrived, failed)
         self._coming.add(body)
         self.wire.own(call, body)
 
@@ -56,16 +59,23 @@ class _Body:
     """Handles one request's events until its body is complete."""
 
     def __init__(
-        self, receiver: MessageReceiver, call: int, bytes_max: int, headers: Headers, arrived: Arrived
+        self,
+        receiver: MessageReceiver,
+        call: int,
+        bytes_max: int,
+        headers: Headers,
+        arrived: Arrived,
+        failed: _Failed,
     ) -> None:
         self._receiver = receiver
         self._call = call
         self._bytes_max = bytes_max
         self._headers = headers
         self._arrived = arrived
+        self._failed = failed
         self._pieces: list[bytes] = []
         self._bytes = 0
-        self._timer = receiver.loop.call_later(BODY_SECONDS, self.give_up)
+        self._timer = receiver.loop.call_later(BODY_SECONDS, self._time_out)
 
     def on_event(self, kind: int, payload: object) -> None:
         if kind == MESSAGE:
@@ -76,6 +86,11 @@ class _Body:
             self._arrived(b"".join(self._pieces))
         elif kind == CANCEL:
             self._end()
+            self._failed("unexpected EOF")
+
+    def _time_out(self) -> None:
+        self.give_up()
+        self._failed("i/o timeout")
 
     def give_up(self) -> None:
         """Abort the request, after a timeout or at shutdown."""
@@ -96,6 +111,7 @@ class _Body:
 
     def _refuse(self, status: int, text: str) -> None:
         self._end()
+        self._failed(text)
         replies.error(self._receiver.wire.server, self._call, status, text, self._headers)
 
     def _end(self) -> None:

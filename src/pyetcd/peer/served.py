@@ -102,8 +102,16 @@ class Served:
         sender = parse_id(header(request.headers, "x-server-from")) or 0
         self._introduce(sender, request.headers)
         self._messages.receive(
-            call, self._knows(sender), self._cluster, lambda body: self._arrived(call, sender, body)
+            call,
+            self._knows(sender),
+            self._cluster,
+            lambda body: self._arrived(call, sender, body),
+            self._unread,
         )
+
+    def _unread(self, why: str) -> None:
+        local_id = hex_id(self._identity.local_id)
+        _log.warn("failed to read Raft message", {"local-member-id": local_id, "error": why})
 
     def _arrived(self, call: int, sender: int, body: bytes) -> None:
         counters = self._members.counters_of(sender)

@@ -48,6 +48,7 @@ from pyetcd.peer.calls import AUTOPILOT
 from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import RAFT_PATH, PeerWire
+from pyetcd.server._descriptor_watch import watch_descriptors
 from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
@@ -412,6 +413,7 @@ async def _serve(
     if expiry is not None:
         expiry.start(loop)
     lag.start()
+    counting = loop.create_task(watch_descriptors(outside.files, executor, host.descriptors()))
     publishing = loop.create_task(_get_ready(member))
     publishing.add_done_callback(lambda task: published.set())
     ending.code.add_done_callback(lambda future: published.set())
@@ -435,6 +437,7 @@ async def _serve(
     if expiry is not None:
         expiry.stop()
     lag.stop()
+    counting.cancel()
     paging.stop()
     process.close()
     try:

@@ -11,11 +11,15 @@ from __future__ import annotations
 
 from contextlib import closing
 
+from pyetcd import logs
 from pyetcd.storage import schema
+from pyetcd.storage._failed_steps import logged
 from pyetcd.storage.bolt import Database, DatabaseError, meta
 from pyetcd.storage.files import Files, named
 from pyetcd.storage.streaming import StreamedFile
 from pyetcd.storage.threads import rest
+
+_log = logs.get("storage")
 
 
 class NotTheSnapshot(Exception):
@@ -92,7 +96,9 @@ class ReceivedDatabase:
     def _name(self) -> None:
         """Durably rename the verified file."""
         self._files.rename(self._unfinished, self.path)
-        self._files.fsync_dir(self._directory)
+        message = "failed to fsync snap directory after saving database snapshot"
+        with logged(_log.warn, message, {"path": self.path}):
+            self._files.fsync_dir(self._directory)
 
     def drop(self) -> None:
         """Remove an incomplete or invalid file."""

@@ -4,7 +4,7 @@ A file is named `<term>-<index>.snap`, with 16 hexadecimal digits each. It holds
 checksum and an encoded `raftpb.Snapshot`, whose data is the membership as v2 store text.
 
 A start uses the log's snapshot markers instead, but older members and tools read these files. A file is
-written atomically. An unreadable one is renamed to `.broken` and skipped.
+written atomically. A damaged one is renamed to `.broken` and skipped.
 
 All calls block on the disk, so a server runs them in its executor.
 """
@@ -20,6 +20,7 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd._native import crc32c
 from pyetcd.proto.splice import Malformed, fields, varint
+from pyetcd.storage._failed_steps import logged
 from pyetcd.storage.files import Files, named
 
 _log = logs.get("storage")
@@ -128,8 +129,9 @@ class Snapshots:
             files.fsync_dir(self._directory)
         except OSError as error:
             _log.warn("failed to write a snap file", {"path": path, "error": error})
-            if files.exists(unfinished):
-                files.unlink(unfinished)
+            with logged(_log.warn, "failed to remove a broken snap file", {"path": unfinished}):
+                if files.exists(unfinished):
+                    files.unlink(unfinished)
             raise named(error, path) from None
         return Saved(path, encoded - started, synced - writing, clock() - started)
 
@@ -144,13 +146,17 @@ class Snapshots:
         """
         for name in self.names():
             path = f"{self._directory}/{name}"
+            with logged(_log.warn, "failed to read a snap file", {"path": path}):
+                content = self._files.read(path)
             try:
-                snapshot = decode(self._files.read(path))
+                snapshot = decode(content)
             except SnapError as error:
                 _log.warn("failed to read a snap file", {"path": path, "error": error})
                 broken = path + ".broken"
-                self._files.rename(path, broken)
-                _log.warn("renamed to a broken snap file", {"path": path, "broken-path": broken})
+                paths = {"path": path, "broken-path": broken}
+                with logged(_log.warn, "failed to rename a broken snap file", paths):
+                    self._files.rename(path, broken)
+                _log.warn("renamed to a broken snap file", paths)
                 continue
             if wanted is None or (snapshot.index, snapshot.term) in wanted:
                 return snapshot

@@ -9,6 +9,7 @@ from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.proto import errors
 from pyetcd.raft import ReadState
+from tests.support.log_lines import warnings
 
 TIMEOUT_SECONDS = 7.0
 
@@ -189,6 +190,15 @@ def test_a_read_index_response_of_an_earlier_round_is_ignored() -> None:
     assert asked.reads.slow == slow + 2
     asked.answer(new)
     assert asked.told[1:] == ["a"]
+
+
+def test_a_retry_is_logged_with_the_unanswered_request(capfd: pytest.CaptureFixture[str]) -> None:
+    asked = Asked()
+    asked.begin("a")
+    asked.pass_time(RETRY_SECONDS)
+    asked.pass_time(RETRY_SECONDS)
+    lines = warnings(capfd, "waiting for ReadIndex response took too long, retrying")
+    assert lines == [{"sent-request-id": id, "retry-timeout": "500ms"} for id in (1, 2)]
 
 
 def test_a_lost_read_index_request_is_retried_and_any_response_of_the_round_counts() -> None:

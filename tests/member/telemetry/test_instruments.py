@@ -26,6 +26,7 @@ from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run, stand_still
 from tests.member.whole_members import ask, configured, put, serving, voting
 from tests.support.counted_work import Work
+from tests.support.log_lines import warnings
 from tests.support.metrics import exposed
 
 
@@ -56,6 +57,22 @@ def test_gathering_makes_no_call_for_a_histogram_without_samples(tmp_path: Path)
             assert counted.calls <= 10
 
     run(work())
+
+
+def test_each_sync_above_a_second_is_logged(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            metrics, clock = MemberMetrics(Registry()), asyncio.get_running_loop().time
+            member.transport.counters = {}
+            log = SimpleNamespace(sync_seconds=lambda: [0.01, 1.5, 1.0, 3.0], write_seconds=lambda: [2.0])
+            Instruments(metrics, member, log, clock, clock)
+            metrics.gather()
+
+    run(work())
+    assert warnings(capfd, "slow fdatasync") == [
+        {"took": "1.5s", "expected-duration": "1s"},
+        {"took": "3s", "expected-duration": "1s"},
+    ]
 
 
 def test_the_gauges_follow_the_free_space(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserAddRequest,
     Compare,
     LeaseGrantRequest,
+    LeaseRevokeRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
@@ -60,20 +61,19 @@ def test_a_slow_entry_is_logged_with_its_request(capfd: pytest.CaptureFixture[st
     times.slow_apply(0.25, PUT, REQUEST, entry(REQUEST, 7), Answer(300, (b"abc",)), None, None)
     (line,) = told(capfd, "apply request took too long")
     assert (line["took"], line["expected-duration"], line["prefix"]) == ("250ms", "100ms", "")
-    assert line["request"] == 'header:<ID:7 > put:<key:"k" value_size:1>'
+    assert line["request"] == 'header:<ID:7> put:<key:"k" value_size:1>'
     assert line["response"] == "size:8", "three bytes of header, two of the revision, three more"
     assert times.slow == 1
 
 
-def test_an_entry_whose_header_is_too_long_to_read_is_logged_without_its_id(
-    capfd: pytest.CaptureFixture[str],
-) -> None:
-    """From 128 bytes on, the length of the header takes two bytes."""
-    header = InternalRaftRequest(header=RequestHeader(ID=7, username="u" * 200)).SerializeToString()
-    data = header + InternalRaftRequest(put=REQUEST).SerializeToString()
+@pytest.mark.parametrize("user", ["ann", "u" * 200])
+@pytest.mark.parametrize("order", [1, -1], ids=["ours", "go's"])
+def test_an_entry_is_logged_with_its_user(capfd: pytest.CaptureFixture[str], user: str, order: int) -> None:
+    header = InternalRaftRequest(header=RequestHeader(ID=7, username=user, auth_revision=3))
+    data = b"".join(part.SerializeToString() for part in (header, InternalRaftRequest(put=REQUEST))[::order])
     times_of(Clock(), 0.1).slow_apply(0.25, PUT, REQUEST, data, Answer(300, ()), None, None)
     (line,) = told(capfd, "apply request took too long")
-    assert line["request"] == 'header:<ID:0 > put:<key:"k" value_size:1>'
+    assert line["request"] == f'header:<ID:7 username:"{user}" auth_revision:3> put:<key:"k" value_size:1>'
 
 
 def test_reads_are_counted_and_slow_ones_logged(capfd: pytest.CaptureFixture[str]) -> None:
@@ -135,7 +135,9 @@ def test_requests_are_shown_without_values_and_secrets() -> None:
         'failure:<request_range:{key:"\\x00\\xff" limit:3 sort_order:DESCEND}>'
     )
     user = AuthUserAddRequest(name="ann", password="secret", hashedPassword="hidden")
-    assert proposal_text(1100, user, 3) == 'header:<ID:3 > auth_user_add:<name:"ann">'
-    assert proposal_text(8, LeaseGrantRequest(TTL=5, ID=1), 3) == "header:{ID:3} lease_grant:{TTL:5 ID:1}"
+    assert proposal_text(1100, user, 3) == 'header:<ID:3> auth_user_add:<name:"ann">'
+    grant = proposal_text(8, LeaseGrantRequest(TTL=5, ID=26), 3)
+    assert grant == "header:<ID:3> lease_grant:<ttl:5-second id:000000000000001a>"
+    assert proposal_text(9, LeaseRevokeRequest(ID=7), 3) == "header:<ID:3> lease_revoke:<id:0000000000000007>"
     alarm = AlarmRequest(action=1, memberID=9, alarm=1)
     assert proposal_text(10, alarm, 3) == "header:{ID:3} alarm:{action:ACTIVATE memberID:9 alarm:NOSPACE}"

@@ -94,6 +94,7 @@ def install(level: str = "warn") -> None:
     run.Appender = lambda wake: Appender(current(), wake)
     run.Sockets = _Sockets
     run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)
+    run.watch_descriptors = lambda *_: asyncio.sleep(0)
     run._run_once = _run_once
     HealingHost.failed = _failed
     run.open_member = _open_member

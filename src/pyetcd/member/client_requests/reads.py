@@ -234,7 +234,8 @@ class Reads:
         if self._unconfirmed:
             asked_at = max(self._unconfirmed[0].begun_at, self._repeated_at)
             if now - asked_at >= RETRY_SECONDS:
-                fields = {"retry-timeout": duration(RETRY_SECONDS)}
+                sent_id = int.from_bytes(self._unconfirmed[-1].contexts[-1], "big")
+                fields = {"sent-request-id": sent_id, "retry-timeout": duration(RETRY_SECONDS)}
                 _log.warn("waiting for ReadIndex response took too long, retrying", fields)
                 self._repeat_request()
         self.flush()

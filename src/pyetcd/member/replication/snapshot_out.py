@@ -27,6 +27,9 @@ from pyetcd.storage.backend import Backend, Pinned
 from pyetcd.storage.bolt._image import Image
 
 HOLD_SECONDS = 30.0
+# As in etcd, a transfer is overdue after this time, unless its size needs longer at this rate.
+_OVERDUE_SECONDS = 30.0
+_EXPECTED_BYTES_PER_SECOND = 100 << 20
 
 _log = logs.get("member")
 
@@ -38,7 +41,10 @@ class Transport(Protocol):
 
 
 class PinnedDatabase:
-    """Reads the database file of one pinned transaction, for sending over the network."""
+    """Reads the database file of one pinned transaction, for sending over the network.
+
+    The pin keeps pages from being reused, so the log warns again and again while a transfer is overdue.
+    """
 
     def __init__(
         self,
@@ -52,15 +58,30 @@ class PinnedDatabase:
         self._executor = executor
         self._on_closed = on_closed
         self._closed = False
+        self._warning: asyncio.TimerHandle | None = None  # set by the first read
 
     async def read(self, offset: int, count: int) -> bytes:
         """Read `count` bytes of the file, or fewer at its end."""
         loop = asyncio.get_running_loop()
+        if self._warning is None and not self._closed:
+            self._warn_later(loop, loop.time())
         return await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
+
+    def _warn_later(self, loop: asyncio.AbstractEventLoop, began: float) -> None:
+        seconds = max(_OVERDUE_SECONDS, self.size / _EXPECTED_BYTES_PER_SECOND)
+        self._warning = loop.call_later(seconds, self._warn, loop, began)
+
+    def _warn(self, loop: asyncio.AbstractEventLoop, began: float) -> None:
+        taking = logs.duration(loop.time() - began)
+        fields = {"taking": taking, "bytes": self.size, "size": decimal_size(self.size)}
+        _log.warn("snapshotting taking too long to transfer", fields)
+        self._warn_later(loop, began)
 
     def close(self) -> None:
         if not self._closed:
             self._closed = True
+            if self._warning is not None:
+                self._warning.cancel()
             self._pinned.close()
             self._on_closed()
 

@@ -14,8 +14,15 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
-from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
+from pyetcd.proto.rpc_pb2 import (
+    Compare,
+    LeaseGrantRequest,
+    LeaseRevokeRequest,
+    PutRequest,
+    RequestOp,
+    TxnRequest,
+)
 
 _NAMES: Final = {field.number: field.name for field in InternalRaftRequest.DESCRIPTOR.fields}
 _ESCAPES: Final = {
@@ -52,18 +59,25 @@ def operation_name(kind: int) -> str:
     return "".join(word.capitalize() for word in field_name(kind).split("_"))
 
 
-def proposal_text(kind: int, request: Request, request_id: int) -> str:
-    """Format a request from the raft log."""
+def proposal_text(
+    kind: int, request: Request, request_id: int, username: str = "", auth_revision: int = 0
+) -> str:
+    """Format a request from the raft log. The last three arguments are the fields of its header."""
     if isinstance(request, PlainPut | PlainUpdate | PlainPuts):
         request = request.message()
     name = field_name(kind)
+    header = message_text(RequestHeader(ID=request_id, username=username, auth_revision=auth_revision))
     if isinstance(request, PutRequest | TxnRequest):
-        return f"header:<ID:{request_id} > {name}:<{request_text(request)}>"
-    shown = _SHOWN_FIELDS.get(name)
-    if shown is not None:
-        texts = [text for text in (_field_text(request, field) for field in shown) if text]
-        return f"header:<ID:{request_id} > {name}:<{' '.join(texts)}>"
-    return f"header:{{ID:{request_id}}} {name}:{{{message_text(request)}}}"
+        text = request_text(request)
+    elif isinstance(request, LeaseGrantRequest):
+        text = f"ttl:{request.TTL}-second id:{request.ID:016x}"
+    elif isinstance(request, LeaseRevokeRequest):
+        text = f"id:{request.ID:016x}"
+    elif name in _SHOWN_FIELDS:
+        text = " ".join(filter(None, (_field_text(request, field) for field in _SHOWN_FIELDS[name])))
+    else:
+        return f"header:{{{header}}} {name}:{{{message_text(request)}}}"
+    return f"header:<{header}> {name}:<{text}>"
 
 
 # Requests that carry secrets, and their fields that are safe to show.

@@ -9,7 +9,10 @@ samples.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Final
+
+from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd.logs import duration
@@ -18,10 +21,11 @@ from pyetcd.member.telemetry.request_text import Shown, operation_name, proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, SlowRequests, phase_fields, response_revision
 from pyetcd.metrics import Histogram, HistogramVec, exponential
 from pyetcd.mvcc.answer import Answer
+from pyetcd.proto import splice
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, TxnRequest, TxnResponse
-from pyetcd.proto.splice import varint
+from pyetcd.proto.splice import BYTES, Malformed, varint
 
 AUTH_STATUS: Final = InternalRaftRequest.AUTH_STATUS_FIELD_NUMBER
 GATHERED_MAX: Final = 1000
@@ -185,18 +189,20 @@ class RequestTimes:
 
 def shown_proposal(kind: int, request: Request, data: bytes) -> Shown:
     """The text of an entry for a log line."""
-    return Shown(lambda: proposal_text(kind, request, _request_id(data)))
+    return Shown(lambda: _entry_text(kind, request, data))
+
+
+def _entry_text(kind: int, request: Request, data: bytes) -> str:
+    header = RequestHeader()
+    with suppress(Malformed, DecodeError):  # the line is written all the same
+        for number, wire_type, start, end in splice.fields(data):  # a full parse would copy the values
+            if number == InternalRaftRequest.HEADER_FIELD_NUMBER and wire_type == BYTES:
+                header.MergeFromString(data[start:end])
+    return proposal_text(kind, request, header.ID, header.username, header.auth_revision)
 
 
 def _flag(value: bool) -> str:
     return "true" if value else "false"
-
-
-def _request_id(data: bytes) -> int:
-    """Return the request ID of an entry whose header comes first, as ours do (see `requests`), else 0."""
-    if data[:2] != b"\xa2\x06" or len(data) < 3 or data[2] > 0x7F:
-        return 0
-    return RequestHeader.FromString(data[3 : 3 + data[2]]).ID
 
 
 def _size(answer: Answer) -> int:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple
 
 from pyetcd import logs
+from pyetcd.storage._failed_steps import logged
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.storage.wal.frames import HardState, Marker, read_state
@@ -229,16 +230,20 @@ def _cut(files: Files, segment: Segment, fd: int, offset: int) -> None:
     _log.info("repairing", {"path": segment.path, "offset": offset})
     size = files.size(fd)
     written = end_of_data(files, fd, 0)
-    copy = files.open(broken, create=True, truncate=True)
+    with logged(_log.warn, "failed to create backup file", {"path": broken}):
+        copy = files.open(broken, create=True, truncate=True)
     try:
-        for at in range(0, written, _COPY_BYTES):
-            files.pwrite(copy, files.pread(fd, min(_COPY_BYTES, written - at), at), at)
-        files.fdatasync(copy)
+        with logged(_log.warn, "failed to copy", {"from": segment.path, "to": broken}):
+            for at in range(0, written, _COPY_BYTES):
+                files.pwrite(copy, files.pread(fd, min(_COPY_BYTES, written - at), at), at)
+            files.fdatasync(copy)
     finally:
         files.close(copy)
-    files.truncate(fd, offset)
-    files.preallocate(fd, -(-size // SECTOR_BYTES) * SECTOR_BYTES)
-    files.fsync(fd)
+    with logged(_log.warn, "failed to truncate", {"path": segment.path}):
+        files.truncate(fd, offset)
+        files.preallocate(fd, -(-size // SECTOR_BYTES) * SECTOR_BYTES)
+    with logged(_log.warn, "failed to fsync", {"path": segment.path}):
+        files.fsync(fd)
     files.fsync_dir(segment.path.rpartition("/")[0])
     _log.info("repaired", {"path": segment.path, "broken-path": broken})
 

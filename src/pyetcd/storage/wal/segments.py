@@ -14,6 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from pyetcd import logs
+from pyetcd.storage._failed_steps import logged
 from pyetcd.storage.files import Files, named
 from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissing
 
@@ -92,21 +93,40 @@ def open_locked(files: Files, segment: Segment) -> None:
 
 def make_segment_file(files: Files, path: str, length: int) -> int:
     """Create, lock and preallocate a file. If the disk is full, remove it and raise OSError."""
+    fd = _create_locked(files, path)
+    with logged(_log.error, "failed to preallocate space when creating a new WAL", {"size": length}):
+        _preallocate(files, fd, path, length)
+    return fd
+
+
+def _create_locked(files: Files, path: str) -> int:
+    """Create or empty a file, and lock it."""
     fd = files.open(path, create=True)
     try:
         if not files.lock(fd):
             raise WalLocked(f"wal: {path}: fileutil: file already locked")
         if files.size(fd):  # not before it is locked, since another process may be writing it
             files.truncate(fd, 0)
-        files.preallocate(fd, length)
     except OSError as error:
-        files.close(fd)
-        files.unlink(path)
+        _discard(files, fd, path)
         raise named(error, path) from None
     except WalLocked:
         files.close(fd)
         raise
     return fd
+
+
+def _preallocate(files: Files, fd: int, path: str, length: int) -> None:
+    try:
+        files.preallocate(fd, length)
+    except OSError as error:
+        _discard(files, fd, path)
+        raise named(error, path) from None
+
+
+def _discard(files: Files, fd: int, path: str) -> None:
+    files.close(fd)
+    files.unlink(path)
 
 
 def make_first_segment(files: Files, directory: str, head: bytes, length: int) -> Segment:
@@ -118,9 +138,17 @@ def make_first_segment(files: Files, directory: str, head: bytes, length: int) -
     remove_leftovers(files, directory + ".tmp")  # where etcd prepares a log
     if not files.exists(directory):
         files.mkdir(directory)
-    files.fsync_dir(directory.rpartition("/")[0] or ".")
-    tmp = f"{directory}/{FIRST_NAME}"
-    first = Segment(f"{directory}/{segment_name(0, 0)}", 0, 0, make_segment_file(files, tmp, length))
+    parent, tmp = directory.rpartition("/")[0] or ".", f"{directory}/{FIRST_NAME}"
+    fields = {"parent-dir-path": parent, "dir-path": directory}
+    with logged(_log.warn, "failed to fsync the parent data directory file", fields):
+        files.fsync_dir(parent)
+    with logged(_log.warn, "failed to flock an initial WAL file", {"path": tmp}):
+        fd = _create_locked(files, tmp)
+    with logged(
+        _log.warn, "failed to preallocate an initial WAL file", {"path": tmp, "segment-bytes": length}
+    ):
+        _preallocate(files, fd, tmp, length)
+    first = Segment(f"{directory}/{segment_name(0, 0)}", 0, 0, fd)
     try:
         files.pwrite(first.fd, head, 0)
         files.fsync(first.fd)
