@@ -36,6 +36,7 @@ from pyetcd.raft import (
 from pyetcd.raft.codec import conf_change_of, encode_conf_change
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
+from tests.support.log_lines import warnings
 from tests.support.waiting import until
 
 MEMBER = 0x8E9E05C52164694D
@@ -434,7 +435,9 @@ def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_u
     member.close()
 
 
-def test_no_more_is_taken_from_followers_than_may_wait(tmp_path: Path) -> None:
+def test_no_more_is_taken_from_followers_than_may_wait(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
     member = Member(tmp_path)
     consensus = member.consensus
     with pytest.raises(ProposalDropped):
@@ -448,6 +451,10 @@ def test_no_more_is_taken_from_followers_than_may_wait(tmp_path: Path) -> None:
     with pytest.raises(ProposalDropped):
         consensus.forward(forwarded(b"one more"))
     assert consensus.waiting_bytes == WAITING_BYTES_MAX
+    [line] = warnings(
+        capfd, "dropped internal Raft message since receiving buffer is full (overloaded network)"
+    )
+    assert (line["message-type"], line["from"]) == ("MsgProp", f"{forwarded(b'').from_:x}")
     consensus.forward(
         Message(MessageType.MsgProp, to=MEMBER, from_=99, entries=[Entry(0, 0, 0, b"another's")])
     )

@@ -30,6 +30,7 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Final, Protocol
 
+from pyetcd import logs
 from pyetcd.containers.turns import connection_of
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._contact import Contact
@@ -63,6 +64,8 @@ _UNSYNCED_BYTES_MAX = 128 << 20
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
 Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
+
+_log = logs.get("member")
 
 
 class Loop(Protocol):
@@ -272,6 +275,16 @@ class Consensus:
             return
         is_long = self.waiting_bytes >= WAITING_BYTES_MAX
         if is_long and self._queue.backlog_bytes(follower(message.from_)) > WAITING_BYTES_MAX:
+            _log.warn(
+                "dropped internal Raft message since receiving buffer is full (overloaded network)",
+                {
+                    "message-type": message.type.name,
+                    "local-member-id": f"{self.node.id:x}",
+                    "from": f"{message.from_:x}",
+                    "remote-peer-id": f"{message.to:x}",  # as in etcd
+                    "remote-peer-active": True,
+                },
+            )
             raise ProposalDropped
         payloads = [entry.data for entry in entries]
         if message.is_bound_proposal:
