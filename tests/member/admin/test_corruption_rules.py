@@ -389,6 +389,13 @@ def test_a_start_ends_when_the_members_own_data_cannot_be_read() -> None:
         compared.initially()
 
 
+def test_an_error_of_the_system_is_not_taken_for_different_data() -> None:
+    compared = Compared(told(7), told(7))
+    compared.failures = [OSError("stale file handle")]
+    with pytest.raises(OSError, match="stale file handle"):
+        compared.initially()
+
+
 def test_comparisons_go_on_after_one_that_failed() -> None:
     async def until_blamed(compared: Compared) -> None:
         task = asyncio.create_task(compared.corruption.check_for_ever(0.001))

@@ -51,7 +51,7 @@ _log = logs.get("member")
 
 
 class Inconsistent(Unfit):
-    """This member's data differs from that of its peers, or cannot be read."""
+    """This member's data differs from that of its peers, or is too damaged to be hashed."""
 
     standing = Standing.DIFFERENT
 
@@ -115,6 +115,8 @@ class Corruption(Survey):
         )
         try:
             verdict = await self._initial_verdict(timeout_seconds, from_go)
+        except OSError:
+            raise  # this says nothing about the data, so the member must not be healed for it
         except UNREADABLE as error:
             raise _logged(Inconsistent(f"{self._id} failed to fetch hash ({error})")) from error
         spared = self.go_voters if from_go is FromGo.NOTHING else set()
