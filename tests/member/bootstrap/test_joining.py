@@ -22,6 +22,7 @@ from tests.member.driven_members import bare, settle
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.whole_members import configured
 from tests.peer.fake_calls import Answer, Request, Wire, silent
+from tests.support.log_lines import warnings
 
 NAMES = ("a", "b", "c")
 URLS = {name: f"http://127.0.0.1:{2380 + number}" for number, name in enumerate(NAMES)}
@@ -277,6 +278,15 @@ def test_joining_fails_if_no_peer_answers(tmp_path: Path) -> None:
     text = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given"
     with pytest.raises(BadCluster, match=text):
         find(joining(tmp_path), silent())
+
+
+def test_an_answer_that_is_no_member_list_is_logged(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(BadCluster, match="cannot fetch cluster info from peer urls"):
+        find(joining(tmp_path), Wire(lambda url, request: Answer(502, (), b"<html>Bad Gateway</html>")))
+    lines = warnings(capfd, "failed to unmarshal cluster response")
+    assert [set(fields) for fields in lines] == [{"address", "error"}] * 2
 
 
 def test_joining_fails_if_the_member_list_is_empty(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""How soon a member repeats a publication that has failed."""
+"""The writes that a member makes by itself: its publication, which it repeats, and the alarm NOSPACE."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ import pytest
 
 from pyetcd.member.client_requests.writes import PUBLISH_RETRY_SECONDS
 from pyetcd.proto import errors
+from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run
-from tests.member.whole_members import voting
+from tests.member.whole_members import configured, serving, voting
+from tests.support.log_lines import warnings
 
 
 @pytest.mark.parametrize(("waited_seconds", "at_once"), [(0.01, False), (0.5, True)])
 def test_publishing_backs_off_only_after_a_quick_failure(
-    tmp_path: Path, waited_seconds: float, at_once: bool
+    tmp_path: Path, waited_seconds: float, at_once: bool, capfd: pytest.CaptureFixture[str]
 ) -> None:
     async def work() -> None:
         async with voting(tmp_path) as voters:
@@ -32,3 +34,16 @@ def test_publishing_backs_off_only_after_a_quick_failure(
             await publishing
 
     run(work())
+    line = warnings(capfd, "failed to publish local member to cluster through raft")[-1]
+    assert set(line) == {"local-member-id", "local-member-attributes", "publish-timeout", "error"}
+
+
+def test_the_alarm_is_logged_with_the_quota(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            member.writes.raise_no_space()
+
+    run(work())
+    assert warnings(capfd, "message exceeded backend quota; raising alarm") == [
+        {"quota-size-bytes": 2 << 30, "quota-size": "2.1 GB", "error": "etcdserver: no space"}
+    ]

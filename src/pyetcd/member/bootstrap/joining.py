@@ -43,6 +43,7 @@ from pyetcd.net.same_urls import address_text, duplicate
 from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
 from pyetcd.peer.calls import (
     MEMBERS,
+    BadAnswer,
     BadClusterId,
     CallFailed,
     Calls,
@@ -315,6 +316,8 @@ class _Joining:
             except BadClusterId as error:
                 fields = {"address": address, "header": error.header, "error": str(error)}
                 _log.warn("failed to parse cluster ID", fields)
+            except BadAnswer as error:
+                _log.warn("failed to unmarshal cluster response", {"address": address, "error": str(error)})
             except (CallFailed, UrlError) as error:
                 _log.warn("failed to get cluster response", {"address": address, "error": str(error)})
             else:

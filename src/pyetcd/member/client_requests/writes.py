@@ -25,6 +25,7 @@ from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
+from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.admin.reconfigure import connected_since
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
@@ -403,7 +404,14 @@ class Writes:
                 # A member that catches up refuses at once, ten times a second.
                 if error.message != last_error or not isinstance(error, errors.TOO_MANY_REQUESTS):
                     last_error = error.message
-                    _log.warn("failed to publish local member to cluster through raft", {"error": last_error})
+                    attributes = f"{{Name:{self._config.name} ClientURLs:[{' '.join(urls)}]}}"
+                    fields = {
+                        "local-member-id": f"{self._id:x}",
+                        "local-member-attributes": attributes,
+                        "publish-timeout": logs.duration(self._config.request_timeout_seconds),
+                        "error": last_error,
+                    }
+                    _log.warn("failed to publish local member to cluster through raft", fields)
             # A refusal may be immediate, and only other turns of the loop can remove its cause.
             await asyncio.sleep(max(asked + PUBLISH_RETRY_SECONDS - self._clock(), 0.0))
 
@@ -425,8 +433,10 @@ class Writes:
         except errors.TOO_MANY_REQUESTS:  # the next request that does not fit raises it
             return
         self._raising_alarm = True
+        size = self._quota.limit_bytes or 0
         _log.warn(
-            "message exceeded backend quota; raising alarm", {"quota-size-bytes": self._quota.limit_bytes}
+            "message exceeded backend quota; raising alarm",
+            {"quota-size-bytes": size, "quota-size": decimal_size(size), "error": "etcdserver: no space"},
         )
         self._turn.soon()
 
