@@ -2,8 +2,8 @@
 //!
 //! Rules that hold here:
 //! * Appends are carried out in the order they were queued; `completed` never runs ahead of the disk.
-//! * One batch is whatever was queued while the last one was being written: adjacent appends become one `pwrite`, and the
-//!   batch costs one `fdatasync` for each file that asked for one.
+//! * One batch is whatever was queued for one file while the last batch was being written: adjacent appends become one
+//!   `pwrite`, and the batch costs one `fdatasync` at most. So `completed` advances with each sync, and shows a stall.
 //! * The first error is final. After a failed fsync the page cache can no longer be trusted, so nothing is tried again.
 //! * The queue is bounded by bytes. At the bound `append` waits, without the GIL, for the disk.
 
@@ -206,7 +206,11 @@ fn run(shared: &Shared) {
             if queue.writes.is_empty() {
                 return;
             }
-            (std::mem::take(&mut queue.writes), queue.sequence, queue.failure.is_some())
+            let mut writes = std::mem::take(&mut queue.writes);
+            if let Some(other) = writes.iter().position(|write| write.descriptor != writes[0].descriptor) {
+                queue.writes = writes.split_off(other);
+            }
+            (writes, queue.sequence - queue.writes.len() as u64, queue.failure.is_some())
         };
         let mut times = Times::default();
         let outcome = if failed { Ok(()) } else { carry_out(&writes, &mut times) };
@@ -242,7 +246,7 @@ fn remember(kept: &mut VecDeque<f64>, seconds: Vec<f64>) {
     kept.drain(..kept.len().saturating_sub(DURATIONS_MAX));
 }
 
-/// Write one batch in order, then sync each file that asked for it once.
+/// Write one batch in order, then sync its file if an append has asked for that.
 fn carry_out(writes: &[Write], times: &mut Times) -> Result<(), WriteFailure> {
     let mut rest = writes;
     while let Some(first) = rest.first() {
@@ -257,26 +261,22 @@ fn carry_out(writes: &[Write], times: &mut Times) -> Result<(), WriteFailure> {
         times.writes.push(began.elapsed().as_secs_f64());
         rest = &rest[run..];
     }
-    let mut synced: Vec<RawFd> = Vec::new();
-    for write in writes.iter().filter(|write| write.sync) {
-        if !synced.contains(&write.descriptor) {
-            synced.push(write.descriptor);
-            let began = Instant::now();
-            sync(write.descriptor)?;
-            times.syncs.push(began.elapsed().as_secs_f64());
-        }
+    if let Some(write) = writes.iter().find(|write| write.sync) {
+        let began = Instant::now();
+        sync(write.descriptor)?;
+        times.syncs.push(began.elapsed().as_secs_f64());
     }
     Ok(())
 }
 
-/// How many of the first writes continue each other in the same file.
+/// How many of a batch's first writes continue each other.
 fn adjacent(writes: &[Write]) -> usize {
     let mut end = writes[0].offset + writes[0].data.len() as u64;
     let mut bytes = writes[0].data.len();
     let mut count = 1;
     for write in &writes[1..] {
         bytes += write.data.len();
-        if write.descriptor != writes[0].descriptor || write.offset != end || bytes > WRITE_BYTES_MAX {
+        if write.offset != end || bytes > WRITE_BYTES_MAX {
             break;
         }
         end += write.data.len() as u64;

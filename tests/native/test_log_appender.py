@@ -68,13 +68,23 @@ def test_appends_queued_during_an_fsync_share_the_next(wake, appender, file):
     assert appender.sync_seconds() == []
 
 
-def test_one_batch_may_span_files(wake, appender, file, tmp_path):
+def test_appends_may_alternate_between_files(wake, appender, file, tmp_path):
     other = os.open(tmp_path / "other", os.O_RDWR | os.O_CREAT)
     appender.append(file, 0, b"a", sync=False)
     appender.append(other, 0, b"b", sync=False)
     appender.append(file, 1, b"c")
     wait_until(wake, appender, appender.append(other, 1, b"d"))
     assert (contents(file), contents(other)) == (b"ac", b"bd")
+    os.close(other)
+
+
+def test_no_batch_spans_two_files(wake, appender, file, tmp_path):
+    """The two syncs of a switch to the next segment would look like one long stall."""
+    other = os.open(tmp_path / "other", os.O_RDWR | os.O_CREAT)
+    for at in range(50):
+        last = appender.append((file, other)[at % 2], at, b"x")
+    wait_until(wake, appender, last)
+    assert len(appender.sync_seconds()) == 50
     os.close(other)
 
 

@@ -43,7 +43,7 @@ from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
 from pyetcd.storage.bolt.tree import value_bytes
 from pyetcd.storage.files import Files
 from pyetcd.storage.overlay import layers_of, leading, read_many, read_one, scan_some
-from pyetcd.storage.threads import _in_order
+from pyetcd.storage.threads import in_order
 from pyetcd.storage.write_buffer import KEY_BUCKET, Changes, Row, Rows, WriteBuffer
 
 if TYPE_CHECKING:
@@ -524,7 +524,7 @@ class Backend:
         counted = [partial(self._run_counted, step) for step in steps]
         self._waits_for_disk = True
         try:
-            await asyncio.get_running_loop().run_in_executor(self._executor, _in_order, *counted)
+            await asyncio.get_running_loop().run_in_executor(self._executor, in_order, *counted)
         finally:
             self._waits_for_disk = False
             self._count_disk_step()

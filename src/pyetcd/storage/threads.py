@@ -30,7 +30,7 @@ async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Re
         del future  # it holds the error, whose traceback holds this frame
 
 
-def _in_order(*steps: Callable[[], None]) -> None:
+def in_order(*steps: Callable[[], None]) -> None:
     """Run several steps as one piece of an executor's work. An error skips the rest."""
     for step in steps:
         step()

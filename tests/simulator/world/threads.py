@@ -1,7 +1,7 @@
 """Simulates a process's worker threads and its log thread.
 
 Work runs instantly when it is due, and its result is delivered after the disk time that it used. A dead
-process's work is dropped. A suspended process's work waits until it resumes. Each step of `_in_order`
+process's work is dropped. A suspended process's work waits until it resumes. Each step of `in_order`
 begins only after the disk time of the one before it.
 """
 
@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from pyetcd.storage.threads import _in_order
+from pyetcd.storage.threads import in_order
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.loop import DirectExecutor
 from tests.simulator.world.thread_future import Submitted
@@ -34,23 +34,30 @@ class Threads(DirectExecutor):
         self._around = around
 
     def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
-        future = Submitted(partial(work, *args))
-        self._around.later(START_SECONDS, self._work, future, future.perform, ())
+        if work is in_order:
+            steps = tuple([Submitted(step).perform for step in args])  # so that a waiter repeats none
+            future = Submitted(partial(work, *steps))
+            self._around.later(START_SECONDS, self._work, future, work, steps)
+        else:
+            future = Submitted(partial(work, *args))
+            self._around.later(START_SECONDS, self._work, future, future.perform, ())
         return future
 
     def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:
         self._around.later(START_SECONDS, self._work, future, work, args)
 
     def _work(self, future: AnyFuture, work: Callable[..., Any], args: tuple[Any, ...]) -> None:
-        if future.cancelled() or (isinstance(future, Future) and not future.set_running_or_notify_cancel()):
+        if future.cancelled():
             return
+        if isinstance(future, Future) and not future.running():
+            future.set_running_or_notify_cancel()
         around = self._around
         around.world.set_running_loop(None)
         paid, changes = around.files.spent, around.files.changes
         around.files.spent = 0.0
         result, failure = None, None
         later_steps: tuple[Any, ...] = ()
-        if work is _in_order:
+        if work is in_order:
             args, later_steps = args[:1], args[1:]
         try:
             result = work(*args)
@@ -92,7 +99,7 @@ def _complete(future: AnyFuture, result: object, failure: BaseException | None) 
 
 
 class Appender:
-    """Replaces `_native.Appender`. Appends queued during one sync share the next."""
+    """Replaces `_native.Appender`. Appends to one file that queue during a sync share the next."""
 
     def __init__(self, around: Surroundings, wake: Wake) -> None:
         self._around = around
@@ -117,7 +124,9 @@ class Appender:
         if disk.is_frozen:
             self._around.once_synced(START_SECONDS, self._write)
             return
-        queue, self._queue = self._queue, []
+        others = [at for at, append in enumerate(self._queue) if append[0] != self._queue[0][0]]
+        count = others[0] if others else len(self._queue)
+        queue, self._queue = self._queue[:count], self._queue[count:]
         files = self._around.files
         try:
             for fd, offset, data, _ in queue:

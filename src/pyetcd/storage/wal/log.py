@@ -22,10 +22,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Protocol, TypeVar
 
 from pyetcd import logs
 from pyetcd.storage.files import Files, is_stale, named
+from pyetcd.storage.threads import in_order
 from pyetcd.storage.wal import segments as seg
 from pyetcd.storage.wal._last_segment import open_as_on_disk
 from pyetcd.storage.wal.errors import WalLocked
@@ -349,7 +351,7 @@ class Wal:
         if cut.named is None:
             if done < cut.head_sequence:
                 return done
-            cut.named = self._run(lambda: self._name(cut))
+            cut.named = self._run(in_order, partial(self._seal, cut), partial(self._name, cut))
         if not cut.named.done():
             return min(done, cut.head_sequence - 1)
         cut.named.result()
@@ -400,8 +402,8 @@ class Wal:
         self._offset = self._zeros_end = len(head)
         self.bytes_written += len(head)
 
-    def _name(self, cut: _Cut) -> None:
-        """Give the new segment its name. This runs in the executor, once its head is on disk."""
+    def _seal(self, cut: _Cut) -> None:
+        """End the old segment. This runs in the executor, once the head of the new one is on disk."""
         files = self._files
         self._cut_syncs += 1  # that of the head
         try:
@@ -412,9 +414,12 @@ class Wal:
             files.fsync(cut.old.fd)
         except OSError as error:
             raise named(error, cut.old.path) from None
+
+    def _name(self, cut: _Cut) -> None:
+        """Give the new segment its name, after `_seal`."""
         self._cut_syncs += 1
-        files.rename(cut.tmp, cut.new.path)
-        files.fsync_dir(self._directory)
+        self._files.rename(cut.tmp, cut.new.path)
+        self._files.fsync_dir(self._directory)
         _log.info("created a new WAL segment", {"path": cut.new.path})
 
     def _prepare_next(self) -> None:
@@ -438,14 +443,14 @@ class Wal:
         self._next.result()
         return True
 
-    def _run(self, job: Callable[[], T]) -> Future[T]:
+    def _run(self, job: Callable[..., T], *arguments: object) -> Future[T]:
         if self._executor is not None:
-            future = self._executor.submit(job)
+            future = self._executor.submit(job, *arguments)
             future.add_done_callback(lambda _: self._notify())
             return future
         done: Future[T] = Future()
         try:
-            done.set_result(job())
+            done.set_result(job(*arguments))
         except OSError as error:
             done.set_exception(error)
         return done
@@ -502,6 +507,7 @@ class Wal:
             if cut is not None and cut.named is not None:
                 cut.named.result()
             elif cut is not None and self._appender.completed() >= cut.head_sequence:
+                self._seal(cut)
                 self._name(cut)
             self._write_last()
         finally:
