@@ -55,12 +55,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", "if has_waited and stalls.log", "if stalls.log"),
+        ("member/replication/slow_disks.py", "if self._has_waited(stalls.log) and", "if"),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", "if has_waited and stalls.log", "if False and stalls.log"),
+        ("member/replication/slow_disks.py", "if self._has_waited(stalls.log) and", "if False and"),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
     ),
     defect(
@@ -79,8 +79,8 @@ ONCE_THERE = (
         ),
         (
             "member/replication/slow_disks.py",
-            "if has_waited and stalls.log",
-            "if (has_waited or stalls.applying.is_noticeable) and stalls.log",
+            "if self._has_waited(stalls.log) and",
+            "if (self._has_waited(stalls.log) or stalls.applying.is_noticeable) and",
         ),
         schedule="changes_of_members_on_equally_slow_disks_cause_no_handover",
     ),
@@ -100,10 +100,19 @@ ONCE_THERE = (
         ),
         (
             "member/replication/slow_disks.py",
-            "if has_waited and stalls.log",
-            "if (has_waited or stalls.log.ticks >= 5 * self._longest) and stalls.log",
+            "if self._has_waited(stalls.log) and",
+            "if (self._has_waited(stalls.log) or stalls.log.ticks >= 5 * self._longest) and",
         ),
         schedule="five_equally_slow_disks_cause_no_handover",
+    ),
+    defect(
+        "stalls: a full buffer makes a leader hand over to disks that are just as slow",
+        (
+            "member/replication/slow_disks.py",
+            "if self._has_waited(stalls.log) and",
+            "if (self._has_waited(stalls.log) or stalls.proposals.ticks >= self._patience_ticks) and",
+        ),
+        schedule="bursts_on_equally_slow_disks_cause_no_handover",
     ),
     defect(
         "stalls: a removal counts on a hung disk",

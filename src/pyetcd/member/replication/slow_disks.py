@@ -5,7 +5,7 @@ continue during a write, so the leader hands over by itself:
 
 * Its log or its database has stalled for several election timeouts, and a follower with sound disks reaches
   a quorum. Only a leader can do things such as sending a snapshot, and a full database blocks all proposals.
-* It has waited that long, its log hangs, and a quorum of the others has committed past it.
+* Its log has stalled for that long, and a quorum of the others has committed past it.
 * Its commits hang, and a follower reaches the working disks that it lacks for a quorum.
 
 If nobody takes over within an election timeout, it steps down. If nobody could, it keeps leading, so that
@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from pyetcd import logs
-from pyetcd.member._stalls import _Stalls
+from pyetcd.member._stalls import Stall, _Stalls
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
 
@@ -50,6 +50,7 @@ class SlowDisks:
         self._choose = choose
         self._stalls = stalls or _Stalls(node)
         self._rivals = rivals
+        self._patience_ticks = PATIENCE_TIMEOUTS * node.election_ticks
         self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
 
@@ -68,12 +69,10 @@ class SlowDisks:
 
     def _resign_if_due(self) -> None:
         stalls = self._stalls
-        patience = PATIENCE_TIMEOUTS * self._node.election_ticks
-        has_waited = max(stalls.disk.ticks, stalls.proposals.ticks) >= patience or stalls.disk.is_over_limit
-        if has_waited and stalls.log.hangs and self._is_left_behind():
+        if self._has_waited(stalls.log) and stalls.log.hangs and self._is_left_behind():
             reason = "the log is waiting for its disk, and the other members are ahead"
             self._resign(reason, self._best_transferee(lambda id: True))
-        elif has_waited:
+        elif self._has_waited(stalls.disk) or stalls.proposals.ticks >= self._patience_ticks:
             reason = f"the {'log' if stalls.log.hangs else 'database'} is waiting for its disk"
             self._resign(reason, self._best_transferee(self._could_lead))
         elif self._is_stopped_by_followers():
@@ -85,6 +84,9 @@ class SlowDisks:
             self._resign(reason, self._best_transferee(self._rivals.could_commit))
         else:
             self._handed_over_in = 0
+
+    def _has_waited(self, stall: Stall) -> bool:
+        return stall.ticks >= self._patience_ticks or stall.is_over_limit
 
     def _is_stopped_by_followers(self) -> bool:
         """Whether only their logs keep it from committing. Disks that hung together may return together."""
