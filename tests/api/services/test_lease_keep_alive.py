@@ -271,7 +271,7 @@ def test_no_lease_ends_while_a_renewal_that_came_in_time_waits() -> None:
     line.ask(1, 2)
     line.loop.advance(3)
     lessor = line.leases.lessor
-    assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(2)))) == ([], 0)
+    assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(3)))) == ([], 0)
     line.member.is_certain = True
     reads.pop()[0]()
     assert line.answers == [(1, TTL), (2, TTL)]
@@ -308,6 +308,19 @@ def test_however_the_wait_of_a_renewal_ends_its_lease_lives_and_the_others_end(e
     assert [each.request.ID for each in line.proposals] == [2]
     line.loop.advance(1)
     assert [each.request.ID for each in line.proposals] == [2, 1], "its TTL counts from the renewal's arrival"
+
+
+@pytest.mark.parametrize(("is_permitted", "revoked"), [(True, []), (False, [2])])
+def test_a_renewal_counts_although_the_one_before_it_fails(is_permitted: bool, revoked: list[int]) -> None:
+    line, reads = uncertain_at_the_last_second(1, 2)
+    line.ask(1)
+    line.member.auth.enabled = not is_permitted
+    line.member.identity = SimpleNamespace(caller=lambda meta: None)
+    line.ask(2)
+    assert line.end is None, "a refusal waits for its turn"
+    reads.pop()[1](errors.TIMEOUT())
+    line.loop.advance(3)
+    assert [each.request.ID for each in line.proposals] == revoked
 
 
 def test_a_renewal_without_permission_saves_no_lease_by_waiting() -> None:

@@ -89,7 +89,7 @@ ONCE_THERE = (
     ),
     defect(
         "a forwarded renewal fails if the leader needs a second to apply its log",
-        ("member/leasing/renewals.py", "or self._is_revoked(lease_id):", "or not self._leases.is_applied:"),
+        ("member/leasing/renewals.py", "or self._may_revoke(lease_id):", "or not self._leases.is_applied:"),
         (
             "peer/endpoints.py",
             "        try:\n            ttl = await self._serving.renew(",
@@ -102,8 +102,27 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "a forwarded renewal waits for the grant of its lease",
+        ("member/leasing/_unapplied.py", "if index > applied else 0", "if False else 0"),
+        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+    ),
+    defect(
+        "a renewal that queues at the leader does not count",
+        ("api/services/keep_alive.py", "lessor.extend(lease_id)", "pass"),
+        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+    ),
+    defect(
+        "a lease ends while its renewal waits for its token",
+        ("api/interceptors/_leader_waits.py", "if not self._is_ahead_of_leader(meta):", "if True:"),
+        schedule="a_lease_outlasts_the_wait_for_a_new_token",
+    ),
+    defect(
         "a forwarded renewal waits for entries that do not concern its lease",
-        ("member/leasing/_revocations.py", "return self._indexes.get(lease_id, 0) > applied", "return True"),
+        (
+            "member/leasing/_unapplied.py",
+            "return self._revocations.get(lease_id, 0) > applied",
+            "return True",
+        ),
         schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
     ),
     defect(

@@ -16,13 +16,14 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeRequest,
     LeaseRevokeResponse,
 )
-from tests.simulator.loads.leases import GRANT, LEASE
+from tests.simulator.loads.leases import GRANT, LEASE, NEVER_GRANTED
 from tests.simulator.world.client import CallFailed, Stream, unary
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
 
 KEEP_ALIVE = LEASE + "LeaseKeepAlive"
 CALL_SECONDS = 20.0
+SESSION_SECONDS = 30
 
 
 async def granted(around: Surroundings, machine: Machine, ttl: int) -> LeaseGrantResponse:
@@ -30,15 +31,40 @@ async def granted(around: Surroundings, machine: Machine, ttl: int) -> LeaseGran
     return await unary(around, machine.client_address, GRANT, request, LeaseGrantResponse, CALL_SECONDS)
 
 
-async def keep_alive(around: Surroundings, machine: Machine, leases: Sequence[int], pause: float) -> None:
-    """Renew leases on one stream after each pause, as Go's client does, whatever becomes of the answers."""
-    stream = Stream(around, machine.client_address, KEEP_ALIVE)
-    while True:
-        if await _has_ended(stream):
-            stream = Stream(around, machine.client_address, KEEP_ALIVE)
-        for lease in leases:
-            stream.send(LeaseKeepAliveRequest(ID=lease))
-        await asyncio.sleep(pause)
+class Keeper:
+    """Renews leases on one stream after each pause, as Go's client does, whatever becomes of the answers."""
+
+    def __init__(self, around: Surroundings, machine: Machine, leases: Sequence[int], pause: float) -> None:
+        self._around = around
+        self._address = machine.client_address
+        self._leases = leases
+        self._pause = pause
+        self._stream = Stream(around, self._address, KEEP_ALIVE)
+
+    async def run(self) -> None:
+        while True:
+            if await _has_ended(self._stream):
+                self._stream = Stream(self._around, self._address, KEEP_ALIVE)
+            for lease in self._leases:
+                self._renew(lease)
+            await asyncio.sleep(self._pause)
+
+    async def begin_sessions(self, machines: Sequence[Machine]) -> None:
+        """Keep renewing a lease on the same stream as soon as any member has granted it."""
+        chance = self._around.chance
+        while True:
+            await asyncio.sleep(chance.uniform(1.0, 4.0))
+            with suppress(CallFailed):
+                self._renew((await granted(self._around, chance.choice(machines), SESSION_SECONDS)).ID)
+
+    async def renew_unknown(self) -> None:
+        """Keep renewing a lease that never existed, which holds the stream up."""
+        while True:
+            await asyncio.sleep(self._around.chance.uniform(1.0, 8.0))
+            self._renew(NEVER_GRANTED)
+
+    def _renew(self, lease: int) -> None:
+        self._stream.send(LeaseKeepAliveRequest(ID=lease))
 
 
 async def _has_ended(stream: Stream) -> bool:

@@ -12,7 +12,15 @@ from typing import NamedTuple
 
 from pyetcd.config.features import FeatureGates
 from tests.simulator.runs.drills import DrillRun
-from tests.simulator.schedules.slow_spells import ALL, FOLLOWER, HUNG_LEADER, LEADER, Spell, endure
+from tests.simulator.schedules.slow_spells import (
+    ALL,
+    FOLLOWER,
+    HUNG_LEADER,
+    LEADER,
+    SMALL_BUFFER,
+    Spell,
+    endure,
+)
 from tests.simulator.schedules.stage import Schedule
 
 OWN_GATES = ("ApplyAheadOfDisk", "FastFollowerReads", "SeamlessFailover", "TurnAwayWhenStranded")
@@ -36,7 +44,8 @@ class Scene(NamedTuple):
 def _scene(choice: random.Random, disks: str, seconds: float) -> Scene:
     longest = choice.uniform(*SYNC_SECONDS)
     shortest = max(SYNC_SECONDS[0], longest * choice.choice((1.0, 0.9, 0.6, 0.0)))
-    spell = Spell(disks, (shortest, longest), seconds, choice.choice((0.5, 3.0, 10.0)), choice.random() < 0.6)
+    pace = choice.choice((0.5, 3.0, 10.0))
+    spell = Spell(disks, (shortest, longest), seconds, pace, choice.random() < 0.6, choice.random() < 0.3)
     share_on = choice.choice((0.0, 0.5, 1.0))
     gates = {name: choice.random() < share_on for name in OWN_GATES}
     gates["FastLeaseKeepAlive"] = choice.random() < 0.6
@@ -45,6 +54,7 @@ def _scene(choice: random.Random, disks: str, seconds: float) -> Scene:
         "features": FeatureGates(gates),
         "heartbeat_interval_ms": heartbeat_ms,
         "election_timeout_ms": election_ms,
+        **(SMALL_BUFFER if spell.has_bursts else {}),
     }
     return Scene(spell, choice.choice((3, 3, 5)), settings, choice.getrandbits(32))
 

@@ -18,6 +18,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.raft import Message, MessageType
+from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
 from tests.simulator.schedules.guarantees import leased_key, renewed
 from tests.simulator.schedules.healing_limits import has_said
@@ -134,6 +135,17 @@ async def a_leader_without_a_quorum_confirms_no_forwarded_renewal(stage: Stage) 
     assert await renewed(stage, follower, lease) == 0
 
 
+async def a_lease_outlasts_the_wait_for_a_new_token(stage: Stage) -> None:
+    """Its client logs in at a follower, and renews it at a leader that has yet to apply that login."""
+    leader = await stage.leader()
+    await stage.enable_users(b"own")
+    lease = await leased_key(stage, leader, TTL)
+    leader.disk.hang("log")
+    stage.world.after(2 * TTL, leader.disk.end_hang)
+    stage.around.metadata = await Users(stage.around, stage.around, stage.others(leader)).log_in("root")
+    assert await renewed(stage, leader, lease, 3 * TTL) == TTL
+
+
 async def queued(stage: Stage, machine: Machine, lease: int) -> tuple[Stream, bytes]:
     """Ask for the lock with a new lease of this ID. Return the open call and the key of its place."""
     grant = LeaseGrantRequest(ID=lease, TTL=600)
@@ -198,6 +210,7 @@ SCHEDULES = (
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
+    Schedule(a_lease_outlasts_the_wait_for_a_new_token, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

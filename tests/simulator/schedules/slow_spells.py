@@ -21,6 +21,8 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberUpdateRequest,
     PutRequest,
+    RequestOp,
+    TxnRequest,
 )
 from tests.comparison.differences import GATES_OFF
 from tests.simulator.faults.membership import Staffing
@@ -34,6 +36,7 @@ CAUTIOUS = FeatureGates().with_text(GATES_OFF)
 ABSENT_URL = "http://10.0.0.99:2380"  # of a learner that never starts
 SPARE_SECONDS = 0.3  # that a late client leaves of its lease
 HANDOVER = b"handing leadership over", b"stepping down", b"starts to transfer leadership"
+SMALL_BUFFER = {"backend_batch_limit": 50}
 RECOVERY_SECONDS = 120.0
 
 Work = Coroutine[Any, Any, None]
@@ -47,6 +50,7 @@ class Spell(NamedTuple):
     seconds: float
     puts_per_second: float = 10.0
     changes_members: bool = False
+    has_bursts: bool = False
 
 
 async def endure(spell: Spell, stage: Stage) -> None:
@@ -60,10 +64,12 @@ async def endure(spell: Spell, stage: Stage) -> None:
     def begin(work: Work) -> None:
         tasks.append(asyncio.create_task(work))
 
-    kept = await _keep_leases(stage, ttl, begin)
+    kept = await _keep_leases(stage, leader, ttl, begin)
     abandoned = (await kept_leases.granted(around, leader, ttl + 5)).ID
     begin(kept_leases.renew_revoked(around, founders, 2 * ttl))
     begin(_write(stage, founders, spell.puts_per_second))
+    if spell.has_bursts:
+        begin(_write_bursts(stage, founders))
     if spell.changes_members:
         begin(Staffing(around, stage.cluster).run())
         begin(_change_members(stage, founders))
@@ -88,15 +94,21 @@ async def endure(spell: Spell, stage: Stage) -> None:
         task.cancel()
 
 
-async def _keep_leases(stage: Stage, ttl: int, begin: Callable[[Work], None]) -> dict[int, str]:
-    """Begin two clients at each member: one with several leases, and one that renews at the last moment.
-    Return how each lease is renewed."""
-    around, kept = stage.around, {}
-    for machine in stage.machines:
-        for count, pause in ((around.chance.choice((1, 8)), ttl / 3), (1, ttl - SPARE_SECONDS)):
+async def _keep_leases(
+    stage: Stage, leader: Machine, ttl: int, begin: Callable[[Work], None]
+) -> dict[int, str]:
+    """Begin two clients at each member: one that renews at the last moment, and one with several leases and
+    ever new ones. Return how each lease is renewed."""
+    around, founders, kept = stage.around, list(stage.machines), {}
+    for machine in founders:
+        for count, pause in ((1, ttl - SPARE_SECONDS), (around.chance.choice((1, 8)), ttl / 3)):
             leases = [(await kept_leases.granted(around, machine, ttl)).ID for _ in range(count)]
             kept |= dict.fromkeys(leases, f"of {ttl} s, renewed every {pause:.1f} s through {machine.name}")
-            begin(kept_leases.keep_alive(around, machine, leases, pause))
+            keeper = kept_leases.Keeper(around, machine, leases, pause)
+            begin(keeper.run())
+        begin(keeper.begin_sessions(founders))
+        if machine is leader:  # at a follower, the renewals behind it would not reach the leader in time
+            begin(keeper.renew_unknown())
     return kept
 
 
@@ -118,6 +130,19 @@ async def _write(stage: Stage, machines: Sequence[Machine], per_second: float) -
         request = PutRequest(key=b"key", value=bytes(chance.randrange(500)))
         Stream(stage.around, chance.choice(machines).client_address, KV + "Put", (), request, 10.0)
         await asyncio.sleep(chance.expovariate(per_second))
+
+
+async def _write_bursts(stage: Stage, machines: Sequence[Machine]) -> None:
+    """Now and then, write enough to keep the buffer of a database with `SMALL_BUFFER` full."""
+    chance = stage.around.chance
+    writes = [PutRequest(key=b"burst/%d" % at, value=bytes(200)) for at in range(20)]
+    puts = TxnRequest(success=[RequestOp(request_put=each) for each in writes])
+    while True:
+        await asyncio.sleep(chance.uniform(5.0, 30.0))
+        address = chance.choice(machines).client_address
+        for _ in range(chance.randrange(20, 100)):
+            Stream(stage.around, address, KV + "Txn", (), puts, 30.0)
+            await asyncio.sleep(0.1)
 
 
 async def _change_members(stage: Stage, founders: Sequence[Machine]) -> None:
@@ -183,7 +208,12 @@ async def five_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
     await endure(Spell(ALL, (1.2, 1.25), 25.0), stage)
 
 
+async def bursts_on_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
+    await endure(Spell(ALL, (2.9, 3.0), 60.0, puts_per_second=2.0, has_bursts=True), stage)
+
+
 SCHEDULES = (
+    Schedule(bursts_on_equally_slow_disks_cause_no_handover, settings=SMALL_BUFFER),
     Schedule(a_slow_leader_keeps_the_leases_that_are_renewed, settings={"features": CAUTIOUS}),
     Schedule(
         a_very_slow_leader_keeps_the_leases_of_its_own_clients_too,

@@ -12,6 +12,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Defer
 from pyetcd.api.leadership import requires_leader
 from pyetcd.member.client_requests.token_waits import Fail, Run
+from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.member import Member
 
 HELD_MAX: Final = 2000  # further calls are not held; these all go on in one turn
@@ -30,7 +31,7 @@ class LeaderWaits:
         member = self._member
         if self._held or (self._is_enabled and member.stranding.expects_leader):
             return self._defer
-        return member.token_waits.defer if member.auth.enabled else None
+        return self._waits_for_token if member.auth.enabled else None
 
     def release(self) -> None:
         """Let the held calls go on, unless a leader is still expected."""
@@ -49,4 +50,41 @@ class LeaderWaits:
         return self._waits_for_token(meta, run, fail)
 
     def _waits_for_token(self, meta: Meta, run: Run, fail: Fail) -> bool:
-        return self._member.auth.enabled and self._member.token_waits.defer(meta, run, fail)
+        member = self._member
+        if not member.auth.enabled:
+            return False
+        if not self._is_ahead_of_leader(meta):
+            return member.token_waits.defer(meta, run, fail)
+        holding = _Holding(member.leases, run, fail)
+        is_waiting = member.token_waits.defer(meta, holding.run, holding.fail)
+        if not is_waiting:
+            holding.release()
+        return is_waiting
+
+    def _is_ahead_of_leader(self, meta: Meta) -> bool:
+        """Return whether this member leads, and has committed the call's login without applying it."""
+        member = self._member
+        if member.leases.is_applied or not member.leases.lessor.is_primary:
+            return False
+        return member.applied_index < member.identity.awaited_index(meta) <= member.committed_index
+
+
+class _Holding:
+    """A call that waits because the leader lags. It may bring renewals, so no lease ends meanwhile."""
+
+    def __init__(self, leases: Leases, run: Run, fail: Fail) -> None:
+        self._leases = leases
+        self._hold = leases.hold()
+        self._run = run
+        self._fail = fail
+
+    def run(self) -> None:
+        self._run()
+        self.release()
+
+    def fail(self, error: Exception) -> None:
+        self._fail(error)
+        self.release()
+
+    def release(self) -> None:
+        self._leases.release(self._hold)

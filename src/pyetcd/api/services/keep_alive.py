@@ -139,6 +139,7 @@ class KeepAlive:
             self._renew(lease_id)
         elif len(self._waiting) < WAITING_MAX:
             self._waiting.append(lease_id)
+            self._count_queued(lease_id)
         else:
             _log.warn("closing a keep-alive stream with too many requests", {"call": self.call})
             self.end(EtcdError(RESOURCE_EXHAUSTED, OVERRUN))
@@ -186,19 +187,30 @@ class KeepAlive:
         self._is_held = True
         self._renewals.renew(lease_id, self)
 
-    # As a `renewals.Requester`
+    def _count_queued(self, lease_id: int) -> None:
+        """Let a renewal that queues at the leader count from now, unless the client does not read."""
+        lessor = self._member.leases.lessor
+        if lessor.is_primary and not self.is_full and self._refusal(lease_id) is None:
+            lessor.extend(lease_id)
 
-    def may_renew(self, lease_id: int) -> bool:
-        """Renewing a lease needs write permission for all its keys."""
+    def _refusal(self, lease_id: int) -> EtcdError | None:
+        """Return why the client may not renew a lease. That needs write permission for all its keys."""
         member = self._member
-        if self._is_open and member.auth.enabled:
+        if member.auth.enabled:
             try:
                 caller = member.identity.caller(self.meta)
                 if caller is None:
                     raise errors.USER_EMPTY
                 member.checks.write_lease(caller, lease_id)
             except EtcdError as error:
-                self.end(error)
+                return error
+        return None
+
+    # As a `renewals.Requester`
+
+    def may_renew(self, lease_id: int) -> bool:
+        if self._is_open and (refusal := self._refusal(lease_id)) is not None:
+            self.end(refusal)
         return self._is_open
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:

@@ -6,7 +6,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | --- | --- |
 | this member was suspended or cut off, and may no longer lead | a linearizable read |
 | a committed entry revokes the lease | all committed entries, unless FastLeaseKeepAlive skips this |
-| the lease is unknown | all committed entries, since one may grant the lease |
+| the lease is unknown, and no committed entry surely grants it | all committed entries |
 | the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
@@ -14,9 +14,9 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal.
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
-lease gets its TTL when the wait begins. Nor must it cost those whose renewals queue behind it on a stream. So
-until it is over, no lease ends that was alive when it began. Both only delay ends and promise nothing, so a
-leader that has been replaced may do them too.
+lease gets its TTL when the wait begins, or when the renewal queues behind another. And until the wait is
+over, no lease ends that was alive when it began, because further renewals may queue at a follower. Both only
+delay ends and promise nothing, so a leader that has been replaced may do them too.
 """
 
 from __future__ import annotations
@@ -58,31 +58,32 @@ class _Waiting:
     def __init__(self, leases: Leases, requester: Requester) -> None:
         self._leases = leases
         self._requester = requester
-        self._hold = leases.hold()
+        self.hold = leases.hold()
 
     def may_renew(self, lease_id: int) -> bool:
         may = self._requester.may_renew(lease_id)
         if not may:
-            self._leases.release(self._hold)
+            self._leases.release(self.hold)
         return may
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         self._requester.renewed(lease_id, ttl_seconds)
-        self._leases.release(self._hold)
+        self._leases.release(self.hold)
 
     def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
         self._requester.not_primary(lease_id, retry)
-        self._leases.release(self._hold)
+        self._leases.release(self.hold)
 
     def failed(self, error: Exception) -> None:
         self._requester.failed(error)
-        self._leases.release(self._hold)
+        self._leases.release(self.hold)
 
 
 class Renewals:
     """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive.
 
-    `is_revoked` is `Revocations.is_pending`. Without it, any entry that is not applied may revoke any lease.
+    `may_revoke` and `granted_ttl` are those of `Unapplied`. Without them, any entry that is not applied may
+    revoke any lease, and none surely grants one.
     """
 
     def __init__(
@@ -90,15 +91,17 @@ class Renewals:
         leases: Leases,
         member: Certainty,
         is_fast: bool,
-        is_revoked: Callable[[int], bool] | None = None,
+        may_revoke: Callable[[int], bool] | None = None,
+        granted_ttl: Callable[[int], int] = lambda lease_id: 0,
     ) -> None:
         self._leases = leases
         self._member = member
         self._is_fast = is_fast
-        self._is_revoked: Callable[[int], bool] = is_revoked or (lambda lease_id: not leases.is_applied)
+        self._may_revoke: Callable[[int], bool] = may_revoke or (lambda lease_id: not leases.is_applied)
+        self._granted_ttl = granted_ttl
 
     def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
-        """Renew a lease for a client. `caught_up` says that it has waited for the committed entries."""
+        """Renew a lease for a client. Former callers pass `caught_up` if they have waited for the log."""
         self._begin(lease_id, requester, self._is_fast or caught_up)
 
     def renew_forwarded(self, lease_id: int, requester: Requester) -> None:
@@ -107,14 +110,14 @@ class Renewals:
 
     def renew_without_waiting(self, lease_id: int) -> int | None:
         """Renew a lease and return its TTL, or do nothing if any case of the table might apply."""
-        if not self._member.is_certain or self._is_revoked(lease_id):
+        if not self._member.is_certain or self._may_revoke(lease_id):
             return None
         ttl = self._leases.lessor.renew(lease_id)
         return None if isinstance(ttl, NotRenewed) else ttl
 
     def _begin(self, lease_id: int, requester: Requester, is_fast: bool) -> None:
         is_certain = self._member.is_certain
-        if is_certain and (is_fast or not self._leases.lessor.is_primary or not self._is_revoked(lease_id)):
+        if is_certain and (is_fast or not self._leases.lessor.is_primary or not self._may_revoke(lease_id)):
             self._try(lease_id, requester, caught_up=False)
         elif requester.may_renew(lease_id):
             requester = self._waiting(lease_id, requester)
@@ -123,7 +126,7 @@ class Renewals:
 
     def _waiting(self, lease_id: int, requester: Requester) -> Requester:
         """Count a renewal that has to wait, and hold the other leases until it has an outcome."""
-        if isinstance(requester, _Waiting):
+        if isinstance(requester, _Waiting) and not requester.hold.is_over:
             return requester
         self._leases.lessor.extend(lease_id)
         return _Waiting(self._leases, requester)
@@ -139,6 +142,9 @@ class Renewals:
             return
         if ttl is NotRenewed.NOT_PRIMARY:
             requester.not_primary(lease_id, partial(self.renew, lease_id, requester))
+            return
+        if ttl is NotRenewed.UNKNOWN and (granted := self._granted_ttl(lease_id)):
+            requester.renewed(lease_id, granted)  # its time will only begin when the grant is applied
             return
         requester = self._waiting(lease_id, requester)
         retry = partial(self._try, lease_id, requester, caught_up=False)

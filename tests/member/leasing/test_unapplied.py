@@ -1,12 +1,15 @@
-"""Which leases the committed entries revoke, as a lagging leader sees it."""
+"""Which leases the committed entries grant or revoke, as a lagging leader sees it."""
 
 from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.leasing._revocations import Revocations
+from pyetcd.lease.lease import MAX_TTL_SECONDS
+from pyetcd.member.leasing._unapplied import Unapplied
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Compacted, Entry
+
+MIN_TTL = 2
 
 
 def as_go(username: str = "", **request: object) -> bytes:
@@ -27,6 +30,9 @@ class Log:
         self.asked.append(index)
         return self.entries[index:]
 
+    def unapplied(self, has_alarm: bool = False) -> Unapplied:
+        return Unapplied(self, self.entries_after, lambda: has_alarm, MIN_TTL)
+
 
 @pytest.mark.parametrize("encoded", [as_go, as_ours])
 @pytest.mark.parametrize("username", ["", "u" * 300])
@@ -41,16 +47,16 @@ def test_only_a_revocation_of_that_lease_counts(encoded, username: str, lease: i
         encoded(username, lease_grant={"ID": 8, "TTL": 5}),
     )
     log = Log(*others, encoded(username, lease_revoke={"ID": lease}))
-    revocations = Revocations(log, log.entries_after)
-    assert (revocations.is_pending(lease), revocations.is_pending(8)) == (True, False)
+    unapplied = log.unapplied()
+    assert (unapplied.may_revoke(lease), unapplied.may_revoke(8)) == (True, False)
 
 
 def test_a_revocation_is_pending_from_its_commit_until_it_is_applied() -> None:
     revoke = as_go(lease_revoke={"ID": 7})
     log = Log(b"", revoke, b"", revoke, b"")
-    revocations, pending = Revocations(log, log.entries_after), []
+    unapplied, pending = log.unapplied(), []
     for log.applied_index, log.committed_index in ((0, 1), (0, 2), (1, 2), (2, 3), (2, 5), (3, 5), (4, 5)):
-        pending.append(revocations.is_pending(7))
+        pending.append(unapplied.may_revoke(7))
     assert pending == [False, True, True, False, True, True, False]
     assert log.asked == [0, 1, 2, 3], "no entry is looked at twice"
 
@@ -59,4 +65,34 @@ def test_a_log_that_is_gone_may_revoke_any_lease() -> None:
     def gone(index: int) -> list[Entry]:
         raise Compacted
 
-    assert Revocations(Log(b""), gone).is_pending(7)
+    assert Unapplied(Log(b""), gone, bool, MIN_TTL).may_revoke(7)
+
+
+def grant(ttl: int, lease: int = 7) -> bytes:
+    return as_ours(lease_grant={"ID": lease, "TTL": ttl})
+
+
+@pytest.mark.parametrize(
+    ("requests", "ttl"),
+    [
+        ([grant(5)], 5),
+        ([grant(0)], MIN_TTL),
+        ([grant(5), grant(9)], 5),
+        ([grant(MAX_TTL_SECONDS + 1), grant(9)], 9),
+        ([as_go(alarm={"action": "GET"}), grant(5)], 5),
+        ([grant(5, lease=8)], 0),
+        ([grant(5), as_go(lease_revoke={"ID": 7})], 0),
+        ([as_go(alarm={"action": "ACTIVATE", "alarm": "NOSPACE"}), grant(5)], 0),
+    ],
+)
+def test_a_lease_has_a_ttl_only_if_its_grant_cannot_fail(requests: list[bytes], ttl: int) -> None:
+    assert Log(*requests).unapplied().granted_ttl(7) == ttl
+
+
+def test_a_grant_counts_only_until_it_is_applied_and_never_under_an_alarm() -> None:
+    log = Log(grant(5), grant(5, lease=0))
+    unapplied = log.unapplied()
+    assert (unapplied.granted_ttl(7), unapplied.granted_ttl(0)) == (5, 0)
+    assert log.unapplied(has_alarm=True).granted_ttl(7) == 0
+    log.applied_index = 1
+    assert unapplied.granted_ttl(7) == 0
