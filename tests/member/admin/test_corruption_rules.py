@@ -44,6 +44,7 @@ class Compared:
         self.of_compactions: Mapping[int, Sequence[Told]] = {}
         self.by_time: Sequence[tuple[float, Sequence[Told]]] = ()  # until when, and what the others tell then
         self.hash_seconds = 0.0  # for each member
+        self.size_bytes = 0
         self.are_go = False
         self.alarms: list[int] = []
         self.outvoted: list[int] = []  # the members that have left, or were asked to
@@ -59,6 +60,7 @@ class Compared:
             lambda: True,
             self.alarms.append,
             1.0,
+            lambda: self.size_bytes,
         )
 
     async def hash_kv_of_own(self, revision: int) -> KeyValueHash:
@@ -89,7 +91,9 @@ class Compared:
         answer = self.others[id] if answers is None else answers[id - 2]
         if isinstance(answer, Exception):
             raise answer
-        await asyncio.sleep(self.hash_seconds)
+        await asyncio.sleep(min(self.hash_seconds, timeout_seconds))
+        if self.hash_seconds > timeout_seconds:
+            raise CallFailed("timed out")
         return answer
 
     async def downgrade_enabled_of(self, peer: Member, seconds: float) -> bool:
@@ -156,6 +160,28 @@ def test_a_start_hashes_beside_its_peers_and_not_at_all_without_them(other: Told
         return asyncio.get_running_loop().time() - began
 
     assert run(timed()) == pytest.approx(seconds, abs=0.05)
+
+
+def test_a_start_stops_hashing_when_its_peers_have_not_answered_in_time() -> None:
+    compared = Compared(told(7), told(7))
+    compared.hash_seconds = 100.0
+
+    async def timed() -> float:
+        began = asyncio.get_running_loop().time()
+        await compared.corruption.check_initially(1.0)
+        await asyncio.sleep(0)
+        assert len(asyncio.all_tasks()) == 1
+        return asyncio.get_running_loop().time() - began
+
+    assert run(timed()) == pytest.approx(1.0, abs=0.05)
+    assert compared.corruption.is_late
+
+
+@pytest.mark.parametrize(("gib", "compared_ids"), [(2, set()), (24, {1, 2, 3})])
+def test_the_peers_get_more_time_for_the_hash_of_a_larger_database(gib: int, compared_ids: set[int]) -> None:
+    compared = Compared(told(7), told(7))
+    compared.hash_seconds, compared.size_bytes = 100.0, gib << 30
+    assert run(compared.corruption.present_hashes()).keys() == compared_ids
 
 
 @pytest.mark.parametrize(("hash", "refusal"), [(8, Inconsistent), (9, Undecided)])

@@ -506,6 +506,7 @@ class Parts:
             is_leader=lambda: opened.node.is_leader,
             raise_alarm=self.writes.raise_corrupt,
             timeout_seconds=config.request_timeout_seconds,
+            size_bytes=lambda: self.backend.size_bytes,
         )
         self.self_check = SelfCheck(
             self.cluster,

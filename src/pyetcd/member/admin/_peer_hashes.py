@@ -35,7 +35,8 @@ from pyetcd.proto.errors import EtcdError
 AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
 REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a starting member does too
 APPLYING_SECONDS = 0.2  # for the others to reach a revision of this member
-HASHING_SECONDS = 60.0  # for a large database
+HASHING_SECONDS = 60.0  # for a database of up to `HASHING_BYTES`, and in proportion for a larger one
+HASHING_BYTES = 2 << 30  # the default quota
 ANSWER_SECONDS = 2.0  # for a request that needs no hashing
 # The outcome for a member that has a revision which current voters lack. It is judged and logged beside the
 # hashes, and equals none of them.
@@ -87,9 +88,11 @@ class Survey:
         revision: Callable[[], int],
         hashes: Callable[[], Iterable[KeyValueHash]],
         timeout_seconds: float,
+        size_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
         """`hash_kv` hashes this member's store at a revision (0 for the latest). `hashes` returns the cached
-        hashes of compactions, and `timeout_seconds` applies to a request for one of those."""
+        hashes of compactions, and `timeout_seconds` applies to a request for one of those. `size_bytes`
+        returns the size of the database."""
         self.is_late = False  # this member has started without having passed the initial check
         self.go_ids: set[int] = set()  # those that have answered their latest request as Go etcd does
         self._cluster = cluster
@@ -98,6 +101,7 @@ class Survey:
         self._revision = revision
         self._hashes = hashes
         self._timeout_seconds = timeout_seconds
+        self._size_bytes = size_bytes
         self._go_hashing = asyncio.Lock()
 
     @property
@@ -111,6 +115,11 @@ class Survey:
     @property
     def _id(self) -> str:
         return f"{self._cluster.local_id:x}"
+
+    @property
+    def _hashing_seconds(self) -> float:
+        """The time that a peer gets for a hash. It may have to read its whole database from the disk."""
+        return HASHING_SECONDS * max(1.0, self._size_bytes() / HASHING_BYTES)
 
     async def verdict(self, collect: Collect) -> Verdict:
         """Collect hashes, and judge them. If they differ, only a second collection counts."""
@@ -127,15 +136,21 @@ class Survey:
     ) -> tuple[dict[int, int], Sequence[PeerAnswer]]:
         """Return the comparable hashes by member ID, or none if no peer has one, and the peers' answers."""
         asking = asyncio.create_task(self.ask_all(revision, timeout_seconds, from_go))
-        own = None
+        own = hashing = None
         try:
             await asyncio.wait([asking], timeout=None if self.is_late else REFUSAL_SECONDS)
             if not asking.done() or any(answer.hash is not None for answer in asking.result()):
-                with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
-                    own = await self._hash_kv(revision)
+                hashing = asyncio.ensure_future(self._hash_kv(revision))
             answers = await asking
+            # If no peer has answered in time, the rest of a large database would be read in vain.
+            if hashing is not None and (hashing.done() or any(answer.hash for answer in answers)):
+                with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
+                    own = await hashing
         finally:
             asking.cancel()
+            if hashing is not None:
+                hashing.cancel()
+            del hashing  # it may hold an error, whose traceback holds this frame
         comparable = [answer for answer in answers if self._is_comparable(own, answer)]
         hashes = {answer.member.id: answer.hash.hash for answer in comparable if answer.hash}
         if own is None or not hashes:
@@ -190,7 +205,7 @@ class Survey:
         """Return the comparable hashes at this member's revision, which a current peer must have too."""
         local, revision = self._cluster.local_id, self._revision()
         current = await self._current_voters()
-        hashes, answers = await self.hashes_at(revision, HASHING_SECONDS, FromGo.NOTHING)
+        hashes, answers = await self.hashes_at(revision, self._hashing_seconds, FromGo.NOTHING)
         behind = {each.member.id for each in answers if isinstance(each.error, errors.FUTURE_REVISION)}
         if not self._leave_no_quorum(len(behind & current)):
             return hashes
@@ -221,12 +236,12 @@ class Survey:
 
     async def _hashes_behind(self, ids: Collection[int]) -> dict[int, int]:
         """Return the hashes of voters that lack this member's revision, if half of all voters agree."""
-        latest = await self.ask_all(0, HASHING_SECONDS, FromGo.NOTHING)
+        latest = await self.ask_all(0, self._hashing_seconds, FromGo.NOTHING)
         revisions = [each.hash.revision for each in latest if each.hash and each.member.id in ids]
         revision = min(revisions, default=0)
         if revision <= 1:  # empty members outvote nobody
             return {}
-        answers = await self.ask_all(revision, HASHING_SECONDS, FromGo.NOTHING)
+        answers = await self.ask_all(revision, self._hashing_seconds, FromGo.NOTHING)
         hashes = {each.member.id: each.hash.hash for each in answers if each.hash and each.member.id in ids}
         return hashes if any(map(self._leave_no_quorum, Counter(hashes.values()).values())) else {}
 
@@ -255,7 +270,8 @@ class Survey:
         others = [member for member in self._others() if member.id in ids]
         await asyncio.sleep(APPLYING_SECONDS)
         asks = [
-            asyncio.create_task(self._ask(member, revision, HASHING_SECONDS, from_go)) for member in others
+            asyncio.create_task(self._ask(member, revision, self._hashing_seconds, from_go))
+            for member in others
         ]
         try:
             own = await self._hash_kv(revision)

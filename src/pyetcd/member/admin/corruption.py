@@ -88,10 +88,11 @@ class Corruption(Survey):
         is_leader: Callable[[], bool],
         raise_alarm: Callable[[int], None],
         timeout_seconds: float,
+        size_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
         """`current` waits until this member has applied all that the cluster had committed. `raise_alarm`
         takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies to each request."""
-        super().__init__(cluster, calls, hash_kv, revision, hashes, timeout_seconds)
+        super().__init__(cluster, calls, hash_kv, revision, hashes, timeout_seconds, size_bytes)
         self._read_barrier = current
         self._is_leader = is_leader
         self._raise_alarm = raise_alarm
