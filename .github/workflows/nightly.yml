@@ -41,13 +41,13 @@ jobs:
         with:
           go-version-file: bench/go/go.mod
           cache: false # root's files could not be saved
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - name: Run the part as root, which containers need
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/ci "$PART"
       - if: failure()
         run: sudo chmod -R a+rX build # etcd's tests leave folders that only root may read
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: failures-${{ matrix.part }}
           path: |

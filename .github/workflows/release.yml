@@ -34,9 +34,9 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: scripts/ci release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: files-${{ matrix.architecture }}
           path: dist
@@ -46,7 +46,7 @@ jobs:
           docker run --detach --name member pyetcd
           docker exec member etcdctl --dial-timeout=60s --command-timeout=60s put greeting hello
           docker save --output image.tar pyetcd
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: image-${{ matrix.architecture }}
           path: image.tar
@@ -60,7 +60,7 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
       - name: Push the image with the tags that `make image` gave it
         run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - run: scripts/ci quick native
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: failures-quick
           path: build/ci/failures
@@ -40,10 +40,10 @@ jobs:
         with:
           go-version-file: bench/go/go.mod
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: scripts/ci full
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: failures-full
           path: build/ci/failures
