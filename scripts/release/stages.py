@@ -54,7 +54,7 @@ def compile_all(versions: Iterable[str]) -> None:
 
 def packages() -> Path:
     """Install the Python packages that the programs import."""
-    return _from_pypi("packages", [*PROJECT["dependencies"], *EXTRAS["tracing"], *EXTRAS["s3"]])
+    return _from_pypi("packages", [*PROJECT["dependencies"], *EXTRAS["tracing"], *EXTRAS["buckets"]])
 
 
 def tools() -> Path:

@@ -1,4 +1,4 @@
-"""Objects in a directory and in S3."""
+"""Objects in a directory and in buckets."""
 
 from __future__ import annotations
 
@@ -7,10 +7,8 @@ import errno
 import json
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from itertools import count
 from pathlib import Path
 
 import boto3
@@ -20,24 +18,17 @@ from pyetcd.archive import objects, stores
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken, Unreadable
 from pyetcd.archive.objects import Objects, read_key
 from pyetcd.archive.stores import Directory, ObjectStore, open_store
-from tests.archive import s3_servers
-from tests.archive.archive_tools import archived, restored_hash, tool
-from tests.interop.servers import Etcd
+from tests.archive.archive_tools import restored_hash, tool
+from tests.archive.bucket_servers import BucketServer, Scripted, azure_signature, moto
+from tests.archive.google_server import service_account_key
 
 KEY = bytes(range(32))
 MANUAL = Path(__file__).parents[2] / "docs/operations/archive.md"
-_prefixes = count()
-
-
-@pytest.fixture(scope="module", params=["moto", "seaweedfs"])
-def endpoint(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with getattr(s3_servers, request.param)(tmp_path_factory.mktemp("s3")) as url:
-        yield url
 
 
 @pytest.fixture
-def bucket(endpoint: str) -> str:
-    return f"s3://backups/etcd/{next(_prefixes)}?endpoint={endpoint}&region=us-east-1"
+def bucket(cloud: BucketServer) -> str:
+    return cloud.new_place()
 
 
 @pytest.mark.parametrize("has_links", [True, False])
@@ -56,9 +47,15 @@ def test_a_bucket_never_overwrites(bucket: str) -> None:
     check_store(open_store(bucket))
 
 
+def test_another_s3_server_never_overwrites(tmp_path: Path) -> None:
+    with moto(tmp_path) as server:
+        check_store(open_store(server.new_place()))
+
+
 # Under a lock, moto does not take `x-amz-checksum-sha256` alone for a checksum.
-@pytest.mark.parametrize("endpoint", ["seaweedfs"], indirect=True)
-def test_a_locked_object_is_only_hidden_and_returns_without_its_marker(endpoint: str) -> None:
+@pytest.mark.parametrize("cloud", ["seaweedfs"], indirect=True)
+def test_a_locked_object_is_only_hidden_and_returns_without_its_marker(cloud: BucketServer) -> None:
+    endpoint = cloud.url
     admin = boto3.client("s3", endpoint_url=endpoint, region_name="us-east-1")
     admin.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
     lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
@@ -206,26 +203,21 @@ def test_a_key_file_is_read_as_people_save_it(tmp_path: Path) -> None:
             read_key(str(tmp_path / "key"))
 
 
-def test_a_bad_s3_url_is_refused_with_its_cause(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bad_address_is_refused_with_its_cause(bucket: str) -> None:
     for place, cause in (
-        (bucket.replace("backups", "absent"), "NoSuchBucket"),
-        (bucket.replace("s3://", "s3://key:secret@"), "without credentials"),
-        (bucket.replace("s3://", "gs://"), "or s3://"),
-        (bucket.replace("http://", ""), "the S3 endpoint"),
-        (bucket.replace("us-east-1", "a%0Ab"), "region"),
-        (bucket + "&colour=blue", "the options"),
+        (bucket.replace("backups", "absent"), "NoSuchBucket|ContainerNotFound"),
+        (bucket.replace("://", "://key:secret@", 1), "without credentials"),
+        (f"b2{bucket[2:]}", "or s3://.*, az://.* or gs://"),
+        (bucket.replace("http://", ""), "endpoint must have the form"),
+        (bucket + "&region=a%0Ab", "region|the options"),
+        (bucket + "&sig=secret", "the options"),
     ):
-        with pytest.raises(ArchiveError, match=cause):
+        with pytest.raises(ArchiveError, match=cause) as raised:
             open_store(place).folders()
-    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
-    with pytest.raises(ArchiveError, match="AWS_SECRET_ACCESS_KEY"):
-        open_store(bucket)
+        assert (raised.type, "secret" in str(raised.value)) == (ArchiveError, False)
 
 
-@pytest.mark.parametrize("endpoint", ["seaweedfs"], indirect=True)
-def test_a_real_server_gives_a_name_to_one_writer_lists_in_pages_and_checks_keys(
-    bucket: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_server_gives_a_name_to_one_writer_and_lists_in_pages(bucket: str) -> None:
     store, names = open_store(bucket), [f"a/log/{number:04d}" for number in range(1010)]
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(lambda name: store.create(name, [b"data"]), names))
@@ -233,25 +225,67 @@ def test_a_real_server_gives_a_name_to_one_writer_lists_in_pages_and_checks_keys
     [winner] = [n for n, write in enumerate(writes) if not isinstance(write.exception(), Taken)]
     assert store.read("a/one")[0] == bytes([winner])
     assert store.sizes("a/log") == dict.fromkeys(names, 4)
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-    with pytest.raises(ArchiveError, match="SignatureDoesNotMatch"):
-        open_store(bucket).folders()
 
 
-def test_a_server_that_would_overwrite_is_refused(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = open_store(bucket)
-    monkeypatch.setattr(store, "_put", store._store.put)  # without the condition
-    for name in ("a/first", "a/second"):
-        with pytest.raises(ArchiveError, match="conditional writes"):
+def test_a_wrong_key_or_a_missing_bucket_ends_a_tool_at_once(bucket: str, tmp_path: Path) -> None:
+    wrong = {
+        "AWS_SECRET_ACCESS_KEY": "wrong",
+        "AZURE_STORAGE_KEY": base64.b64encode(b"wrong").decode(),
+        "GOOGLE_SERVICE_ACCOUNT_KEY": service_account_key("stranger"),
+    }
+    said = tool("etcdutl", "archive", "info", bucket, code=1, **wrong)
+    assert re.fullmatch(r"Error: cannot list .*: (SignatureDoesNotMatch|Auth\w+)\n", said)
+    said = tool("etcdutl", "archive", "info", bucket.replace("backups", "absent"), code=1)
+    assert re.fullmatch(r"Error: cannot list .*: (NoSuchBucket|ContainerNotFound)\n", said)
+    restore = (
+        "snapshot",
+        "restore",
+        f"{bucket}&sig=secret",
+        "--to-time=latest",
+        "--data-dir",
+        tmp_path / "data",
+    )
+    assert "secret" not in tool("etcdutl", *restore, code=1)
+
+
+@pytest.mark.parametrize("cloud", ["azurite"], indirect=True)
+def test_azure_takes_a_signature_or_a_connection_string(
+    cloud: BucketServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    key = os.environ["AZURE_STORAGE_KEY"]
+    monkeypatch.delenv("AZURE_STORAGE_KEY")
+    monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", f"?{azure_signature()}\n")
+    check_store(open_store(cloud.new_place()))
+    monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", azure_signature("rl"))
+    with pytest.raises(ArchiveError, match=r": AuthorizationPermissionMismatch$"):
+        open_store(cloud.new_place()).create("a", [b"data"])
+    monkeypatch.delenv("AZURE_STORAGE_ACCOUNT")
+    for fields in (f"AccountName=tests;AccountKey={key}", f"SharedAccessSignature={azure_signature()}"):
+        monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", f"BlobEndpoint={cloud.url}/;{fields};")
+        check_store(open_store(cloud.new_place().partition("?")[0]))
+
+
+@pytest.mark.parametrize("scheme", ["s3", "az", "gs"])
+def test_a_server_that_would_overwrite_is_refused(server: Scripted, scheme: str) -> None:
+    store = open_store(f"{scheme}://backups/etcd?endpoint={server.url}")
+    for name in ("first", "second"):
+        with pytest.raises(ArchiveError, match="lacks conditional writes"):
             store.create(name, [b"data"])
-    assert "a/second" not in store.sizes("a")
+    assert [target.partition(" ")[0].endswith("first") for target in server.targets] == [True, True]
 
 
-def test_a_member_archives_in_s3_and_is_restored_from_it(bucket: str, tmp_path: Path) -> None:
-    with closing(Etcd(tmp_path, archive=bucket, archive_interval="300ms", unsafe_no_fsync="true")) as etcd:
-        archived(etcd.client_url)
-        revision, expected = etcd.put(b"key", b"good"), etcd.hash()
-        archived(etcd.client_url, etcd.put(b"key", b"bad"))
-        etcd.stop()
-    assert restored_hash(bucket, tmp_path / "restored", "--to-revision", revision) == expected
-    assert "rebuilt     revision 3," in tool("etcdutl", "archive", "verify", "--restore", bucket)
+@pytest.mark.parametrize("kind", ["plain", "encrypted"])
+def test_an_archive_of_the_first_release_restores_after_a_copy_to_a_bucket_and_back(
+    bucket: str, tmp_path: Path, kind: str
+) -> None:
+    kept = Path(__file__).with_name("format1")
+    store, back = open_store(bucket), Directory(str(tmp_path / "back"), may_create=True)
+    for path in (kept / kind).glob("*/*/*"):
+        store.create(str(path.relative_to(kept / kind)), [path.read_bytes()])
+    [timeline] = store.folders()
+    for name in store.sizes(timeline):
+        back.create(name, [store.read(name)[0]])
+    flags = ["--to-revision=5", f"--archive-key-file={kept / 'key.txt' if kind == 'encrypted' else ''}"]
+    expected = json.loads((kept / "states.json").read_text())[kind]["5"]["hash"]
+    assert restored_hash(bucket, tmp_path / "one", *flags) == expected
+    assert restored_hash(tmp_path / "back", tmp_path / "two", *flags) == expected

@@ -4,7 +4,8 @@ Applying is a pure function, so a copy of the database (a *base*) and the entrie
 determine every later state. One history of one cluster is a *timeline*. docs/operations/archive.md
 specifies the format.
 
-* Storage: `stores` and `s3` hold bytes, `objects` protects them, and `layout` gives them names and meaning.
+* Storage: `stores` and `_buckets` hold bytes, `objects` protects them, and `layout` gives them names and
+  meaning. `_clouds` finds a bucket's credentials, and `_patience` waits for its trouble to pass.
 * In a member: `backlog` keeps applied entries, `tips` finds the archive's end, `archiver` continues it,
   `logins` leaves tokens out, `bases` copies the database, `inspection` reads it back, `twins` notices a
   second timeline, and `status` reports.

@@ -26,10 +26,12 @@ import asyncio
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
+from pyetcd.archive._patience import outlast
 from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, ProvingRecorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
@@ -493,7 +495,7 @@ class Archiver:
     async def _upload(self, copy: BaseCopy, moment: Moment, requests: int) -> None:
         """Upload a base's parts, which serves the first `requests` requests. Back off after a failure."""
         try:
-            self._uploaded_base = await copy.upload(moment)
+            self._uploaded_base = await copy.upload(moment, self._status)
         except FAILURES as error:
             self._status.failed("base", error)
             self._base_retry_at = self._clock() + self._base_retry_seconds
@@ -529,8 +531,9 @@ class Archiver:
 
     async def _expire(self, own: Timeline) -> None:
         """Remove the objects that the retention no longer needs."""
+        expire = partial(expire_cluster, self._objects, own.cluster_id, self._config, self._unix(), own.name)
         try:
-            await aside(expire_cluster, self._objects, own.cluster_id, self._config, self._unix(), own.name)
+            await outlast(partial(aside, expire), self._status, "expiry")
         except FAILURES as error:
             self._status.failed("expiry", error)
         else:

@@ -2,7 +2,7 @@
 
 The copy reads a pinned transaction, so it needs no local space. But the database cannot reuse the pinned
 pages meanwhile, so a slow store can make the file grow by as much. The copy is abandoned before that growth
-reaches the quota.
+reaches the quota. A part is repeated while the store's trouble may pass, so the parts before it are kept.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from pyetcd.archive._patience import outlast
 from pyetcd.archive.batches import Moment
 from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.layout import PART_BYTES, Base, part_names
+from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip
 from pyetcd.member.member import Member
 from pyetcd.storage import schema
@@ -46,7 +48,7 @@ class BaseCopy:
             for name in self._parts:
                 await aside(self._tip.timeline.store.delete, name)
 
-    async def upload(self, moment: Moment) -> Base:
+    async def upload(self, moment: Moment, status: ArchiveStatus | None = None) -> Base:
         """Store the parts, and return the description that completes the base."""
         config = self._member.config
         tip = self._tip
@@ -63,14 +65,15 @@ class BaseCopy:
         )
         for offset, name in zip(range(0, base.size, PART_BYTES), part_names(base), strict=True):
             data = await in_thread(self._executor, partial(self._pinned.read, offset, PART_BYTES))
-            writing = aside(tip.timeline.write_part, name, data)
-            is_last = offset + PART_BYTES >= base.size
-            gives_up = not is_last and not await self._stays_below_quota(writing)
-            if is_last or gives_up:
-                self.close()
+            writing = asyncio.create_task(self._write(name, data, status))
             try:
+                is_last = offset + PART_BYTES >= base.size
+                gives_up = not is_last and not await self._stays_below_quota(writing)
+                if is_last or gives_up:
+                    self.close()
                 await writing
             finally:
+                writing.cancel()
                 del writing  # it holds the error, whose traceback holds this frame and its data
             self._parts.append(name)
             if gives_up:
@@ -78,6 +81,10 @@ class BaseCopy:
                     "gave up a full copy: the archive's store is slow, and the database nears its quota"
                 )
         return base
+
+    async def _write(self, name: str, data: bytes, status: ArchiveStatus | None) -> None:
+        write = await aside(self._tip.timeline.prepare_part, name, data)
+        await outlast(partial(aside, write), status, "base")
 
     async def _stays_below_quota(self, writing: asyncio.Future[None]) -> bool:
         """Watch the database during a write. Return False as soon as the pinned pages endanger its quota."""

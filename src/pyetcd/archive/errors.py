@@ -19,3 +19,7 @@ class Unreadable(ArchiveError):
 
 class Taken(ArchiveError):
     """An object was not written, because its name exists."""
+
+
+class Unavailable(ArchiveError):
+    """The store throttles, fails or does not answer, and that may pass. A write may have taken effect."""

@@ -14,7 +14,8 @@ import json
 import re
 import struct
 import zlib
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
@@ -159,7 +160,12 @@ class Timeline:
         return _parse_segment_header(name, header), batches
 
     def write_part(self, name: str, data: bytes) -> None:
-        self._objects.create(name, b"", zlib.compress(data, 1))
+        self.prepare_part(name, data)()
+
+    def prepare_part(self, name: str, data: bytes) -> Callable[[], None]:
+        """Compress and seal a part of a base. Return its write, which may be repeated after a failure."""
+        sealed = self._objects.seal(name, b"", zlib.compress(data, 1))
+        return partial(self._objects.create_sealed, name, sealed)
 
     def write_base(self, base: Base) -> None:
         self._objects.create(f"{base.name}.base", json.dumps(base._asdict()).encode())

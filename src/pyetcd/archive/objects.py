@@ -11,6 +11,7 @@ import codecs
 import hmac
 import os
 import struct
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -21,7 +22,8 @@ from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import GCM
 
 from pyetcd._native import crc32c
-from pyetcd.archive.errors import ArchiveError, Damaged, Unreadable
+from pyetcd.archive._patience import PatientStore
+from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken, Unreadable
 from pyetcd.archive.stores import ObjectStore, open_store
 
 MAGIC: Final = b"pyetcdar"
@@ -60,9 +62,14 @@ def read_key(path: str) -> bytes:
     raise ArchiveError(f"{path} does not hold a 256-bit key; `openssl rand -hex 32` makes one")
 
 
-def open_objects(place: str, key_file: str = "", *, may_create: bool = False) -> Objects:
-    """Return the objects at a location. This checks its form and reads the key, but accesses no store."""
+def open_objects(place: str, key_file: str = "", *, may_create: bool = False, waits: bool = False) -> Objects:
+    """Return the objects at a location. This checks its form and reads the key, but accesses no store.
+
+    With `waits`, which is for tools, each call to a bucket outlasts passing trouble and reports it.
+    """
     store = open_store(place, may_create=may_create)
+    if waits and "://" in place:
+        store = PatientStore(store)
     if key_file:
         return Objects(store, read_key(key_file))
     return Objects(store)
@@ -91,6 +98,25 @@ class Objects:
 
         `body` comes in pieces, because joining them would cost as much CPU as writing them.
         """
+        self.create_sealed(name, self.seal(name, header, *body))
+
+    def create_sealed(self, name: str, parts: Sequence[bytes]) -> None:
+        """Store what `seal` has returned. Raise Taken if another object has its name.
+
+        This may be repeated after any failure. Each sealing has a random salt, also without a key, so equal
+        bytes prove that the stored object is from an earlier attempt, and not from another writer.
+        """
+        try:
+            self.store.create(name, parts)
+        except Taken:
+            with suppress(Missing):
+                stored, _ = self.store.read(name)
+                if stored == b"".join(parts):
+                    return
+            raise
+
+    def seal(self, name: str, header: bytes, *body: bytes) -> list[bytes]:
+        """Return an object as it is stored, in pieces."""
         salt = os.urandom(16)
         trailer_bytes = _TAG_BYTES if self._key else _CRC_BYTES
         header_bytes = len(header) + trailer_bytes
@@ -105,7 +131,7 @@ class Objects:
                 parts += [*map(sealing.update, pieces), sealing.finalize(), sealing.tag]
             else:
                 parts += [*pieces, _checksum(context, *pieces)]
-        self.store.create(name, parts)
+        return parts
 
     def read(self, name: str, *, with_body: bool = True) -> tuple[bytes, bytes]:
         """Return the header and the body. Without `with_body`, only the body's length is checked."""

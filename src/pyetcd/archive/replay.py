@@ -309,7 +309,7 @@ def read_range(
         answer = work if isinstance(work, Answer) else finish(work)
         return [each.SerializeToString() for each in RangeResponse.FromString(b"".join(answer.body)).kvs]
 
-    catalogs = read_catalogs(open_objects(place, key_file), timeline)
+    catalogs = read_catalogs(open_objects(place, key_file, waits=True), timeline)
     require_one_at_a_time(catalogs)
     with scratch_database() as path:
         return rebuild(catalogs, Wish(revision), path, read, advance)

@@ -9,7 +9,7 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.archive.backlog import Backlog
 from pyetcd.archive.batches import Moment
-from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.errors import ArchiveError, Unavailable
 from pyetcd.archive.times import shown
 from pyetcd.archive.tips import Tip
 from pyetcd.member.member import Member
@@ -55,6 +55,7 @@ class ArchiveStatus:
         self._errors = 0
         self._last_error = ""
         self._last_error_ms = 0
+        self._last_error_may_pass = False
         self._register(registry)
 
     def _register(self, registry: Registry) -> None:
@@ -111,6 +112,7 @@ class ArchiveStatus:
             self._last_error = repr(error)
             unexpected = error
         self._last_error_ms = int(self._unix() * 1000)
+        self._last_error_may_pass = isinstance(error, Unavailable)
         if activity not in self._failing or self._clock() >= self._failing[activity] + REPEAT_SECONDS:
             self._failing[activity] = self._clock()
             fields = {"activity": activity, "error": self._last_error}
@@ -138,6 +140,7 @@ class ArchiveStatus:
             "gaps": self.gaps,
             "last_error": self._last_error,
             "last_error_time": shown(self._last_error_ms) if self._last_error else "",
+            "last_error_may_pass": self._last_error_may_pass,
         }
 
     def _state(self) -> str:

@@ -19,10 +19,16 @@ _NO_HARD_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
 class ObjectStore(Protocol):
-    """Immutable objects whose names are paths. Every failure is an ArchiveError."""
+    """Immutable objects whose names are paths. Every failure is an ArchiveError.
+
+    Unavailable means that the same call may succeed later.
+    """
 
     def create(self, name: str, parts: Sequence[bytes]) -> None:
-        """Store an object durably. Of several callers with one name, all but one get Taken."""
+        """Store an object durably. Of several callers with one name, all but one get Taken.
+
+        So may that one, if a request was repeated because its answer was lost.
+        """
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
         """Return an object, or its first `limit` bytes, and its whole size. Raises Missing."""
@@ -38,15 +44,18 @@ class ObjectStore(Protocol):
 
 
 def open_store(place: str, *, may_create: bool = False) -> ObjectStore:
-    """Return the store for a directory or an `s3://` address, without accessing it."""
-    if place.startswith("s3://"):
+    """Return the store for a directory or a bucket's address, without accessing it."""
+    if place.startswith(("s3://", "az://", "gs://")):
         try:
-            from pyetcd.archive.s3 import S3Bucket
+            from pyetcd.archive._buckets import Bucket
         except ImportError as error:
-            raise ArchiveError(f"an archive in S3 needs pyetcd's extra `s3`: {error}") from None
-        return S3Bucket(place)
+            raise ArchiveError(f"an archive in a bucket needs pyetcd's extra `buckets`: {error}") from None
+        return Bucket(place)
     if not place or "://" in place:
-        raise ArchiveError("an archive's place must be the path of a directory, or s3://BUCKET/PREFIX")
+        raise ArchiveError(
+            "an archive's place must be the path of a directory, "
+            "or s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX"
+        )
     return Directory(place, may_create)
 
 

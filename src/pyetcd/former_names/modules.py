@@ -66,6 +66,8 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.api.tracing": ("pyetcd.api.telemetry.tracing", {}),
     "pyetcd.api.watch": ("pyetcd.api.services.watch", {}),
     "pyetcd.api.wire_metrics": ("pyetcd.api.telemetry.wire_metrics", {}),
+    "pyetcd.archive.s3": ("pyetcd.archive._buckets", {"S3Bucket": "Bucket"}),
+    "pyetcd.archive.s3_errors": ("pyetcd.archive._bucket_errors", {}),
     "pyetcd.cli.etcd.assemble": ("pyetcd.config.assemble", {}),
     "pyetcd.cli.etcd.audit_log": ("pyetcd.server.audit_log", {}),
     "pyetcd.cli.etcd.config_file": ("pyetcd.config.config_file", {}),

@@ -40,7 +40,6 @@ NAMES: dict[str, dict[str, str]] = {
     "pyetcd.archive.catalog": {"Target": "RestorePoint"},
     "pyetcd.archive.layout": {"Segment": "SegmentHeader"},
     "pyetcd.archive.replay": {"Replay": "ArchiveReplay"},
-    "pyetcd.archive.s3": {"Bucket": "S3Bucket"},
     "pyetcd.archive.status": {"Status": "ArchiveStatus"},
     "pyetcd.archive.stores": {"Store": "ObjectStore"},
     "pyetcd.auth.accounts": {"Backend": "AuthBackend"},

@@ -18,6 +18,16 @@ ONCE_THERE = (
         ("archive/archiver.py", "return next(iter(older), None)", "return None"),
         schedule="archive_of_a_healed_member",
     ),
+    defect(
+        "a moment of throttling discards a base",
+        ("archive/bases.py", 'await outlast(partial(aside, write), status, "base")', "await aside(write)"),
+        schedule="archive_whose_base_is_throttled",
+    ),
+    defect(
+        "a write whose answer was lost conflicts with its own object",
+        ("archive/objects.py", 'if stored == b"".join(parts):', "if False:"),
+        schedule="archive_whose_answers_are_lost",
+    ),
 )
 
 DEFECTS = ONCE_THERE

@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 from typing import Any
 from unittest import mock
 
-from pyetcd.archive import inspection
+from pyetcd.archive import _patience, inspection
 from pyetcd.archive.archiver import CONFIRM_SECONDS
 from pyetcd.archive.catalog import find
 from pyetcd.archive.errors import ArchiveError
@@ -259,6 +260,83 @@ async def archive_whose_base_hangs(stage: Stage) -> None:
     store.latency = lambda machine: DAY
     machine.stop()
     await stage.until(lambda: not machine.is_up, "the store blocks the stop", 10.0)
+
+
+def _parts(stage: Stage) -> list[str]:
+    return [name for name in stage.cluster.archive.objects if name.endswith(".part")]
+
+
+async def _throttle_a_base(stage: Stage, machine: Machine) -> list[str]:
+    """Ask for a base, and throttle everything once it has two parts. Return their names."""
+    store = stage.cluster.archive
+    await archived(stage, await write(stage, machine, 7, 20_000))
+    before = _parts(stage)
+    store.throttles = lambda: len(_parts(stage)) >= len(before) + 2
+    assert machine.member is not None
+    assert machine.member.archive is not None
+    machine.member.archive.request_base()
+    await stage.until(store.throttles, "no base begins")
+    store.throttles = lambda: True
+    return _parts(stage)[len(before) :]
+
+
+async def archive_whose_base_is_throttled(stage: Stage) -> None:
+    """A base keeps its parts through two minutes of throttling, which delays no put and no new leader."""
+    store, old = stage.cluster.archive, await stage.leader()
+    begun = await _throttle_a_base(stage, old)
+    await write(stage, old, 20)
+    assert (report(old)["state"], report(old)["last_error_may_pass"]) == ("failing", True)
+    links = stage.cut_off(old)
+    new = await stage.leader(*stage.others(old))
+    stage.heal(old, links)
+    for _ in range(12):
+        await asyncio.sleep(9.0)
+        await write(stage, new)
+    store.throttles = lambda: False
+    await stage.until(lambda: not report(old)["base_pending"] and _all_healthy(stage), "no base", 30.0)
+    assert begun[0].replace(".000000.part", ".base") in store.objects
+    assert [store.writes[name] for name in begun] == [1, 1]
+    await check(stage, new)
+
+
+async def archive_whose_base_is_throttled_for_good(stage: Stage) -> None:
+    """A base that cannot go on lets go of the database in the end. One that waits does not delay a stop."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    assert machine.member is not None
+    backend = machine.member.backend
+    with mock.patch.object(_patience, "PATIENCE_SECONDS", 30.0):
+        await _throttle_a_base(stage, machine)
+        await asyncio.sleep(29.0)
+        assert backend.open_read_transactions > 1
+        await stage.until(lambda: backend.open_read_transactions == 1, "it does not give up", 20.0)
+    store.throttles = lambda: False
+    await stage.until(lambda: not report(machine)["base_pending"], "no base follows")
+    await _throttle_a_base(stage, machine)
+    await asyncio.sleep(20.0)
+    machine.stop()
+    await stage.until(lambda: not machine.is_up, "the wait delays the stop", 1.0)
+
+
+async def archive_whose_answers_are_lost(stage: Stage) -> None:
+    """Writes meet their own objects, or are stored but fail. No base is discarded, and expiry goes on."""
+    store, leader = stage.cluster.archive, await stage.leader()
+    await archived(stage)
+    store.repeats = lambda name: True
+    await write(stage, leader, 100, 2000)
+    assert not any(report(each)["last_error"] for each in stage.machines)
+    chance = Random(1)
+    store.loses_answer = lambda name: chance.random() < 0.3
+    store.throttles = lambda: chance.random() < 0.02
+    await write(stage, leader, 600, 100)
+    store.loses_answer = store.throttles = lambda *name: False
+    await archived(stage, await write(stage, leader))
+    await stage.until(lambda: _all_healthy(stage), "the trouble is still reported")
+    await stage.until(lambda: not report(leader)["base_pending"], "a base is not complete")
+    begun = {name.partition(".")[0] for name in store.writes if name.endswith(".part")}
+    assert len(begun) > 3
+    assert all(store.writes[f"{name}.base"] for name in begun)
+    assert store.windows()[0].start.revision > 100
+    await check(stage, leader)
 
 
 async def archive_on_a_full_disk(stage: Stage) -> None:
@@ -723,6 +801,9 @@ SCHEDULES = (
     _schedule(archive_written_by_followers, 3, source="follower"),
     _schedule(archive_in_a_failing_store, 3, max_pending_bytes=30_000),
     replace(_schedule(archive_whose_base_hangs, 1, base_interval_seconds=3.0), quotas=[1_500_000]),
+    _schedule(archive_whose_base_is_throttled, 3),
+    _schedule(archive_whose_base_is_throttled_for_good, 1),
+    _schedule(archive_whose_answers_are_lost, 3, base_interval_seconds=5.0, retention_seconds=10.0),
     _schedule(archive_on_a_full_disk, 3),
     _schedule(archive_under_a_jumping_clock, 1),
     _schedule(archive_that_expires, 1, base_interval_seconds=4.0, retention_seconds=10.0),

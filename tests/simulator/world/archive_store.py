@@ -5,13 +5,14 @@ Calls to the store suffer the faults of the calling machine's disk, and those th
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from pyetcd.archive import bases, calls, layout, objects
 from pyetcd.archive.catalog import Catalog, Window, read_catalogs
-from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.archive.errors import ArchiveError, Missing, Taken, Unavailable
 from pyetcd.archive.replay import ArchiveReplay, Wish, kind_of, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -20,6 +21,7 @@ from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import current
 
 PART_BYTES = 16 << 10  # so that every base has several parts
+TROUBLE = "the simulated store is in trouble"
 
 
 class SimulatedStore:
@@ -33,6 +35,11 @@ class SimulatedStore:
         self.is_missing = False
         self.latency: Callable[[Machine], float] = lambda machine: 0.002  # until a call takes effect
         self.kills: Callable[[str], bool] = lambda name: False  # the writer dies halfway through this object
+        self.throttles: Callable[[], bool] = lambda: False  # a member's call fails and does nothing
+        self.loses_answer: Callable[[str], bool] = lambda name: False  # a write fails, but is stored
+        self.repeats: Callable[[str], bool] = lambda name: False  # the library repeats a stored write
+        self.writes: Counter[str] = Counter()  # the attempts, by name
+        self._serves_member = False
         objects.open_store = lambda place, may_create: self
         calls.start_thread = self._start
         bases.PART_BYTES = layout.PART_BYTES = PART_BYTES
@@ -46,7 +53,7 @@ class SimulatedStore:
             try:
                 if self.is_missing or around.machine.disk.is_broken:
                     raise ArchiveError("Input/output error")
-                future.set_result(work())
+                future.set_result(self._serve(work))
             except PowerCut:
                 around.world.after(0.0, around.machine.kill)
             except Exception as error:
@@ -55,7 +62,21 @@ class SimulatedStore:
         around.once_synced(self.latency(around.machine) + around.machine.disk.sync_seconds(), run)
         return future
 
+    def _serve(self, work: Callable[[], Any]) -> Any:
+        """Do a member's work. The reads of the checks meet no trouble."""
+        self._serves_member = True
+        try:
+            return work()
+        finally:
+            self._serves_member = False
+
+    def _admit(self) -> None:
+        if self._serves_member and self.throttles():
+            raise Unavailable(f"{TROUBLE}: SlowDown")
+
     def create(self, name: str, parts: Sequence[bytes]) -> None:
+        self.writes[name] += 1
+        self._admit()
         if name in self.objects:
             self.conflicts += 1
             raise Taken(name)
@@ -65,20 +86,28 @@ class SimulatedStore:
         if self.kills(name):
             self.objects[name], self.kills = data[: len(data) // 2], lambda name: False
             raise PowerCut
+        if self.loses_answer(name):
+            raise Unavailable(f"{TROUBLE}: the answer is lost")
+        if self.repeats(name):
+            raise Taken(name)
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        self._admit()
         self.reads += 1
         if name not in self.objects:
             raise Missing(f"{name} is missing")
         return self.objects[name][:limit], len(self.objects[name])
 
     def folders(self) -> list[str]:
+        self._admit()
         return sorted({name.partition("/")[0] for name in self.objects})
 
     def sizes(self, folder: str) -> dict[str, int]:
+        self._admit()
         return {name: len(data) for name, data in self.objects.items() if name.startswith(folder + "/")}
 
     def delete(self, name: str) -> None:
+        self._admit()
         self.objects.pop(name, None)
 
     def spoil(self, name: str) -> None:

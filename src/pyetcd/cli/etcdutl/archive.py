@@ -19,6 +19,7 @@ from pyetcd.archive.layout import part_names
 from pyetcd.archive.lineage import clusters, require_one_at_a_time, require_one_cluster
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
+from pyetcd.archive.stores import open_store
 from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
@@ -39,7 +40,7 @@ def _exit_on_error(code: int = ERROR) -> Iterator[None]:
 
 
 def _catalogs(call: Invocation, unreadable: list[str] | None = None) -> list[Catalog]:
-    objects = open_objects(call.args[0], call.text("archive-key-file"))
+    objects = open_objects(call.args[0], call.text("archive-key-file"), waits=True)
     return read_catalogs(objects, call.text("timeline"), unreadable)
 
 
@@ -243,6 +244,8 @@ def _time(call: Invocation, flag: str) -> int:
 def rebuilder(call: Invocation) -> Callable[[str], str]:
     """Check the flags of `snapshot restore`. Return the `rebuild` of a `Restoration`."""
     wish = _wish(call)
+    with _exit_on_error():
+        open_store(call.args[0])  # refuses an address with a secret in it, before the restore logs it
 
     @_exit_on_error()
     def write(path: str) -> str:

@@ -6,6 +6,7 @@ import json
 import sys
 import time
 
+from pyetcd.archive._patience import NOTICE_SECONDS, PATIENCE_SECONDS, Notices
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
@@ -70,18 +71,31 @@ def base(call: Invocation) -> None:
 
 
 def _await_base(endpoint: str, settings: Settings, token: str, before: dict[str, object]) -> None:
+    """Wait while the member works, or waits for trouble that may pass. Raises Exit."""
+    notices = Notices()
+    report = before
+    began = moved_at = time.monotonic()
     while True:
         time.sleep(POLL_SECONDS)
+        previous = report
         try:
             report, token = _report_from(before.get("member"), endpoint, settings, token)
         except Unknown as error:
             raise Exit(ERROR, f"lost {endpoint} before the base was complete ({error})") from None
         if not report.get("base_pending"):
             break
-        if report["state"] == "stalled":
-            raise Exit(ERROR, "the archive has stalled; the member will make the base when it can")
-        if report["last_error_time"] != before["last_error_time"]:
+        has_failed = report["last_error_time"] != before["last_error_time"]
+        if has_failed and not report.get("last_error_may_pass"):
             raise Exit(ERROR, f"{report['last_error']}; the member will try again")
+        trouble = str(report["last_error"]) if has_failed and report["state"] == "failing" else ""
+        if report["state"] == "stalled":
+            trouble = "it has stalled, because its store hangs or the quorum is lost"
+        if not trouble or report["archived_until"] != previous["archived_until"]:
+            moved_at = time.monotonic()
+        elif time.monotonic() > moved_at + PATIENCE_SECONDS:
+            raise Exit(ERROR, f"gave up waiting for the archive: {trouble}; the member will try again")
+        if trouble or time.monotonic() > began + NOTICE_SECONDS:
+            notices.waiting(trouble or "the member is still making the base")
     if report.get("last_base") in (None, "", before["last_base"]):
         raise Exit(ERROR, f"{endpoint} has made no base; it may have restarted")
     if settings.format == "json":

@@ -56,7 +56,7 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
                 raise ArchiveError(
                     f"no member has reported where its archive is{causes}; give its location with --from"
                 )
-            if not timeline and (found := timelines(open_objects(place, key_file))):
+            if not timeline and (found := timelines(open_objects(place, key_file, waits=True))):
                 chosen = _own(found, str(report.get("timeline", "")), settings)
                 if revision and len(found) > 1:
                     chosen = _holder(revision, chosen, found, settings)
@@ -93,7 +93,7 @@ def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int
 
 def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list[Catalog]:
     """Read the catalogs. Wait a while for a past time that a healthy member has yet to archive."""
-    objects = open_objects(source.place, source.key_file)
+    objects = open_objects(source.place, source.key_file, waits=True)
     catalogs = read_catalogs(objects, source.timeline)
     for waited in range(_WAIT_SECONDS):
         ends = (window.end.unix_ms for catalog in catalogs for window in catalog.windows())

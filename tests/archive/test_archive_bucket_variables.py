@@ -1,21 +1,21 @@
-"""AWS's regions, and its variables as Secrets and templates deliver them: with a line break, or empty."""
+"""AWS's regions, and variables as Secrets and templates deliver them: with a line break, or empty."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from botocore.session import Session
 
-from pyetcd.archive import s3
+from pyetcd.archive import _buckets
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.stores import open_store
-from tests.archive.s3_servers import Scripted, use_only
+from tests.archive.archive_tools import tool
+from tests.archive.bucket_servers import Scripted
 
 NAMES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION")
 OTHER_NAMES = (
@@ -28,13 +28,6 @@ OTHER_NAMES = (
     ),
     *("AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CA_BUNDLE", "AWS_SERVER_SIDE_ENCRYPTION"),
 )
-
-
-@pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
-    with Scripted() as started:
-        use_only(monkeypatch, started.url)
-        yield started
 
 
 @pytest.mark.parametrize(("token", "sent"), [("session\r\n", "session"), ("", None), ("\n", None)])
@@ -74,7 +67,7 @@ def test_empty_variables_do_not_hide_a_role(
 
 def settings_of(place: str) -> dict[str, Any]:
     """Return what the library has accepted for this place. No request is sent."""
-    return dict(s3.S3Bucket(place)._store.config)
+    return dict(_buckets.Bucket(place)._store.config)
 
 
 def test_empty_endpoints_leave_the_address_to_the_library(
@@ -100,6 +93,7 @@ def test_each_region_has_the_domain_that_aws_s_own_library_knows(
     server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("AWS_ENDPOINT_URL")
+    monkeypatch.delenv("AWS_ENDPOINT_URL_STS")
     for partition in Session().get_data("partitions")["partitions"]:
         domain = partition["outputs"]["dnsSuffix"]
         region = next(name for name in partition["regions"] if not name.endswith("-global"))
@@ -117,3 +111,12 @@ def test_a_partition_replaces_no_address_of_the_user(
     monkeypatch.setenv(name, server.url)
     monkeypatch.setenv("AWS_ENDPOINT_URL_STS", server.url)
     assert "amazonaws" not in str(settings_of("s3://backups?region=cn-north-1"))
+
+
+def test_the_library_s_threads_do_not_grow_with_the_cores(server: Scripted) -> None:
+    program = (
+        "import os, sys; from pyetcd.archive.stores import open_store; open_store(sys.argv[1]).read('a'); "
+        "print(len(os.listdir('/proc/self/task')), os.environ['TOKIO_WORKER_THREADS'])"
+    )
+    said = tool("python", "-c", program, server.place, TOKIO_WORKER_THREADS="64")  # in place of the cores
+    assert said.split() == [str(1 + _buckets.LIBRARY_THREADS), "64"]

@@ -1,4 +1,4 @@
-"""What the S3 client makes of answers and failures that a sound server does not give on demand."""
+"""What a bucket makes of answers and failures that a sound server does not give on demand."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.archive import s3
-from pyetcd.archive.errors import ArchiveError, Damaged, Taken
-from pyetcd.archive.s3_errors import cause_of
+from pyetcd.archive import _buckets
+from pyetcd.archive._bucket_errors import cause_of
+from pyetcd.archive.errors import ArchiveError, Damaged, Taken, Unavailable
 from pyetcd.archive.stores import open_store
-from tests.archive.s3_servers import Scripted, use_only
+from tests.archive.bucket_servers import Scripted
 from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
@@ -25,13 +25,6 @@ def refusal(status: int, code: str) -> tuple[int, bytes]:
 
 STORED, EXISTS, ABSENT = (200, b""), refusal(412, "PreconditionFailed"), refusal(404, "NoSuchKey")
 CONFLICT = refusal(409, "ConditionalRequestConflict")
-
-
-@pytest.fixture
-def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
-    with Scripted() as started:
-        use_only(monkeypatch, started.url)
-        yield started
 
 
 @pytest.fixture
@@ -59,7 +52,7 @@ def test_a_write_is_repeated_when_the_server_asks_for_it(
 def test_a_conflict_counts_as_taken_only_if_the_object_is_there(
     server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(s3, "CONFLICT_PAUSES_SECONDS", (0.0,))
+    monkeypatch.setattr(_buckets, "CONFLICT_PAUSES_SECONDS", (0.0,))
     server.answers = [CONFLICT, ABSENT] * 2
     with pytest.raises(ArchiveError, match=r"cannot write .*: ConditionalRequestConflict$"):
         open_store(server.place).create("a", [b"data"])
@@ -78,6 +71,54 @@ def test_only_the_answer_no_such_key_means_that_an_object_is_missing(
     with pytest.raises(ArchiveError, match=f"^cannot read .*{cause}$") as raised:
         open_store(server.place).read("a")
     assert not isinstance(raised.value, Damaged)
+
+
+@pytest.mark.parametrize("scheme", ["s3", "az", "gs"])
+def test_only_trouble_that_may_pass_counts_as_unavailable(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch, scheme: str
+) -> None:
+    monkeypatch.setattr(_buckets, "RETRIES", 0)
+    store = open_store(f"{scheme}://backups/etcd?endpoint={server.url}")
+    passing = {503: "ServerBusy", 500: "InternalError", 429: "SlowDown", 408: "Late", 400: "RequestTimeout"}
+    lasting = {
+        403: "AccessDenied",
+        404: "NoSuchBucket",
+        400: "ExpiredToken",
+        501: "NotImplemented",
+        507: "Full",
+    }
+    for kind, answers in ((Unavailable, passing), (ArchiveError, lasting)):
+        for status, code in answers.items():
+            server.answers = [refusal(status, code)]
+            with pytest.raises(ArchiveError, match=f": {code}$") as raised:
+                store.read("a")
+            assert raised.type is kind
+
+
+def test_a_refused_connection_may_pass_only_if_the_server_was_there_before(server: Scripted) -> None:
+    with Scripted() as gone:
+        known = open_store(gone.place)
+        known.read("a")
+    for store, kind in ((known, Unavailable), (open_store(gone.place), ArchiveError)):
+        with pytest.raises(ArchiveError, match="Connection refused") as raised:
+            store.read("a")
+        assert raised.type is kind
+
+
+def test_a_wrong_certificate_or_protocol_does_not_pass(server: Scripted, secure: Scripted) -> None:
+    for url, cause in ((secure.url, "SSL_CERT_FILE"), (server.url.replace("http", "https"), "TLS")):
+        with pytest.raises(ArchiveError, match=cause) as raised:
+            open_store(f"gs://backups/etcd?endpoint={url}").read("a")
+        assert raised.type is ArchiveError
+
+
+def test_the_check_of_conditional_writes_outlasts_google_s_limit_for_one_name(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_buckets, "RETRIES", 0)
+    server.answers = [STORED, refusal(429, "SlowDown"), EXISTS]
+    open_store(f"gs://backups/etcd?endpoint={server.url}").create("a", [b"data"])
+    assert [headers["x-goog-if-generation-match"] for _, headers in server.requests] == ["0"] * 3
 
 
 def test_temporary_credentials_send_their_session_token(
@@ -106,7 +147,7 @@ def test_the_endpoint_in_the_url_overrides_the_environment(
 def test_a_failure_names_its_cause_and_no_key(
     server: Scripted, secure: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(s3, "RETRIES", 0)
+    monkeypatch.setattr(_buckets, "RETRIES", 0)
     server.answers = [refusal(403, "InvalidAccessKeyId"), (502, b"dummy"), (301, b"")]
     for url, cause in (
         (server.url, "InvalidAccessKeyId"),

@@ -1,0 +1,96 @@
+"""Reads the errors of obstore, which has their cause only in the debug part of their text.
+
+The text is never passed on whole: a server's answer may quote the access key, the query of a request for a
+role holds a token, and members publish their last error.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+_STATUS: Final = re.compile(r"(?:non-2xx status code: |\(code: )(\d{3})")  # the second is of Azure's batches
+_CODE: Final = re.compile(r"<Code>(\w+)</Code>")
+_TIMEOUT: Final = r"kind: Timeout|TimedOut"
+_UNREACHABLE: Final = r"dns error|kind: (ConnectionRefused|HostUnreachable|NetworkUnreachable)"
+_WRONG_PROTOCOL: Final = r"InvalidCertificate|InvalidContentType|AlertReceived|Parse\(|kind: Builder"
+_MALFORMED_JSON: Final = r"at line \d+ column \d+"
+_OF_CREDENTIALS: Final = r"Token(Request|ResponseBody)|FederatedTokenFile|/latest/(api|meta-data)/"
+_PASSING_STATUSES: Final = frozenset({408, 429, *range(500, 600)}) - {501, 505, 507}  # 507 is a full disk
+_PASSING_CODES: Final = ("ConditionalRequestConflict", "IncompleteBody", "OperationAborted", "RequestTimeout")
+
+_NAME_THE_AUTHORITY: Final = "name the authority's certificate with {variable}"
+# The first pattern that matches gives the cause.
+_CAUSES: Final = {
+    _CODE.pattern: r"\1",
+    r"\b(AADSTS\d+)": r"\1",
+    r"(?:non-2xx status code: |\(code: )(\d+[\w ]*)": r"the server answered \1",
+    r"BareRedirect": "the bucket is in another region; set the option region",
+    r"No CA certificates": f"this system has no root certificates; install them, or {_NAME_THE_AUTHORITY}",
+    r"UnknownIssuer": f"the server's certificate is from an unknown authority; {_NAME_THE_AUTHORITY}",
+    r"NotValidForName": "the server's certificate is for another name",
+    r"InvalidCertificate\(\s*(?:Other\(\s*OtherError\(\s*)?(\w+?)(?:Context)?\b": (
+        r"the server's certificate is invalid (\1)"
+    ),
+    r"InvalidContentType": "the server does not speak TLS; try an endpoint with http://",
+    r"AlertReceived\(\s*(\w+)": r"the server refused the TLS handshake (\1)",
+    r"dns error": "the server's name cannot be resolved",
+    _TIMEOUT: "the server did not answer in time",
+    r"Parse\(": "the server did not answer in HTTP; it may need an endpoint with https://",
+    r"(?s)http://.*(?:ConnectionReset|IncompleteMessage)": (
+        "the server closed the connection; if it always does, it may need an endpoint with https://"
+    ),
+    r'message: "([^"]+)"': r"\1",  # the system's text, such as "Connection refused"
+    r"IncompleteMessage|IncompleteBody|UnexpectedEof": "the server closed the connection",
+    # The library would quote the value in these two.
+    r"DecodeCredentials": "the credentials lack a field, or one has the wrong type",
+    _MALFORMED_JSON: "the answer of the service for credentials holds no token",
+}
+
+
+def cause_of(error: Exception, authority_variable: str = "AWS_CA_BUNDLE") -> str:
+    """Return a short cause of the error that is safe to publish."""
+    text = str(error)
+    start = "cannot get credentials: " if re.search(_OF_CREDENTIALS, text) else ""
+    for pattern, cause in _CAUSES.items():
+        match = re.search(pattern, text)
+        if match:
+            return start + match.expand(cause.format(variable=authority_variable))
+    return start + re.sub(r'\?\S+| ".*"', "", text.partition("\n")[0])
+
+
+def status_of(error: Exception) -> int:
+    """Return the HTTP status of the server's answer, or 0 if there was none."""
+    match = _STATUS.search(str(error))
+    return int(match[1]) if match else 0
+
+
+def _code_of(error: Exception) -> str:
+    match = _CODE.search(str(error))
+    return match[1] if match else ""
+
+
+def is_missing(error: Exception) -> bool:
+    """Return whether the store says that an object is absent.
+
+    Any other 404 is about the bucket, or comes from a proxy that has lost its server.
+    """
+    if not isinstance(error, FileNotFoundError):
+        return False
+    return _code_of(error) in ("NoSuchKey", "BlobNotFound") or "DeleteFailed" in str(error)
+
+
+def is_timeout(error: Exception) -> bool:
+    return not status_of(error) and bool(re.search(_TIMEOUT, str(error)))
+
+
+def is_unreachable(error: Exception) -> bool:
+    """Return whether the server's name does not resolve, or nothing listens there."""
+    return bool(re.search(_UNREACHABLE, str(error)))
+
+
+def may_pass(error: Exception) -> bool:
+    """Return whether the same request may succeed later, though nobody changes a setting."""
+    if status := status_of(error):
+        return status in _PASSING_STATUSES or _code_of(error) in _PASSING_CODES
+    return "HttpError" in str(error) and not re.search(f"{_WRONG_PROTOCOL}|{_MALFORMED_JSON}", str(error))

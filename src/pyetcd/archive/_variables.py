@@ -1,0 +1,63 @@
+"""Reads the clouds' environment variables, and controls which of them obstore sees.
+
+The library reads the environment itself when a store is opened, and has no setting that prevents it.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+from pyetcd.archive.errors import ArchiveError
+
+_LOCK: Final = threading.Lock()
+
+
+def variable(*names: str) -> str:
+    """Return the first of these variables that is not empty, without the white space around it.
+
+    A value from a file often ends with a line break, on which the library panics.
+    """
+    for name in names:
+        value = os.environ.get(name, "").strip()
+        if not value.isprintable():
+            raise ArchiveError(f"{name} contains a line break or another control character")
+        if value:
+            return value
+    return ""
+
+
+def set_variables(*names: str) -> list[str]:
+    """Return those of the names whose variables are not empty."""
+    return [name for name in names if os.environ.get(name, "").strip()]
+
+
+def empty_variables(prefix: str) -> list[str]:
+    """Return the names of the empty variables with a prefix. The library would take them for values."""
+    return [name for name, text in os.environ.items() if name.startswith(prefix) and not text.strip()]
+
+
+@contextmanager
+def changed_variables(changes: Mapping[str, str | None]) -> Iterator[None]:
+    """Set variables within the block, or hide those given as None.
+
+    They return afterwards, because a program that embeds a member may rely on one, such as `AWS_PAGER`.
+    """
+    with _LOCK:
+        before = {name: os.environ.get(name) for name in changes}
+        _assign(changes)
+        try:
+            yield
+        finally:
+            _assign(before)
+
+
+def _assign(values: Mapping[str, str | None]) -> None:
+    for name, value in values.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
