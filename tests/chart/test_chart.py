@@ -288,9 +288,16 @@ def test_secrets_that_are_named_replace_cert_manager_and_reach_every_job() -> No
         assert variables(pod)["ETCDCTL_ENDPOINTS"].startswith("https://")
 
 
-def test_an_archive_in_a_bucket_gets_its_credentials() -> None:
-    place = "s3://backups/etcd?region=eu-west-1&endpoint=https://s3.example"
-    pod = member_pod(render({"archive": {"enabled": True, "s3": place, "credentialsSecret": "bucket"}}))
+@pytest.mark.parametrize(
+    ("name", "place"),
+    [
+        ("s3", "s3://backups/etcd?region=eu-west-1&endpoint=https://s3.example"),
+        ("bucket", "az://backups/etcd?account=store&credentials=role"),
+        ("bucket", "gs://backups/etcd"),
+    ],
+)
+def test_an_archive_in_a_bucket_gets_its_credentials(name: str, place: str) -> None:
+    pod = member_pod(render({"archive": {"enabled": True, name: place, "credentialsSecret": "bucket"}}))
     assert variables(pod)["ETCD_ARCHIVE"] == place
     assert {"secretRef": {"name": "bucket"}} in pod["spec"]["containers"][0]["envFrom"]
 
@@ -396,6 +403,8 @@ def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() 
         ({"archive": {"enabled": True}}, "archive.claim"),
         ({"archive": {"enabled": True, "s3": "s3://a", "claim": "b"}}, "archive.claim"),
         ({"archive": {"enabled": True, "s3": "bucket"}}, "archive.s3"),
+        ({"archive": {"enabled": True, "bucket": "gs://a", "claim": "b"}}, "archive.claim"),
+        ({"archive": {"enabled": True, "bucket": "gs://a", "s3": "s3://b"}}, "archive.s3"),
         ({"archive": {"retention": "1w"}}, "archive.retention"),
         ({"backup": {"enabled": True}}, "backup.claim"),
         ({"backup": {"keep": 0}}, "backup.keep"),

@@ -58,9 +58,10 @@ auth:
 # The continuous archive, either in a bucket or on a claim that all members can mount.
 archive:
   enabled: false
-  s3: ""  # s3://BUCKET/PREFIX
+  bucket: ""  # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX
+  s3: ""  # the former name of `bucket`
   claim: ""
-  credentialsSecret: ""  # has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  credentialsSecret: ""  # has the cloud's variables, such as AWS_ACCESS_KEY_ID
   keySecret: ""  # its entry `key` encrypts the archive
   retention: 168h
 
