@@ -412,6 +412,24 @@ def test_secrets_are_not_logged(etcd: Etcd) -> None:
     assert "hush" not in repr(config)
 
 
+@pytest.mark.parametrize(
+    ("place", "shown"),
+    [
+        ("az://a/b?account=c&sig=hush&sp=r", "az://a/b?account=c&sig=***&sp=***"),
+        ("az://a?endpoint=https://b.invalid?sig=hush", "az://a?endpoint=https://b.invalid?sig=***"),
+        ("s3://key:hush/hush@a/b?region=c", "s3://***@a/b?region=c"),
+    ],
+)
+def test_a_secret_in_an_archive_s_address_is_not_logged(etcd: Etcd, place: str, shown: str) -> None:
+    for arguments, variables in (
+        ([f"--archive={place}"], {}),
+        (["--archive", place], {}),
+        ([], {"ETCD_ARCHIVE": place}),
+    ):
+        etcd.started(*arguments, **variables)
+        assert (shown in etcd.err, "hush" in etcd.err) == (True, False)
+
+
 def test_logs_go_where_they_are_sent(etcd: Etcd, tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     etcd.started("--log-outputs", f"stdout,{path}", "--log-format=console", "--log-level=WARN")

@@ -9,6 +9,7 @@ The flags that etcd lacks also take sizes with units and lists that add up. A re
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -33,6 +34,8 @@ from pyetcd.net.urls import Url, UrlError, parse_urls
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
 
 SECRETS: Final = frozenset(("discovery-password", "discovery-user"))
+# What stands before an @ in an address, and the value of an option that the archive lacks, such as `sig`.
+_PLACE_SECRETS: Final = r"(://)[^?]*(?=@)|([?&](?!(?:account|credentials|endpoint|region)=)[^=&]*=)[^&]*"
 _FORMS: Final = {
     ValueKind.BOOL: "true or false",
     ValueKind.UINT: "a whole number without a unit, such as 50",
@@ -208,6 +211,13 @@ def _read_choice(flag: Flag, text: str, before: Value | None) -> Value | None:
     return True
 
 
+def logged_value(name: str, text: str) -> str:
+    """Return a flag's value without its secrets. An archive refuses those, but only after this is logged."""
+    if name == "archive":
+        return re.sub(_PLACE_SECRETS, r"\1\2***", text)
+    return "***" if name in SECRETS else text
+
+
 def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
     """Add the ETCD_ variables to `settings` and log unknown ones. Raise VariableError or VariableShadowed."""
     given = {BY_NAME[name].variable for name in settings.given}
@@ -226,10 +236,9 @@ def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
         except (GoValueError, UrlError, FeatureError) as error:
             failure = VariableError(f"invalid value {quote(text)} for {flag.variable}: {error}")
             continue
-        shown = "***" if flag.name in SECRETS else text
         _log.info(
             "recognized and used environment variable",
-            {"variable-name": flag.variable, "variable-value": shown},
+            {"variable-name": flag.variable, "variable-value": logged_value(flag.name, text)},
         )
     _look_at_the_rest(environment, given, used)
     if failure is not None:

@@ -16,12 +16,12 @@ from pyetcd.config.assemble import from_settings, with_defaults
 from pyetcd.config.checks import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
 from pyetcd.config.environment import cleaned
 from pyetcd.config.flags import (
-    SECRETS,
     Settings,
     UrlKeyError,
     VariableError,
     VariableShadowed,
     add_environment,
+    logged_value,
 )
 from pyetcd.config.memory_limit import memory_limit_bytes
 from pyetcd.config.no_effect import warn_of_no_effect
@@ -114,18 +114,13 @@ def _from_file(path: str) -> ServerConfig:
 
 def _without_secrets(argv: Sequence[str]) -> list[str]:
     shown: list[str] = []
-    hide_next = False
+    previous = ""  # the name of a flag whose value may be the next argument
     for argument in argv:
-        name, equals, _ = argument.lstrip("-").partition("=")
-        secret = argument.startswith("-") and name in SECRETS
-        shown.append(
-            "***"
-            if hide_next
-            else argument[: argument.index("=") + 1] + "***"
-            if secret and equals
-            else argument
-        )
-        hide_next = secret and not equals
+        flag, equals, value = argument.partition("=")
+        name = flag.lstrip("-") if argument.startswith("-") else ""
+        with_own_value = flag + equals + logged_value(name, value) if equals else argument
+        shown.append(logged_value(previous, with_own_value))
+        previous = "" if equals else name
     return shown
 
 
