@@ -235,6 +235,7 @@ def test_a_wrong_key_or_a_missing_bucket_ends_a_tool_at_once(bucket: str, tmp_pa
     }
     said = tool("etcdutl", "archive", "info", bucket, code=1, **wrong)
     assert re.fullmatch(r"Error: cannot list .*: (SignatureDoesNotMatch|Auth\w+)\n", said)
+    assert "needs --to-revision" in tool("etcdutl", "snapshot", "restore", bucket, code=128)
     said = tool("etcdutl", "archive", "info", bucket.replace("backups", "absent"), code=1)
     assert re.fullmatch(r"Error: cannot list .*: (NoSuchBucket|ContainerNotFound)\n", said)
     restore = (

@@ -210,7 +210,7 @@ def test_the_file_takes_durations_as_the_flag_does() -> None:
         ("max-requests-per-user", "100/s", "without a unit"),
         *(
             ("archive", text, "a directory")
-            for text in ("false", "stdout", "--autopilot", "~/archive", "s3:/bucket")
+            for text in ("false", "stdout", "--autopilot", "~/archive", "s3:/bucket", "az:/a", "gs:/a")
         ),
         *(("audit-log-path", text, "a file") for text in ("true", "-", "STDOUT")),
     ],

@@ -28,7 +28,7 @@ from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 ELECTION_MS_MAX: Final = 50_000
 ARCHIVE_INTERVAL_SECONDS_MIN: Final = 0.01
 ARCHIVE_PENDING_BYTES_MIN: Final = 1024
-_NOT_A_PATH: Final = r"(?i)(true|false|on|off|yes|no|none|null|stdout|stderr)$|[-~]|s3:(?!//)"
+_NOT_A_PATH: Final = r"(?i)(true|false|on|off|yes|no|none|null|stdout|stderr)$|[-~]|(s3|az|gs):(?!//)"
 _RETENTION_BYTES_MIN = 200_000
 _NS_AN_HOUR: Final = 3_600_000_000_000
 
@@ -252,7 +252,7 @@ def _check_archive(archive: ArchiveConfig) -> None:
 def _check_paths(config: ServerConfig) -> None:
     """Refuse what would become a file's name by mistake: a switch's value, the next flag, an unexpanded ~."""
     for name, path, form in (
-        ("archive", config.archive.place, "a directory or s3://BUCKET/PREFIX"),
+        ("archive", config.archive.place, "a directory or a bucket such as s3://BUCKET/PREFIX"),
         ("audit-log-path", config.audit.path, "a file, stdout or stderr"),
     ):
         if name == "audit-log-path" and path in ("stdout", "stderr"):

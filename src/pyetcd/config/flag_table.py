@@ -1001,7 +1001,8 @@ _ARCHIVE_FLAGS: Final = (
         "archive",
         ValueKind.STRING,
         field="archive.place",
-        help="Archive all changes in this directory, or in s3://BUCKET/PREFIX.",
+        help="Archive all changes in this directory, or in s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or "
+        "gs://BUCKET/PREFIX.",
         is_ours=True,
     ),
     Flag(

@@ -134,7 +134,7 @@ def _names_archive(call: Invocation) -> bool:
     if any(call.flags[name].changed for name in ("to-revision", "to-time", "timeline", "archive-key-file")):
         return True
     files, path = OsFiles(), call.args[0]
-    if path.startswith("s3://"):
+    if path.startswith(("s3://", "az://", "gs://")):
         return True
     if path == "-" or not files.is_dir(path):
         return False
