@@ -24,6 +24,7 @@ from tests.simulator.checks import archive_history
 from tests.simulator.checks.journal import OF_DISKS
 from tests.simulator.loads import leases
 from tests.simulator.loads.keys import PREFIX, Operation
+from tests.simulator.world.archive_store import TROUBLE
 from tests.simulator.world.client import CallFailed, unary
 from tests.simulator.world.machine import Machine
 
@@ -142,8 +143,9 @@ class Settling:
                 store.restore(Wish(window.end.revision, compares_hashes=True), [window.catalog])
         except ArchiveError as error:
             raise Violation(f"the archive cannot be restored: {error}") from None
+        foreseen = (*OF_DISKS, b"gave up a", TROUBLE.encode())
         for *_, line in self.cluster.journal.lines:
-            if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"gave up a")):
+            if b"failed to archive" in line and not any(text in line for text in foreseen):
                 raise Violation(f"the archive has failed: {line.decode()}")
         if store.has_logins():
             raise Violation("the archive holds the secret of a token")
