@@ -106,13 +106,13 @@ ONCE_THERE = (
         schedule="five_equally_slow_disks_cause_no_handover",
     ),
     defect(
-        "stalls: a full buffer makes a leader hand over to disks that are just as slow",
+        "stalls: a buffer that keeps filling up counts as a hang",
         (
             "member/replication/slow_disks.py",
-            "if self._has_waited(stalls.log) and",
-            "if (self._has_waited(stalls.log) or stalls.proposals.ticks >= self._patience_ticks) and",
+            "elif self._has_waited(stalls.disk):",
+            "elif self._has_waited(stalls.disk) or self._has_waited(stalls.proposals):",
         ),
-        schedule="bursts_on_equally_slow_disks_cause_no_handover",
+        schedule="a_buffer_that_keeps_filling_up_causes_no_handover",
     ),
     defect(
         "stalls: a removal counts on a hung disk",

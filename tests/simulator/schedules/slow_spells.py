@@ -133,16 +133,19 @@ async def _write(stage: Stage, machines: Sequence[Machine], per_second: float) -
 
 
 async def _write_bursts(stage: Stage, machines: Sequence[Machine]) -> None:
-    """Now and then, write enough to keep the buffer of a database with `SMALL_BUFFER` full."""
     chance = stage.around.chance
-    writes = [PutRequest(key=b"burst/%d" % at, value=bytes(200)) for at in range(20)]
-    puts = TxnRequest(success=[RequestOp(request_put=each) for each in writes])
     while True:
         await asyncio.sleep(chance.uniform(5.0, 30.0))
-        address = chance.choice(machines).client_address
-        for _ in range(chance.randrange(20, 100)):
-            Stream(stage.around, address, KV + "Txn", (), puts, 30.0)
-            await asyncio.sleep(0.1)
+        await _write_burst(stage, chance.choice(machines), chance.randrange(20, 300))
+
+
+async def _write_burst(stage: Stage, machine: Machine, count: int) -> None:
+    """Begin transactions fast enough to keep the buffer of a slow database with `SMALL_BUFFER` full."""
+    writes = [PutRequest(key=b"burst/%d" % at, value=bytes(200)) for at in range(20)]
+    puts = TxnRequest(success=[RequestOp(request_put=each) for each in writes])
+    for _ in range(count):
+        Stream(stage.around, machine.client_address, KV + "Txn", (), puts, 30.0)
+        await asyncio.sleep(0.05)
 
 
 async def _change_members(stage: Stage, founders: Sequence[Machine]) -> None:
@@ -208,12 +211,18 @@ async def five_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
     await endure(Spell(ALL, (1.2, 1.25), 25.0), stage)
 
 
-async def bursts_on_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
-    await endure(Spell(ALL, (2.9, 3.0), 60.0, puts_per_second=2.0, has_bursts=True), stage)
+async def a_buffer_that_keeps_filling_up_causes_no_handover(stage: Stage) -> None:
+    """The syncs are just too short to count as hangs, so the followers look sound."""
+    leader = await stage.leader()
+    await asyncio.sleep(6.0)
+    term, began = leader.member.term, len(stage.cluster.journal.lines)
+    await _slow_down(stage, Spell(ALL, (0.9, 0.95), 0.0), leader)
+    await _write_burst(stage, leader, 1200)
+    _check_leads_on(stage, leader, term, began)
 
 
 SCHEDULES = (
-    Schedule(bursts_on_equally_slow_disks_cause_no_handover, settings=SMALL_BUFFER),
+    Schedule(a_buffer_that_keeps_filling_up_causes_no_handover, settings=SMALL_BUFFER),
     Schedule(a_slow_leader_keeps_the_leases_that_are_renewed, settings={"features": CAUTIOUS}),
     Schedule(
         a_very_slow_leader_keeps_the_leases_of_its_own_clients_too,

@@ -50,7 +50,6 @@ class SlowDisks:
         self._choose = choose
         self._stalls = stalls or _Stalls(node)
         self._rivals = rivals
-        self._patience_ticks = PATIENCE_TIMEOUTS * node.election_ticks
         self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
 
@@ -72,7 +71,7 @@ class SlowDisks:
         if self._has_waited(stalls.log) and stalls.log.hangs and self._is_left_behind():
             reason = "the log is waiting for its disk, and the other members are ahead"
             self._resign(reason, self._best_transferee(lambda id: True))
-        elif self._has_waited(stalls.disk) or stalls.proposals.ticks >= self._patience_ticks:
+        elif self._has_waited(stalls.disk):
             reason = f"the {'log' if stalls.log.hangs else 'database'} is waiting for its disk"
             self._resign(reason, self._best_transferee(self._could_lead))
         elif self._is_stopped_by_followers():
@@ -86,7 +85,7 @@ class SlowDisks:
             self._handed_over_in = 0
 
     def _has_waited(self, stall: Stall) -> bool:
-        return stall.ticks >= self._patience_ticks or stall.is_over_limit
+        return stall.ticks >= PATIENCE_TIMEOUTS * self._node.election_ticks or stall.is_over_limit
 
     def _is_stopped_by_followers(self) -> bool:
         """Whether only their logs keep it from committing. Disks that hung together may return together."""
