@@ -163,7 +163,7 @@ def test_a_member_that_does_not_lead_or_is_behind_cannot_say_much_of_leases() ->
         run(straight(member).renew(URL, 5, 1))
     with pytest.raises(CallFailed, match=r"lease: unknown error\(not a primary lessor\n\)"):
         run(straight(member).time_to_live(URL, 5, True, 1))
-    member.error = errors.TIMEOUT_WAIT_APPLIED_INDEX()
+    member.error = errors.TIMEOUT()
     with pytest.raises(LeaseBehind):
         run(straight(member).renew(URL, 5, 1))
 

@@ -78,7 +78,7 @@ def test_a_member_that_does_not_lead_knows_nothing_of_leases() -> None:
 
 def test_a_member_that_is_behind_says_so() -> None:
     member = FakeMember()
-    member.error = errors.TIMEOUT_WAIT_APPLIED_INDEX()
+    member.error = errors.TIMEOUT()
     text = b"waiting for node to catch up its applied index has timed out\n"
     assert ask(member, Request("POST", "/leases", body=b"\x08\x01")) == (408, TEXT, text)
 

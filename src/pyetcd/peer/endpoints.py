@@ -122,7 +122,7 @@ class Serving(Protocol):
 
     async def renew(self, lease_id: int) -> int:
         """Renew a lease and return its TTL in seconds, unless a committed entry revokes it. Raises
-        LEASE_NOT_FOUND, NotPrimary or TIMEOUT_WAIT_APPLIED_INDEX."""
+        LEASE_NOT_FOUND, NotPrimary or TIMEOUT."""
 
     def renew_at_once(self, lease_id: int) -> int:
         """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or ASK_ALONE."""
@@ -307,7 +307,7 @@ class PeerHandlers:
             return _error(404, LEASE_NOT_FOUND)
         except NotPrimary:
             return _error(400, NOT_PRIMARY)
-        except errors.TIMEOUT_WAIT_APPLIED_INDEX:
+        except errors.TIMEOUT:
             return _error(408, LEASE_BEHIND)
         except EtcdError as error:
             return _error(400, error.message)

@@ -96,3 +96,11 @@ def test_a_grant_counts_only_until_it_is_applied_and_never_under_an_alarm() -> N
     assert log.unapplied(has_alarm=True).granted_ttl(7) == 0
     log.applied_index = 1
     assert unapplied.granted_ttl(7) == 0
+
+
+def test_a_reused_id_gets_the_ttl_of_the_grant_that_will_succeed() -> None:
+    log = Log(grant(30), as_go(lease_revoke={"ID": 7}), grant(5), grant(60))
+    unapplied, log.committed_index = log.unapplied(), 3
+    assert unapplied.granted_ttl(7) == 0
+    log.applied_index, log.committed_index = 2, 4
+    assert unapplied.granted_ttl(7) == 5

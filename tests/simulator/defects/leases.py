@@ -64,7 +64,7 @@ ONCE_THERE = (
     ),
     defect(
         "a leader that is cut off denies a lease that its successor has granted",
-        ("member/leasing/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
+        ("member/leasing/renewals.py", "or is_current:", "or is_current or self._leases.is_applied:"),
         schedule="lease_at_a_cut_off_leader",
     ),
     defect(
@@ -102,14 +102,19 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "a follower never waits for long enough for a lagging leader",
+        ("member/leasing/leader_leases.py", "silent.append(url)", "pass"),
+        schedule="a_slow_leader_answers_for_a_revoked_lease_through_a_follower",
+    ),
+    defect(
         "a forwarded renewal waits for the grant of its lease",
-        ("member/leasing/_unapplied.py", "if index > applied else 0", "if False else 0"),
+        ("member/leasing/_unapplied.py", "if index > applied:  #", "if False:  #"),
         schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
     ),
     defect(
         "a renewal that queues at the leader does not count",
         ("api/services/keep_alive.py", "lessor.extend(lease_id)", "pass"),
-        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+        schedule="renewals_count_while_they_queue_behind_two_waits",
     ),
     defect(
         "a lease ends while its renewal waits for its token",

@@ -46,7 +46,7 @@ class Keeper:
             if await _has_ended(self._stream):
                 self._stream = Stream(self._around, self._address, KEEP_ALIVE)
             for lease in self._leases:
-                self._renew(lease)
+                self.renew(lease)
             await asyncio.sleep(self._pause)
 
     async def begin_sessions(self, machines: Sequence[Machine]) -> None:
@@ -55,15 +55,15 @@ class Keeper:
         while True:
             await asyncio.sleep(chance.uniform(1.0, 4.0))
             with suppress(CallFailed):
-                self._renew((await granted(self._around, chance.choice(machines), SESSION_SECONDS)).ID)
+                self.renew((await granted(self._around, chance.choice(machines), SESSION_SECONDS)).ID)
 
     async def renew_unknown(self) -> None:
         """Keep renewing a lease that never existed, which holds the stream up."""
         while True:
             await asyncio.sleep(self._around.chance.uniform(1.0, 8.0))
-            self._renew(NEVER_GRANTED)
+            self.renew(NEVER_GRANTED)
 
-    def _renew(self, lease: int) -> None:
+    def renew(self, lease: int) -> None:
         self._stream.send(LeaseKeepAliveRequest(ID=lease))
 
 

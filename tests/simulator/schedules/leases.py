@@ -10,14 +10,20 @@ from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
+    LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse,
     LeaseRevokeRequest,
     LeaseRevokeResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
     TxnRequest,
     TxnResponse,
 )
 from pyetcd.raft import Message, MessageType
+from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper
+from tests.simulator.loads.leases import NEVER_GRANTED
 from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
 from tests.simulator.schedules.guarantees import leased_key, renewed
@@ -29,6 +35,7 @@ from tests.simulator.world.machine import Machine
 
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
 REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
+TIME_TO_LIVE = "/etcdserverpb.Lease/LeaseTimeToLive"
 LOCK = "/v3lockpb.Lock/Lock"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 TTL = 2
@@ -122,6 +129,47 @@ async def a_lagging_leader_confirms_no_renewal_of_a_revoked_lease(stage: Stage) 
     assert await renewed(stage, follower, other) == 60
 
 
+async def _lagging(stage: Stage, leader: Machine) -> asyncio.Task[None]:
+    """Keep the leader more than two seconds behind its followers, by the task that this returns."""
+
+    async def write() -> None:
+        while True:
+            await asyncio.gather(stage.put(stage.others(leader)[0], b"key"), asyncio.sleep(0.02))
+
+    leader.disk.sync_seconds = lambda: 2.2
+    writing = asyncio.create_task(write())
+    await asyncio.sleep(3.0)
+    return writing
+
+
+async def renewals_count_while_they_queue_behind_two_waits(stage: Stage) -> None:
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, TTL)
+    keeper = Keeper(stage.around, leader, [lease], TTL / 3)
+    tasks = [asyncio.create_task(keeper.run()), await _lagging(stage, leader)]
+    for _ in range(2):
+        keeper.renew(NEVER_GRANTED)
+    await asyncio.sleep(12.0)
+    assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
+    for task in tasks:
+        task.cancel()
+
+
+async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
+    """It always lags by more than a follower waits for a first answer."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    lease = await leased_key(stage, leader, 60)
+    writing = await _lagging(stage, leader)
+    await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
+    stream = Stream(stage.around, follower.client_address, KEEP_ALIVE)
+    stream.send(LeaseKeepAliveRequest(ID=lease))
+    assert LeaseKeepAliveResponse.FromString(await stream.receive()).TTL == 0
+    request = LeaseTimeToLiveRequest(ID=lease)
+    assert (await stage.ask(follower, TIME_TO_LIVE, request, LeaseTimeToLiveResponse)).TTL == -1
+    writing.cancel()
+
+
 async def a_leader_without_a_quorum_confirms_no_forwarded_renewal(stage: Stage) -> None:
     """It is cut off with one follower, and raft lets it lead for up to two election timeouts."""
     leader = await stage.leader()
@@ -211,6 +259,8 @@ SCHEDULES = (
     Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
     Schedule(a_lease_outlasts_the_wait_for_a_new_token, settings={"features": OFF}),
+    Schedule(a_slow_leader_answers_for_a_revoked_lease_through_a_follower, settings={"features": OFF}),
+    Schedule(renewals_count_while_they_queue_behind_two_waits, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

@@ -437,6 +437,7 @@ class Parts:
             calls=self.calls,
             spawn=self.background.spawn,
             ask_seconds=config.peer_answer_seconds,
+            again_seconds=config.request_timeout_seconds,
         )
 
     def _build_administration(self, config: ServerConfig, opened: Opened) -> None:

@@ -43,7 +43,7 @@ class Unapplied:
         self._seen_index = 0
         self._alarm_index = 0  # of the latest entry that raises an alarm
         self._revocations: dict[int, int] = {}  # by lease: the index of the latest
-        self._grants: dict[int, tuple[int, int]] = {}  # by lease: the index and the TTL of the first
+        self._grants: dict[int, list[tuple[int, int]]] = {}  # by lease: the index and the TTL of each
 
     def may_revoke(self, lease_id: int) -> bool:
         """Return whether an entry that is committed, but not applied yet, may revoke this lease."""
@@ -61,8 +61,10 @@ class Unapplied:
         applied = self._log.applied_index
         if self.may_revoke(lease_id) or self._alarm_index > applied or self._has_alarm():
             return 0
-        index, ttl = self._grants.get(lease_id, (0, 0))
-        return max(ttl, self._min_ttl) if index > applied else 0
+        for index, ttl in self._grants.get(lease_id, []):
+            if index > applied:  # later ones will find that the lease exists
+                return max(ttl, self._min_ttl)
+        return 0
 
     def _look_ahead(self) -> None:
         """Forget the entries that are applied, and note those that were committed since the last call."""
@@ -70,7 +72,7 @@ class Unapplied:
         if self._seen_index >= committed:
             return
         self._revocations = {lease: index for lease, index in self._revocations.items() if index > applied}
-        self._grants = {lease: grant for lease, grant in self._grants.items() if grant[0] > applied}
+        self._grants = {lease: grants for lease, grants in self._grants.items() if grants[-1][0] > applied}
         for entry in self._entries_after(max(self._seen_index, applied)):
             if entry.index > committed:
                 break
@@ -92,4 +94,4 @@ class Unapplied:
             and request.ID != NO_LEASE
             and request.TTL <= MAX_TTL_SECONDS
         ):
-            self._grants.setdefault(request.ID, (entry.index, request.TTL))
+            self._grants.setdefault(request.ID, []).append((entry.index, request.TTL))

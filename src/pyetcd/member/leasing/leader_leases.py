@@ -16,7 +16,7 @@ from pyetcd.member._load import Load
 from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import Calls
+from pyetcd.peer.calls import Calls, Unanswered
 from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
@@ -48,13 +48,17 @@ class LeaderLeases:
         calls: Calls,
         spawn: Callable[[Coroutine[None, None, None]], None],
         ask_seconds: float = ASK_SECONDS,
+        again_seconds: float = 0.0,
     ) -> None:
+        """A URL gets `ask_seconds` for its answer. If it stays silent, it gets at least `again_seconds` the
+        next time: its connection may have died, but the leader may also be waiting for its disk."""
         self._leases = leases
         self._node = node
         self._leader = leader
         self._calls = calls
         self._spawn = spawn
         self._ask_seconds = ask_seconds
+        self._again_seconds = max(ask_seconds, again_seconds)
         self._load = Load()
         self._under_way = 0  # requests with renewals
         self._gathered: list[_Renewal] = []
@@ -88,8 +92,8 @@ class LeaderLeases:
             self._leases.when_primary(again, fail)
             return
 
-        def question(url: Url) -> Awaitable[LeaseTimeToLiveResponse]:
-            return self._calls.time_to_live(url, lease_id, keys, self._ask_seconds)
+        def question(url: Url, seconds: float) -> Awaitable[LeaseTimeToLiveResponse]:
+            return self._calls.time_to_live(url, lease_id, keys, seconds)
 
         self._spawn(self._ask_leader(question, again, answered, fail))
 
@@ -123,7 +127,7 @@ class LeaderLeases:
             if len(renewals) == 1:
                 lease_id, again, answered, fail = renewals[0]
                 await self._ask_leader(
-                    lambda url: self._calls.renew(url, lease_id, self._ask_seconds), again, answered, fail
+                    lambda url, seconds: self._calls.renew(url, lease_id, seconds), again, answered, fail
                 )
             else:
                 await self._forward_batch(renewals)
@@ -158,13 +162,22 @@ class LeaderLeases:
 
     async def _ask_leader(
         self,
-        question: Callable[[Url], Awaitable[T]],
+        question: Callable[[Url, float], Awaitable[T]],
         again: Run,
         answered: Callable[[T], object],
         fail: Fail,
     ) -> None:
+        silent: list[Url] = []
+
+        async def ask(url: Url) -> T:
+            try:
+                return await question(url, self._again_seconds if url in silent else self._ask_seconds)
+            except Unanswered:
+                silent.append(url)
+                raise
+
         try:
-            answer = await self._leader.ask(question, is_repeatable=True)
+            answer = await self._leader.ask(ask, is_repeatable=True)
         except WeLead:
             self._leases.when_primary(again, fail)
         except FAILURES as error:  # a caller is waiting, so every error must reach it

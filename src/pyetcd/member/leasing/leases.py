@@ -105,11 +105,18 @@ class Parked:
 
 
 class Hold:
-    """A renewal that has been waiting `since` this loop time."""
+    """A renewal that has been waiting `since` this loop time. A demotion calls its `retry` early."""
 
     def __init__(self, since: float) -> None:
         self.since = since
         self.is_over = False
+        self.retry: Run | None = None
+
+    def resume(self) -> None:
+        """Call `retry`, unless that has been done."""
+        retry, self.retry = self.retry, None
+        if retry is not None:
+            retry()
 
 
 class Leases:
@@ -151,7 +158,6 @@ class Leases:
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
-        self._until_caught_up = Parked(config.request_timeout_seconds, errors.TIMEOUT_WAIT_APPLIED_INDEX)
         self._until_ended: dict[int, Parked] = {}  # by lease
         self._holds: deque[Hold] = deque()  # the oldest first
 
@@ -176,14 +182,13 @@ class Leases:
         self.lessor.demote()
         if self._until_primary:
             self._until_primary.release(0)
-        self._until_caught_up.release(self._log.committed_index)
+        for hold in list(self._holds):
+            hold.resume()
 
     def applied(self) -> None:
         """Wake the requests whose entries have now been applied."""
         if self._until_applied:
             self._until_applied.release(self._log.applied_index)
-        if self._until_caught_up:
-            self._until_caught_up.release(self._log.applied_index)
         if self._failed:
             self._report_failed()
 
@@ -200,7 +205,7 @@ class Leases:
             parked.fail(errors.STOPPED())
 
     def _all_parked(self) -> list[Parked]:
-        return [self._until_primary, self._until_applied, self._until_caught_up, *self._until_ended.values()]
+        return [self._until_primary, self._until_applied, *self._until_ended.values()]
 
     def stop(self) -> None:
         self.revoker.stop()
@@ -241,13 +246,6 @@ class Leases:
             run()
         else:
             self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
-
-    def when_caught_up(self, run: Run, fail: Fail) -> None:
-        """Like `when_applied`, but wait for up to the request timeout, and only while being primary."""
-        if self.is_applied or not self.lessor.is_primary:
-            run()
-        else:
-            self._until_caught_up.add(self._log.committed_index, self._loop.time(), run, fail)
 
     def when_ended(self, lease_id: int, run: Run, fail: Fail | None = None) -> None:
         """Revoke an expired lease ahead of the queue, and call `run` once it is gone. If there is a `fail`,

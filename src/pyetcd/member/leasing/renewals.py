@@ -5,9 +5,8 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | case | the renewal waits for |
 | --- | --- |
 | this member was suspended or cut off, and may no longer lead | a linearizable read |
-| a committed entry revokes the lease | all committed entries, unless FastLeaseKeepAlive skips this |
-| the lease is unknown, and no committed entry surely grants it | all committed entries |
-| the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
+| a committed entry revokes the lease, unless FastLeaseKeepAlive skips this | the same, which applies it |
+| the lease is unknown, and no committed entry surely grants it | the same: a successor may have granted it |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 
@@ -15,8 +14,8 @@ As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no fo
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
 lease gets its TTL when the wait begins, or when the renewal queues behind another. And until the wait is
-over, no lease ends that was alive when it began, because further renewals may queue at a follower. Both only
-delay ends and promise nothing, so a leader that has been replaced may do them too.
+over, no lease ends that was alive when it began. Both only delay ends and promise nothing, so a leader that
+has been replaced may do them too.
 """
 
 from __future__ import annotations
@@ -78,6 +77,12 @@ class _Waiting:
         self._requester.failed(error)
         self._leases.release(self.hold)
 
+    def read_failed(self, error: Exception) -> None:
+        """Fail, unless a demotion has sent the renewal to the next leader meanwhile."""
+        if self.hold.retry is not None:
+            self.hold.retry = None
+            self.failed(error)
+
 
 class Renewals:
     """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive.
@@ -118,45 +123,43 @@ class Renewals:
     def _begin(self, lease_id: int, requester: Requester, is_fast: bool) -> None:
         is_certain = self._member.is_certain
         if is_certain and (is_fast or not self._leases.lessor.is_primary or not self._may_revoke(lease_id)):
-            self._try(lease_id, requester, caught_up=False)
+            self._try(lease_id, requester)
         elif requester.may_renew(lease_id):
-            requester = self._waiting(lease_id, requester)
-            wait = self._leases.when_caught_up if is_certain else self._member.when_current
-            wait(partial(self._try, lease_id, requester, caught_up=True), requester.failed)
+            self._try_when_current(lease_id, self._waiting(lease_id, requester))
 
-    def _waiting(self, lease_id: int, requester: Requester) -> Requester:
+    def _waiting(self, lease_id: int, requester: Requester) -> _Waiting:
         """Count a renewal that has to wait, and hold the other leases until it has an outcome."""
         if isinstance(requester, _Waiting) and not requester.hold.is_over:
             return requester
         self._leases.lessor.extend(lease_id)
         return _Waiting(self._leases, requester)
 
-    def _try(self, lease_id: int, requester: Requester, caught_up: bool, is_current: bool = False) -> None:
+    def _try_when_current(self, lease_id: int, waiting: _Waiting) -> None:
+        """Try after a linearizable read, or once this member is demoted: its log may hang for good."""
+        waiting.hold.retry = partial(self._try, lease_id, waiting, is_current=True)
+        self._member.when_current(waiting.hold.resume, waiting.read_failed)
+
+    def _try(self, lease_id: int, requester: Requester, is_current: bool = False) -> None:
         """Make one attempt. `is_current` says that the requester has waited for a linearizable read."""
         if not requester.may_renew(lease_id):
             return
-        leases = self._leases
-        ttl = leases.lessor.renew(lease_id)
+        ttl = self._leases.lessor.renew(lease_id)
         if not isinstance(ttl, NotRenewed):
             requester.renewed(lease_id, ttl)
-            return
-        if ttl is NotRenewed.NOT_PRIMARY:
+        elif ttl is NotRenewed.NOT_PRIMARY:
             requester.not_primary(lease_id, partial(self.renew, lease_id, requester))
-            return
-        if ttl is NotRenewed.UNKNOWN and (granted := self._granted_ttl(lease_id)):
-            requester.renewed(lease_id, granted)  # its time will only begin when the grant is applied
-            return
-        requester = self._waiting(lease_id, requester)
-        retry = partial(self._try, lease_id, requester, caught_up=False)
-        fail = requester.failed
-        if ttl is NotRenewed.EXPIRED:
-            leases.when_ended(lease_id, retry, fail)
-        elif ttl is NotRenewed.CHECKPOINTED:
-            leases.checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
-        elif is_current:
-            requester.renewed(lease_id, 0)
-        elif caught_up or leases.is_applied:
-            last_try = partial(self._try, lease_id, requester, caught_up=True, is_current=True)
-            self._member.when_current(last_try, fail)
+        elif ttl is not NotRenewed.UNKNOWN:
+            self._try_after_entry(lease_id, self._waiting(lease_id, requester), ttl)
+        elif (granted := self._granted_ttl(lease_id)) or is_current:
+            requester.renewed(lease_id, granted)  # a lease's time begins only when its grant is applied
         else:
-            leases.when_caught_up(partial(self._try, lease_id, requester, caught_up=True), fail)
+            self._try_when_current(lease_id, self._waiting(lease_id, requester))
+
+    def _try_after_entry(self, lease_id: int, waiting: _Waiting, obstacle: NotRenewed) -> None:
+        """Try again once the lease is revoked, or its checkpoint is cleared."""
+        retry, fail = partial(self._try, lease_id, waiting), waiting.failed
+        if obstacle is NotRenewed.EXPIRED:
+            self._leases.when_ended(lease_id, retry, fail)
+        else:
+            checkpointer = self._leases.checkpointer
+            checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
