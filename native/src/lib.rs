@@ -2,8 +2,8 @@
 //! gRPC client.
 //!
 //! It knows etcd's log frames, bbolt's pages and revision keys, and holds the record cache. It knows nothing of Raft,
-//! transactions, leases or users. Nothing here calls back into Python: the loop watches one descriptor (`wake`), drains
-//! events and hands back answers. `src/pyetcd/_native.pyi` says the same to Python.
+//! transactions, leases or users. Only `guarded` calls back into Python: the loop watches one descriptor (`wake`),
+//! drains events and hands back answers. `src/pyetcd/_native.pyi` says the same to Python.
 
 #![cfg_attr(fuzzing, no_main)]
 
@@ -20,6 +20,7 @@ mod forks;
 #[cfg(any(test, fuzzing))]
 mod fuzz;
 mod grpc;
+mod guarded;
 mod lookup;
 mod map;
 mod numbers;
@@ -67,6 +68,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Channel>()?;
     module.add_class::<client::ClientStream>()?;
     module.add_class::<client::Calls>()?;
+    module.add_class::<guarded::Guarded>()?;
     module.add("RpcError", py.get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
     module.add_function(wrap_pyfunction!(crc::crc_of_rows, module)?)?;

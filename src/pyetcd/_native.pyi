@@ -1,13 +1,13 @@
 """The interface of the native crate: the wire (gRPC and HTTP), the log thread, CRC-32C and page lookups.
 
 The crate knows etcd's log frames, bbolt's pages and revision keys, but nothing of Raft, transactions, leases
-or users. It never calls back into Python: the loop watches `Wake.fileno()` and drains events. Unless noted
-otherwise, methods are called from the loop's thread and return at once. `Channel` is for command-line
+or users. Only `Guarded` calls back into Python: the loop watches `Wake.fileno()` and drains events. Unless
+noted otherwise, methods are called from the loop's thread and return at once. `Channel` is for command-line
 programs, and blocks with the GIL released.
 """
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, final
 
 # The kinds of events. Compiled modules copy these numbers, and a test compares them with the crate's.
@@ -413,6 +413,17 @@ class Appender:
         """Durations of the pwrite calls since the last time asked (at most the latest 4096)."""
     def close(self) -> None:
         """Finish what is queued and stop the thread."""
+
+@final
+class Guarded:
+    """A method that calls `function`. If that raises, it calls `on_error` with the instance, and raises too.
+
+    Unlike a `try` in `function`, this covers its start, where Python runs pending signal handlers.
+    """
+
+    def __init__(self, function: Callable[..., Any], on_error: Callable[[Any], object]) -> None: ...
+    def __call__(self, *arguments: object, **options: object) -> Any: ...
+    def __get__(self, instance: object, kind: type | None = None, /) -> Callable[..., Any]: ...
 
 def usable_cores() -> int:
     """The cores that this process may use, by its affinity and its cgroup's quota (rounded down)."""
