@@ -10,7 +10,9 @@ import signal
 import sys
 import threading
 import time
+import traceback
 from contextlib import suppress
+from functools import partial
 
 import pyetcd
 from pyetcd._native import Channel, RpcError
@@ -251,6 +253,49 @@ def alarms_leave_nothing(endpoint):
     }:
         assert time.monotonic() < given_up_at, left
         time.sleep(0.05)
+
+
+def a_signal_in_the_last_statement_gives_up_only_its_block(endpoint):
+    class Long:
+        """Like an operator of NumPy, its `+` is a function in C after which Python runs no handler."""
+
+        __add__ = staticmethod(partial(ctypes.CDLL(None).kill, os.getpid()))
+
+    client = pyetcd.connect(endpoint, timeout=60)
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    semaphore, long, alarm = client.semaphore("pool", 2, ttl=LONG), Long(), int(signal.SIGALRM)
+    with semaphore:
+        for new in lambda: semaphore, partial(client.lock, "job"), partial(client.register, "k", "v"):
+            try:
+                with new():
+                    long + alarm
+                time.sleep(60)
+            except KeyboardInterrupt as error:
+                frames = traceback.extract_tb(error.__traceback__)
+            assert len(frames) == 2, "the signal has not arrived at the start of `__exit__`"
+            given_up_at = time.monotonic() + 60
+            while [item.key for item in client.list()] != [semaphore.key]:
+                assert time.monotonic() < given_up_at, client.list()
+
+
+def a_daemon_thread_may_be_leaving_a_block_at_exit(endpoint):
+    class Slow(pyetcd.Lease):
+        def _leave_block(self, *, has_raised):
+            is_leaving.set()
+            while True:
+                time.sleep(0.001)
+
+    class Late:
+        def __del__(self, sleep=time.sleep):
+            sleep(0.2)  # Python ends the thread meanwhile
+
+    def work():
+        with Slow(client._connection, LONG):
+            pass
+
+    client, is_leaving, sys.late = pyetcd.connect(endpoint, timeout=60), threading.Event(), Late()
+    threading.Thread(target=work, daemon=True).start()
+    is_leaving.wait()
 
 
 def count_and_close(client):

@@ -1,4 +1,4 @@
-"""An exception at any moment leaves nothing running without an owner, and the client goes on working."""
+"""An exception leaves nothing running, except in the manual's gaps, and the client goes on working."""
 
 import asyncio
 import gc
@@ -14,7 +14,7 @@ import pyetcd
 from pyetcd.client.blocking import runtime
 from tests.client.client_harness import PATIENCE, only_pyetcd
 from tests.client.interruptions import TRANSPORT, Interrupter
-from tests.support.waiting import until_async
+from tests.support.waiting import until, until_async
 
 pytestmark = [only_pyetcd, pytest.mark.timeout(900)]
 LONG = 3600
@@ -101,10 +101,16 @@ def test_a_lock_never_outlives_its_block(client, interrupt, kind):
                 pass
         else:
             async with lock:
-                pass
+                blocks.append(lock)
 
-    lock = LOCKS[kind](client)
-    interrupt(scenario)
+    async def leave_gap(interrupter):
+        """Only with asyncio, a block may stay if its release has not got under way."""
+        if blocks and "_leave_block" not in interrupter.called and lock.held:
+            await lock.__aexit__(None)
+        blocks.clear()
+
+    lock, blocks = LOCKS[kind](client), []
+    interrupt(scenario, leave_gap)
 
 
 @never_awaited
@@ -115,11 +121,16 @@ def test_nothing_else_outlives_its_block(client, interrupt, kind):
             with start(*arguments, **options):
                 pass
         else:
-            async with start(*arguments, **options):
-                pass
+            async with start(*arguments, **options) as resource:
+                blocks.append(resource)
 
-    start, (arguments, options, _) = getattr(client, kind), OTHERS[kind]
-    interrupt(scenario)
+    async def leave_gap(interrupter):
+        if blocks and not interrupter.has_begun:
+            await blocks[0].__aexit__()
+        blocks.clear()
+
+    start, (arguments, options, _), blocks = getattr(client, kind), OTHERS[kind], []
+    interrupt(scenario, leave_gap)
 
 
 @never_awaited
@@ -133,7 +144,10 @@ def test_only_what_was_returned_and_is_not_being_ended_stays(client, interrupt, 
         ends.clear()
 
     async def tidy(interrupter):
-        if ends and not interrupter.has_begun:
+        is_in_gap = (
+            "_leave_block" not in interrupter.called and lock.held if lock else not interrupter.has_begun
+        )
+        if ends and is_in_gap:
             await done(ends[0]())
         ends.clear()
 
@@ -201,6 +215,35 @@ def test_what_was_returned_stays_without_a_reference_and_under_inspection(server
     assert other.count() == 4
 
 
-def test_real_signals_leave_nothing(server, other):
+def test_an_interrupted_end_of_a_block_gives_up_no_other_slot(server, other):
+    def scenario():
+        with semaphore:
+            pass
+
+    def hold():
+        with semaphore:
+            yield semaphore.key
+
+    semaphore, interrupter = other.semaphore("k", 3, ttl=LONG), Interrupter(scenario, TRANSPORT)
+    with semaphore:
+        holds = hold()
+        keys = [semaphore.key, next(holds)]
+        while interrupter.point or not interrupter.points:
+            with interrupter.run():
+                scenario()
+            until(lambda: other.count() <= 2)
+            assert {item.key for item in other.list()} == set(keys), interrupter.point
+        holds.close()
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "alarms_leave_nothing",
+        "a_signal_in_the_last_statement_gives_up_only_its_block",
+        "a_daemon_thread_may_be_leaving_a_block_at_exit",
+    ],
+)
+def test_real_signals_and_exits_leave_nothing(server, other, name):
     program = Path(__file__).with_name("client_programs.py")
-    subprocess.run([sys.executable, program, "alarms_leave_nothing", server.client_url], check=True)
+    subprocess.run([sys.executable, program, name, server.client_url], check=True)

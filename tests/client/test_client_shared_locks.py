@@ -1,14 +1,16 @@
 """Each user of a shared lock or semaphore object uses and releases the right place."""
 
 import asyncio
+import gc
+import inspect
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from unittest import mock
 
 import pytest
 
 import pyetcd
-from pyetcd.client import _blocks
 from tests.client.client_harness import PATIENCE, only_pyetcd
 
 pytestmark = only_pyetcd
@@ -176,13 +178,8 @@ def test_an_exit_method_can_be_used_twice_and_dropped(other):
     lock.__enter__()
     del leave
     assert lock.held
-
-
-def test_a_statement_of_unknown_bytecode_is_an_ordinary_block(other, monkeypatch):
-    monkeypatch.setattr(_blocks, "_WITH_LOOKUPS", ())
-    with other.lock("job", ttl=LONG) as lock, other.lease(LONG):
-        assert keys(other) == {lock.key}
-    assert not other.leases.ids()
+    pyetcd.Lock.__exit__(lock, kind=None)
+    assert not keys(other)
 
 
 def test_a_block_calls_the_acquire_of_a_subclass(other):
@@ -196,3 +193,141 @@ def test_a_block_calls_the_acquire_of_a_subclass(other):
     with Counted(other, "lock", "", LONG, None, None) as lock:
         assert (calls, keys(other)) == ([None], {lock.key})
     assert not keys(other)
+
+
+def test_a_block_calls_the_try_acquire_of_a_subclass(other):
+    calls = []
+
+    class Counted(pyetcd.Lock):
+        def try_acquire(self, timeout=0):
+            calls.append(timeout)
+            return super().try_acquire(timeout)
+
+    with Counted(other, "lock", "", LONG, PATIENCE, None) as lock:
+        assert (calls, keys(other)) == ([PATIENCE], {lock.key})
+        with pytest.raises(RuntimeError, match="`with` block"):
+            lock.release()
+    assert not keys(other)
+
+
+def test_each_block_of_a_subclass_that_awaits_keeps_its_slot(server, other):
+    class Polite(pyetcd.AsyncSemaphore):
+        async def __aenter__(self):
+            await together.wait()
+            return await super().__aenter__()
+
+    async def hold(semaphore, other_task):
+        async with semaphore:
+            key = semaphore.key
+            await together.wait()
+            if other_task:
+                await other_task
+                assert keys(other) == {key}
+
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            semaphore = Polite(client, "pool", 2, "", LONG, PATIENCE, None)
+            await hold(semaphore, asyncio.create_task(hold(semaphore, None)))
+
+    together = asyncio.Barrier(2)
+    asyncio.run(main())
+
+
+def test_a_block_that_ends_in_another_thread_releases_its_own_slot(other, elsewhere):
+    def hold():
+        with semaphore:
+            yield semaphore.key
+
+    semaphore = other.semaphore("pool", 2, ttl=LONG)
+    here, there = hold(), hold()
+    key, _ = next(here), elsewhere(next, there)
+    there.close()
+    assert keys(other) == {key}
+    elsewhere(here.close)
+    assert not keys(other)
+
+
+@pytest.mark.parametrize("kind", [("lock", "job"), ("lease", LONG), ("register", "k", "v"), ("watch", "k")])
+def test_a_collected_generator_keeps_what_its_block_has_until_that_ends(other, kind):
+    def rows(cycle):
+        with getattr(other, kind[0])(*kind[1:]) as resource:
+            try:
+                yield
+            finally:
+                if kind[0] == "watch":
+                    seen.append(other.put("k", "v").revision == resource.next(PATIENCE).revision)
+                else:
+                    seen.append(all(not each._ended.is_set() for each in leases) and len(leases) == 1)
+
+    cycle, seen = [], []
+    cycle.append(rows(cycle))
+    next(cycle[0])
+    leases = [each for each in other._connection._adopted() if isinstance(each, pyetcd.Lease)]
+    del cycle
+    gc.collect()
+    assert seen == [True]
+    assert all(each._is_revoked for each in leases)
+
+
+def test_a_caller_without_a_python_frame_gets_a_started_registration(other):
+    with ExitStack(*filter(lambda _: False, map(other.register, ["k"], ["v"]))):
+        assert other.get_text("k") == "v"
+
+
+def test_tasks_that_acquire_in_a_thread_are_not_given_each_others_key(other):
+    async def main():
+        for _ in range(2):
+            await asyncio.to_thread(semaphore.acquire)
+        with pytest.raises(RuntimeError, match="several holders"):
+            semaphore.check()
+
+    semaphore = other.semaphore("pool", 2, ttl=LONG)
+    asyncio.run(main())
+
+
+def test_a_release_takes_the_slot_that_has_replaced_a_lost_one(other, elsewhere):
+    semaphore = other.semaphore("pool", 1, ttl=LONG)
+    elsewhere(semaphore.acquire)
+    lose(other, semaphore)
+    elsewhere(semaphore.acquire)
+    semaphore.release()
+    assert not keys(other)
+
+
+@pytest.mark.parametrize("wrap", [lambda call: asyncio.wait_for(call, PATIENCE), asyncio.shield])
+def test_a_deposed_task_cannot_release_its_successor_through_child_tasks(server, other, wrap):
+    async def succeed(lock):
+        await wrap(lock.acquire())
+        await together.wait()
+        await together.wait()
+        await wrap(lock.release())
+
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            lock = client.lock("job", ttl=LONG)
+            await wrap(lock.acquire())
+            await client.delete(lock.key)
+            assert await lock.wait_lost(PATIENCE)
+            successor = asyncio.create_task(succeed(lock))
+            await together.wait()
+            with pytest.raises(pyetcd.LockLost):
+                await wrap(lock.release())
+            assert other.count() == 1
+            await together.wait()
+            await successor
+
+    together = asyncio.Barrier(2)
+    asyncio.run(main())
+    assert not keys(other)
+
+
+def test_mocks_know_that_acquire_is_a_coroutine_function(server):
+    async def main():
+        await mock.create_autospec(pyetcd.AsyncElection, instance=True).campaign(5)
+        with mock.patch.object(pyetcd.AsyncLock, "acquire"):
+            await lock.acquire()
+
+    lock = pyetcd.connect_async(server.client_url).lock("job")
+    assert inspect.iscoroutinefunction(lock.acquire)
+    assert list(inspect.signature(lock.acquire).parameters) == ["timeout", "blocking"]
+    asyncio.run(main())

@@ -1,33 +1,26 @@
-"""Tells for which task a call is made.
+"""Tells a task which of its ancestors had asked for a lock when they started it.
 
-`shield`, `gather` and `wait_for` can run a call in a new task. That task has no link to its parent but a copy
-of its context. So a task leaves a mark in its context whenever it asks for a place in a semaphore.
+A task has no link to its parent but a copy of its context. So each call that takes a lock marks that.
 """
 
 from __future__ import annotations
 
 from contextvars import ContextVar
-from itertools import count
-from typing import NamedTuple
+from time import monotonic_ns
 from weakref import ref
 
+from pyetcd.client._ownership import Mark
 
-class Mark(NamedTuple):
-    task: ref[object]
-    number: int  # a later mark has a higher one
-
-
-_marks: ContextVar[tuple[Mark, ...]] = ContextVar("pyetcd_marks", default=())
-_numbers = count(1)
+_marks: ContextVar[tuple[tuple[ref[object], int], ...]] = ContextVar("pyetcd_marks", default=())
 
 
 def leave_mark(task: object) -> None:
     """Replace the mark of the running task, if there is such a task."""
     if task is not None:
-        inherited = [mark for mark in _marks.get() if mark.task() not in (None, task)]
-        _marks.set((Mark(ref(task), next(_numbers)), *inherited))
+        inherited = [each for each in _marks.get() if each[0]() not in (None, task)]
+        _marks.set(((ref(task), monotonic_ns()), *inherited))
 
 
-def marks() -> tuple[Mark, ...]:
+def marks() -> list[Mark]:
     """Return the marks of the running task and its ancestors, the nearest first."""
-    return _marks.get()
+    return [Mark(task(), at) for task, at in _marks.get()]

@@ -9,12 +9,11 @@ from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import forks
-from pyetcd.client._blocks import Finally
 from pyetcd.client._mirrored import KeyMapping, MirrorSnapshot
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import OnState, call_back, checked
 from pyetcd.client.aio._mirror_updater import MirrorUpdater
-from pyetcd.client.aio._owned import Owned, drops_on_error
+from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio._replica import AsyncChanges, Replica
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.balancer import ONE_ADDRESS_PATIENCE

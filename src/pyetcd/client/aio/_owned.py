@@ -4,19 +4,35 @@ Three rules make that safe:
 
 1. Whatever works in the background has one `_drop`, which ends it from any state, any number of times.
 2. A part is stored in its owner before it starts, so the owner's `_drop` finds it.
-3. The call that starts or ends it drops it if it raises, and so does the end of its `with` block. Callers
-   pass the result on with a bare `return`, during which Python runs no signal handler.
-
-Nothing else drops it. A lease or a lock that a call has returned stays held without any reference.
+3. The call that starts or ends it drops it if it raises. Callers pass the result on with a bare `return`,
+   during which Python runs no signal handler. Nothing else drops it, not even the loss of its last reference.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import wraps
-from typing import Any, Self, cast
+from typing import Any, Self, TypeVar, cast
 
-from pyetcd.client._blocks import Block, Method, entered_block, guarded_exit
+from pyetcd._native import Guarded
 from pyetcd.client.aio import runtime
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+
+class Finally:
+    """Calls `cleanup` at the end of a block, and once more if that call is interrupted."""
+
+    def __init__(self, cleanup: Callable[[], object]) -> None:
+        self._cleanup = cleanup
+
+    def __enter__(self) -> None:
+        pass
+
+    def _finish(self, *_: object) -> None:
+        self._cleanup()
+
+    __exit__ = Guarded(_finish, _finish)
 
 
 def drops_on_error(method: Method) -> Method:
@@ -33,24 +49,21 @@ def drops_on_error(method: Method) -> Method:
     return cast(Method, dropping)
 
 
+def _guarded(method: Method) -> Method:
+    """Like `drops_on_error`, but a blocking method also drops it for an exception at its very start."""
+    return cast(Method, runtime.guarded(drops_on_error(method), lambda owned: owned._drop()))
+
+
 class Owned(runtime.Startable):
     """A lease, watch, mirror or registration."""
 
-    _block = Block()
-
-    @drops_on_error
+    @_guarded
     async def __aenter__(self) -> Self:
-        block = entered_block(self)
         await self._start()
-        self._block = block
-        block.guard(self._drop)
         return self
 
-    @guarded_exit
-    @drops_on_error
+    @_guarded
     async def __aexit__(self, kind: type[BaseException] | None = None, *exception: object) -> None:
-        self._block.dismiss()
-        self._block = Owned._block
         await self._leave_block(has_raised=kind is not None)
 
     async def _leave_block(self, *, has_raised: bool) -> None:

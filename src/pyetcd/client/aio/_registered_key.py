@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.client import errors, txn
-from pyetcd.client._blocks import Finally
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._lasting_lease import LastingLease
+from pyetcd.client.aio._owned import Finally
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import ENDED

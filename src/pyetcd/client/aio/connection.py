@@ -17,8 +17,8 @@ from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client import causes, errors, forks, policy
-from pyetcd.client._blocks import Finally
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio._owned import Finally
 from pyetcd.client.aio.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.config import Config

@@ -9,15 +9,17 @@ clients, and only programs that run a loop pay for it.
 
 from __future__ import annotations
 
-import sys
 import warnings
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
+from functools import partial, update_wrapper
+from types import MethodType
+from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar, cast
 from weakref import WeakValueDictionary, finalize
 
 from pyetcd._native import Calls, Channel, Wake
 from pyetcd.client import forks
+from pyetcd.client._lineage import leave_mark
 from pyetcd.client.policy import Reply, failure
 
 if TYPE_CHECKING:
@@ -238,9 +240,8 @@ class Startable:
 
     def _hand_over(self, method: str) -> Self:
         """Return it from the client's `method`. It warns if it is never used, as a coroutine does."""
-        caller, text = sys._getframe(2), f"client.{method}(...) was never awaited, so it has done nothing"
-        place = caller.f_code.co_filename, caller.f_lineno, caller.f_globals.get("__name__", "")
-        self._reminder = finalize(self, warnings.warn_explicit, text, RuntimeWarning, *place)
+        text = f"client.{method}(...) was never awaited, so it has done nothing"
+        self._reminder = finalize(self, warnings.warn, text, RuntimeWarning, stacklevel=2)
         return self
 
     def _note_use(self) -> None:
@@ -262,6 +263,27 @@ class Startable:
 def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options: _P.kwargs) -> _Resource:
     """Create a resource without starting it."""
     return kind(*arguments, **options)
+
+
+def guarded(method: Callable[..., Any], on_error: Callable[[Any], object]) -> Callable[..., Any]:
+    """Return `method`. Nothing can guard the start of a coroutine."""
+    return method
+
+
+class _MarksCaller(partial[Any]):
+    """A method that marks its caller before another task can run it. As a `partial`, it counts as async."""
+
+    def __call__(self, /, *arguments: object, **options: object) -> Any:
+        leave_mark(current_task())
+        return self.func(*arguments, **options)
+
+    def __get__(self, instance: object, kind: type | None = None) -> Any:
+        return self if instance is None else MethodType(self, instance)
+
+
+def marks_caller(method: T) -> T:
+    """Decorate a method that takes a lock, so that `wait_for(lock.acquire())` takes it for the caller."""
+    return cast(T, update_wrapper(_MarksCaller(cast(Any, method)), cast(Any, method)))
 
 
 async def sleep(seconds: float) -> None:

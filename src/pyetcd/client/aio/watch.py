@@ -16,9 +16,8 @@ from time import monotonic
 from typing import Literal, NoReturn, Self
 
 from pyetcd.client import causes, codec, errors, forks, policy
-from pyetcd.client._blocks import Finally
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio._owned import Owned, drops_on_error
+from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
@@ -77,6 +76,7 @@ class AsyncWatch(Owned):
     def __del__(self) -> None:
         if self._subscription is not None:
             self._subscription.close(wake=False)
+            self._subscription = None  # a generator that is collected with it may still read on
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("cannot pickle a watch: pass the client and the watch's revision")

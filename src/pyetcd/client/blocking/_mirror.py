@@ -10,13 +10,12 @@ from typing import NoReturn, Self
 from weakref import WeakValueDictionary
 
 from pyetcd.client import forks
-from pyetcd.client._blocks import Finally
 from pyetcd.client._mirrored import KeyMapping, MirrorSnapshot
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._callbacks import OnState, call_back, checked
 from pyetcd.client.blocking._mirror_updater import MirrorUpdater
-from pyetcd.client.blocking._owned import Owned, drops_on_error
+from pyetcd.client.blocking._owned import Finally, Owned, drops_on_error
 from pyetcd.client.blocking._replica import Changes, Replica
 from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.balancer import ONE_ADDRESS_PATIENCE

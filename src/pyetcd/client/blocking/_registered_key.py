@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.client import errors, txn
-from pyetcd.client._blocks import Finally
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._lasting_lease import LastingLease
+from pyetcd.client.blocking._owned import Finally
 from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import ENDED

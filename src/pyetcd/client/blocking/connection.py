@@ -18,9 +18,9 @@ from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client import causes, errors, forks, policy
-from pyetcd.client._blocks import Finally
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.blocking import runtime
+from pyetcd.client.blocking._owned import Finally
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger

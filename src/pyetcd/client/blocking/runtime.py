@@ -15,12 +15,12 @@ import threading
 from _queue import Empty, SimpleQueue
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 
-from pyetcd._native import Calls, Channel, Wake
+from pyetcd._native import Calls, Channel, Guarded, Wake
 from pyetcd.client import _green, forks
-from pyetcd.client._blocks import enters_result
+from pyetcd.client._lineage import leave_mark
 from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.policy import Reply, failure
 from pyetcd.net.dialing import Deadline
@@ -34,6 +34,7 @@ _WORKERS_MAX = 4  # threads that share one kind of background work
 POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
 
 at_exit = atexit.register
+guarded = Guarded
 
 
 class _Inbox(Generic[T]):
@@ -290,13 +291,8 @@ class Startable:
             self._start()
 
     def _hand_over(self, method: str) -> Self:
-        """Start it, and return it from the client's `method`.
-
-        In a `with` statement, leave the start to `__enter__`. An exception between the two calls would
-        otherwise leave it running without an owner.
-        """
-        caller = sys._getframe(1).f_back
-        return self if caller is not None and enters_result(caller) else self._start()
+        """Start it, and return it from the client's `method`."""
+        return self._start()
 
     def _restart(self) -> None:
         """Start it again, in a forked child."""
@@ -316,6 +312,17 @@ def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options:
     resource._starts_later = True
     resource.__init__(*arguments, **options)
     return cast(_Resource, resource)
+
+
+def marks_caller(method: Callable[_P, T]) -> Callable[_P, T]:
+    """Decorate a method that takes a lock, so that what runs in a copy of the caller's context finds it."""
+
+    @wraps(method)
+    def marking(*arguments: _P.args, **options: _P.kwargs) -> T:
+        leave_mark(current_task())
+        return method(*arguments, **options)
+
+    return marking
 
 
 def sleep(seconds: float) -> None:

@@ -17,10 +17,9 @@ from time import monotonic
 from typing import Literal, NoReturn, Self
 
 from pyetcd.client import causes, codec, errors, forks, policy
-from pyetcd.client._blocks import Finally
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking._owned import Owned, drops_on_error
+from pyetcd.client.blocking._owned import Finally, Owned, drops_on_error
 from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.watch_stream import MOVED, Subscription
@@ -78,6 +77,7 @@ class Watch(Owned):
     def __del__(self) -> None:
         if self._subscription is not None:
             self._subscription.close(wake=False)
+            self._subscription = None  # a generator that is collected with it may still read on
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("cannot pickle a watch: pass the client and the watch's revision")
