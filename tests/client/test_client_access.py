@@ -13,6 +13,7 @@ import pyetcd
 from pyetcd.client.policy import HAS_QUORUM
 from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
+from pyetcd.testing import Server
 from tests.client.client_harness import (
     PATIENCE,
     FaultyEndpoint,
@@ -22,6 +23,7 @@ from tests.client.client_harness import (
 )
 from tests.interop.servers import Etcd, RealEtcd
 from tests.support.certificates import Form, issue
+from tests.support.ports import free_port
 from tests.support.waiting import until
 
 
@@ -364,3 +366,30 @@ def test_srv_records_supply_the_endpoints(monkeypatch):
 def test_bad_settings_are_refused_at_once(options, error, words):
     with pytest.raises(error, match=words):
         pyetcd.connect(**options)
+
+
+def test_a_user_of_one_prefix_can_have_a_namespace_and_follow_the_members(root, connect, relay, server):
+    app = connect(relay.url, user="app:pw", namespace="app/", auto_sync_interval=0.05)
+    with app.lock("job", ttl=600), app.mirror() as mirror:
+        assert mirror.wait_revision(app.put("k", "v").revision, PATIENCE)
+        assert (mirror.get_text("k"), root.get_text("app/k")) == ("v", "v")
+    until(lambda: app.endpoints == [server.client_url])
+    with pytest.raises(pyetcd.PermissionDenied, match="on 'other/k'"):
+        connect(server.client_url, user="app:pw", namespace="other/").get("k")
+
+
+@only_pyetcd
+@pytest.mark.parametrize("scheme", ["https", "http"])
+def test_a_client_with_tls_follows_no_member_without(server, connect, tmp_path, caplog, scheme):
+    ca = issue(Form("ca", authority=True))
+    issued, cert, key = issue(Form(hosts=["127.0.0.1"]), ca), tmp_path / "cert.pem", tmp_path / "key.pem"
+    cert.write_bytes(issued.pem)
+    key.write_bytes(issued.key_pem)
+    named, advertised = f"https://127.0.0.1:{free_port()}", f"{scheme}://127.0.0.1:{free_port()}"
+    urls = {"listen_client_urls": f"{named},{advertised}", "advertise_client_urls": advertised}
+    with Server(tmp_path / "data", cert_file=str(cert), key_file=str(key), **urls):
+        client = connect(named, cacert=ca.pem, auto_sync_interval=0.05)
+        client.get("k")
+        until(lambda: client.endpoints == [advertised] or "keeps its endpoints" in caplog.text)
+        assert client.endpoints == [advertised if scheme == "https" else named]
+        client.close()

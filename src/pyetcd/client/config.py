@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypedDict, cast
 
 from pyetcd._native import ClientTls, plain_pem
-from pyetcd.client.arguments import to_seconds
+from pyetcd.client.arguments import Data, to_bytes, to_seconds
 from pyetcd.client.errors import Unavailable
 from pyetcd.net.dialing import AROUND_TOKEN, Tls, split_user
 from pyetcd.net.endpoints import TLS_NEVER, Target
@@ -37,9 +37,11 @@ class Options(TypedDict, total=False):
     server_name: str | None
     """The name that the server's certificate must have. The default is the endpoint's host."""
     insecure_skip_tls_verify: bool | None
+    """Accept any certificate of the server."""
     discovery_srv: str | None
     """A domain whose SRV records list the endpoints."""
     discovery_srv_name: str | None
+    """A suffix of the service's name in those records."""
     insecure_discovery: bool | None
     """If False, use only discovered HTTPS endpoints whose certificates name the domain."""
     timeout: float | None
@@ -48,6 +50,10 @@ class Options(TypedDict, total=False):
     """Seconds for one attempt to connect. The default is 5."""
     failover_timeout: float | None
     """Seconds of silence after which the client leaves a member for one that responds (0.75)."""
+    namespace: Data | None
+    """A prefix that the client adds to every key that it sends, and removes from those that it returns."""
+    auto_sync_interval: float | None
+    """Seconds between updates of the endpoints from the cluster's member list. By default there are none."""
 
 
 def _duration(text: str) -> float:
@@ -97,12 +103,20 @@ class Config:
             if options.get("insecure_discovery") is False:
                 options["server_name"] = options.get("server_name") or domain
         self.options = options
-        self.targets = _targets(endpoints or ())
+        self.targets = self.named_targets = _targets(endpoints or ())  # only `targets` follows the members
         self.user, self.password, self.token = _credentials(options)
         self.timeout = _positive(options.get("timeout"), "timeout", 10.0)
         self.dial_timeout = _positive(options.get("dial_timeout"), "dial_timeout", 5.0)
         self.failover_timeout = _positive(options.get("failover_timeout"), "failover_timeout", 0.75)
+        namespace, interval = options.get("namespace"), options.get("auto_sync_interval")
+        self.namespace = b"" if namespace is None else to_bytes(namespace, "namespace")
+        self.auto_sync_interval = 0.0 if interval is None else to_seconds(interval, "auto_sync_interval")
         self.tls = _load_tls(options)
+
+    @property
+    def member_options(self) -> Options:
+        """The options for a client that must stay with the endpoints that it is given."""
+        return self.options | {"auto_sync_interval": None}
 
     def reload_tls(self) -> Tls | None:
         """Read the certificate files again. While they are being replaced, keep the previous settings."""

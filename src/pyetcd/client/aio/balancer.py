@@ -60,7 +60,7 @@ class Endpoint:
 
     def __init__(self, target: Target, config: Config) -> None:
         self.url = target.endpoint
-        self._target = target
+        self.target = target
         self._config = config
         self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
         self.opened_at = monotonic()
@@ -80,13 +80,13 @@ class Endpoint:
     def channel(self) -> Channel:
         channel, config = self._channel, self._config
         if channel is None:
-            channel = open_channel(self._target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
+            channel = open_channel(self.target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
             self._channel, self.opened_at = channel, monotonic()
         return channel
 
     def twin(self) -> Endpoint:
         """Return the same address with a connection of its own."""
-        twin = Endpoint(self._target, self._config)
+        twin = Endpoint(self.target, self._config)
         twin._probe_token = self._probe_token
         return twin
 
@@ -98,7 +98,7 @@ class Endpoint:
         return self._channel is channel
 
     def explain(self, problem: str) -> str:
-        speaks_tls = self._target.speaks_tls(self._config.tls is not None)
+        speaks_tls = self.target.speaks_tls(self._config.tls is not None)
         return causes.of_endpoint(problem, speaks_tls=speaks_tls, has_answered=self.has_answered)
 
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
@@ -176,16 +176,36 @@ class Balancer:
     """The endpoints of one client. `current` receives new calls."""
 
     def __init__(self, config: Config) -> None:
-        self.endpoints = [Endpoint(target, config) for target in config.targets]
-        self.current = self.endpoints[int.from_bytes(os.urandom(2)) % len(self.endpoints)]  # spreads the load
+        self._config = config
+        self._use([Endpoint(target, config) for target in config.targets])
+        self.current = self._any_endpoint()
         self.moved_at = NEVER
         self.can_fail_over = True
-        self._has_one_address = len(self.endpoints) == 1
+
+    def _use(self, endpoints: list[Endpoint]) -> None:
+        config = self._config
+        self.endpoints, self._has_one_address = endpoints, len(endpoints) == 1
         failover_seconds = config.failover_timeout * (ONE_ADDRESS_PATIENCE if self._has_one_address else 1)
         self.step_seconds = failover_seconds / 3
         self._check_seconds = failover_seconds + config.dial_timeout
         # With slow steps, a member notices a partition about as soon as a read would.
         self._idle_probe = policy.HAS_LEADER if self._has_one_address else HAS_QUORUM
+
+    def _any_endpoint(self) -> Endpoint:
+        """Return a random one, which spreads the load."""
+        endpoints = self.endpoints
+        return endpoints[int.from_bytes(os.urandom(2)) % len(endpoints)]
+
+    def replace(self, endpoints: list[Endpoint]) -> None:
+        """Use these endpoints from now on. Calls and watches stay at a former one until it fails."""
+        if set(endpoints) != set(self.endpoints) and self.can_fail_over:
+            for endpoint in endpoints:
+                endpoint._probe_token = self.current._probe_token
+            self._use(endpoints)
+            self._config.targets = [each.target for each in endpoints]
+            logger().info("the endpoints are now %s", ",".join(each.url for each in endpoints))
+        if self.current not in self.endpoints:
+            self.current = self._any_endpoint()
 
     def leave(self, endpoint: Endpoint, reason: str, channel: Channel | None = None) -> None:
         """Move on after a failure on `channel`, unless another call has done so."""
@@ -194,7 +214,9 @@ class Balancer:
         if (channel is None or endpoint.uses(channel)) and not is_too_new:
             endpoint.reset()
         if self.current is endpoint:
-            self.current = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
+            endpoints = self.endpoints  # `replace` may have removed this one
+            following = endpoints.index(endpoint) + 1 if endpoint in endpoints else 0
+            self.current = endpoints[following % len(endpoints)]
             self.moved_at = monotonic()
             logger().debug("%s failed: %s", endpoint.url, reason)
 
@@ -224,7 +246,7 @@ class Balancer:
             try:
                 if found := await self._find_better(endpoint, probe):
                     better, is_busy = found
-                    if self._has_one_address:
+                    if better.url == endpoint.url:
                         endpoint.take_connection(better)
                     elif self.current is endpoint:
                         self.current = better

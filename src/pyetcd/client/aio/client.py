@@ -88,8 +88,11 @@ class AsyncClient(runtime.Startable):
         return [target.endpoint for target in self.config.targets]
 
     def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
-        """Return a separate client for other endpoints, with this one's options as defaults."""
-        return type(self)(endpoints, **merge(self.config.options, options))
+        """Return a separate client for other endpoints, with this one's options as defaults.
+
+        It does not inherit `auto_sync_interval`, so that it stays with those endpoints.
+        """
+        return type(self)(endpoints, **merge(self.config.member_options, options))
 
     async def close(self, *, timeout: float | None = None) -> None:
         """End all watches, release all locks, revoke the leases that are kept alive, and disconnect.

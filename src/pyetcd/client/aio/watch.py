@@ -27,7 +27,7 @@ from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto import retries
+from pyetcd.proto import _namespace, retries
 from pyetcd.proto.errors import COMPACTED, OUT_OF_RANGE, UNAVAILABLE
 
 RANGE = policy.Rpc("KV/Range", repeatable=True)
@@ -206,6 +206,7 @@ class AsyncWatch(Owned):
             await runtime.sleep(deadline.cap(pause))
             return None
         self._connection.check_open()
+        self._connection.follow_members()
         return self._replace_subscription(await self._connection.token(self._call_deadline()))
 
     def _call_deadline(self) -> Deadline:
@@ -214,6 +215,7 @@ class AsyncWatch(Owned):
     def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
         start = 0 if from_now else self._next_revision
         request = codec.watch_request(*self._span, start, self._omit, self._previous)
+        request = _namespace.add_prefix(self._connection.config.namespace, _namespace.WATCH, request)
         former = self._subscription
 
         def close_former() -> None:

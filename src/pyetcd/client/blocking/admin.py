@@ -73,7 +73,7 @@ class Cluster:
         if any(each.speaks_tls(config.tls is not None) for each in config.targets):  # keeps the password safe
             advertised = [url for url in advertised if not url.startswith("http://")]
         for url in sorted(urls, key=lambda url: url not in advertised) + advertised:
-            connection = Connection(Config(url, config.options))
+            connection = Connection(Config(url, config.member_options))
             try:
                 status = Maintenance(connection).status(timeout=config.dial_timeout)
                 if status.member_id == status.leader:
@@ -133,7 +133,8 @@ class Maintenance:
 
     def defragment(self, *, timeout: float = DEFRAGMENT_SECONDS) -> None:
         """Return the free space in a member's database to the file system."""
-        if len(self._connection.config.targets) > 1:
+        config = self._connection.config
+        if len(config.targets) > 1 or config.auto_sync_interval:
             raise ValueError("choose the member to defragment: client.at(endpoint).maintenance.defragment()")
         self.status()  # an unreachable member must not use up the long timeout
         deadline = self._connection.deadline(timeout)

@@ -28,10 +28,12 @@ from pyetcd.client.policy import Probe, Reply, Rpc
 from pyetcd.client.unread import Budget
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
+from pyetcd.proto._namespace import add_prefix, remove_prefix
 from pyetcd.proto.errors import (
     AUTH_OLD_REVISION,
     CANCELED_CODE,
     DEADLINE_EXCEEDED_CODE,
+    EMPTY_KEY,
     INVALID_AUTH_TOKEN,
     LEADER_CHANGED,
     PERMISSION_DENIED,
@@ -41,6 +43,7 @@ from pyetcd.proto.errors import (
 )
 
 if TYPE_CHECKING:
+    from pyetcd.client.blocking._member_list import MemberFollower
     from pyetcd.proto import lite
 
 AUTHENTICATE = Rpc(retries.AUTHENTICATE, repeatable=True)
@@ -105,6 +108,11 @@ class Connection:
         if callable(password) and not runtime.can_invoke(password):
             raise TypeError("password may be a coroutine function only with asyncio")
         self._probe_with(self._token or "")
+        self._follower: MemberFollower | None = None
+        if config.auto_sync_interval:
+            from pyetcd.client.blocking import _member_list
+
+            self._follower = _member_list.MemberFollower(config, self.balancer, self.call, self.token)
         _connections.add(self)
 
     def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:
@@ -134,6 +142,11 @@ class Connection:
         if self.closed:
             raise errors.ClientClosed("the client is closed", CANCELED_CODE)
 
+    def follow_members(self) -> None:
+        """Start following the member list, if the client does that. Each use of the cluster calls this."""
+        if self._follower is not None:
+            self._follower.start()
+
     def adopt(self, resource: Resource) -> None:
         """End `resource` when the client closes. Raise ClientClosed if that has begun."""
         forks.notice()
@@ -151,11 +164,16 @@ class Connection:
 
     def call(self, rpc: Rpc, request: bytes, deadline: Deadline) -> bytes:
         """Return the encoded response, or raise EtcdError."""
-        balancer = self.balancer
+        balancer, namespace = self.balancer, self.config.namespace
+        try:
+            request = add_prefix(namespace, rpc.path, request)
+        except EMPTY_KEY:
+            raise errors.from_status(EMPTY_KEY.code, EMPTY_KEY.message) from None
         problems: dict[str, str] = {}
         failures = ignorant = 0
         while True:
             self.check_open()
+            self.follow_members()
             token = "" if rpc is AUTHENTICATE else self._token
             if token is None:
                 token = self.token(deadline)
@@ -166,7 +184,7 @@ class Connection:
             reply = reply or self.send(endpoint, rpc, request, token, deadline)
             _, response, code, text, unsent = reply
             if response is not None:
-                return response
+                return remove_prefix(namespace, rpc.path, response)
             if policy.is_transient(code, text):
                 if code != DEADLINE_EXCEEDED_CODE or monotonic() - endpoint.replied_at > QUIET_SECONDS:
                     balancer.leave(endpoint, text, channel)
@@ -403,6 +421,8 @@ class Connection:
         finally:
             self.closed = True
             self.balancer.close()
+            if self._follower is not None:
+                self._follower.stop()
 
     def _after_fork(self) -> None:
         """Forget the work of the parent's threads. The native channels reconnect by themselves."""

@@ -35,6 +35,7 @@ from pyetcd.client.blocking.balancer import NEVER
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
+from pyetcd.proto._namespace import remove_prefix
 from pyetcd.proto.errors import CANCELED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, UNIMPLEMENTED
 
 WATCH = "/etcdserverpb.Watch/Watch"
@@ -343,7 +344,8 @@ class WatchStream:
                 return self._failure(reply[2], reply[3])
             else:
                 heard_at, self.endpoint.has_answered = monotonic(), True
-                self._sort(codec.WatchResponse(reply[1]))
+                response = remove_prefix(self._connection.config.namespace, WATCH, reply[1])
+                self._sort(codec.WatchResponse(response))
 
     def _check_creations(self) -> errors.EtcdError | None:
         """Return why the stream must end, if its member passes the probes but creates no watch."""

@@ -1,0 +1,148 @@
+"""Keeps a client's endpoints equal to the client URLs of the cluster's voters.
+
+An advertised URL need not work where the client runs: `localhost` may even lead to another cluster. So a URL
+becomes an endpoint only after it has answered with this cluster's ID, and nothing changes unless one has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, closing
+
+from pyetcd.client import errors
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio.balancer import Balancer, Endpoint
+from pyetcd.client.config import Config
+from pyetcd.client.log import logger
+from pyetcd.client.policy import Reply, Rpc
+from pyetcd.net.dialing import Deadline
+from pyetcd.net.endpoints import Target
+from pyetcd.proto import lite, retries
+from pyetcd.proto.errors import NOT_SUPPORTED_FOR_LEARNER
+
+MEMBER_LIST = Rpc("Cluster/MemberList", repeatable=True)
+_LINEARIZABLE = lite.Message("etcdserverpb.MemberListRequest", linearizable=True).encode()
+
+
+def _decode(response: bytes) -> lite.Message:
+    return lite.decode("etcdserverpb.MemberListResponse", response)
+
+
+def _cluster_id(response: bytes) -> int:
+    return _decode(response).child("header").number("cluster_id")
+
+
+class MemberFollower:
+    """Reads the member list in the background. `call` and `token` are the connection's methods."""
+
+    def __init__(
+        self,
+        config: Config,
+        balancer: Balancer,
+        call: Callable[[Rpc, bytes, Deadline], Awaitable[bytes]],
+        token: Callable[[Deadline], Awaitable[str]],
+    ) -> None:
+        self._config, self._balancer, self._call, self._token = config, balancer, call, token
+        self._reactor: object = None  # in which it runs
+        self._stopped: runtime.Flag | None = None
+        self._problem = ""  # the last one that was logged
+
+    def start(self) -> None:
+        """Start, unless it runs already in this process and event loop."""
+        reactor = runtime.current_reactor()
+        if self._reactor is reactor:
+            return
+        try:
+            self.stop()
+            self._reactor, self._stopped = reactor, (stopped := runtime.Flag())
+            runtime.spawn(lambda: self._run(stopped), "pyetcd-members")
+        except BaseException as error:
+            self._reactor = None  # the next call tries again
+            if not isinstance(error, RuntimeError):  # no thread can start
+                raise
+
+    def stop(self) -> None:
+        if stopped := self._stopped:
+            stopped.set()
+
+    async def _run(self, stopped: runtime.Flag) -> None:
+        while self._stopped is stopped and not stopped.is_set() and self._balancer.can_fail_over:
+            try:
+                self._report(await self._follow())
+            except errors.ClientClosed:
+                return
+            except (errors.EtcdError, OSError) as error:  # also a lack of descriptors
+                self._report(f"the member list cannot be read: {error}")
+            await stopped.wait(self._config.auto_sync_interval)
+
+    def _report(self, problem: str) -> None:
+        if problem and not self._problem:
+            logger().warning("the client keeps its endpoints, because %s", problem)
+        self._problem = problem
+
+    async def _follow(self) -> str:
+        """Bring the endpoints up to date. Return why that is impossible, or else ""."""
+        listed = await self._call(MEMBER_LIST, _LINEARIZABLE, Deadline(self._config.timeout))
+        members = _decode(listed).children("members")
+        voters = self._targets([each for each in members if not each.flag("isLearner")])
+        learners = await self._named_learners([each for each in members if each.flag("isLearner")], voters)
+        present = {self._address(each.target): each for each in self._balancer.endpoints}
+        if voters and present.keys() == (voters | learners).keys():
+            return ""
+        self._config.reload_tls()  # the files may have been rotated since the last connection
+        endpoints = {
+            address: present.get(address) or Endpoint(target, self._config)
+            for address, target in (voters | learners).items()
+        }
+        replies = await self._ask_each([endpoints[address] for address in voters])
+        reached = [
+            each for each, reply in replies if reply[1] and _cluster_id(reply[1]) == _cluster_id(listed)
+        ]
+        if not reached:
+            urls = ", ".join(url for each in members for url in each.texts("clientURLs"))
+            return f"it can use none of the members' client URLs: {urls}"
+        for endpoint in reached:
+            endpoint.has_answered = True
+        kept = present.keys() | learners.keys()
+        self._balancer.replace(
+            [each for address, each in endpoints.items() if address in kept or each in reached]
+        )
+        return ""
+
+    def _address(self, target: Target) -> tuple[str, bool]:
+        """Return what two spellings of an endpoint have in common."""
+        return target.address, target.speaks_tls(self._config.tls is not None)
+
+    def _targets(self, members: list[lite.Message]) -> dict[tuple[str, bool], Target]:
+        """Return the members' client URLs by their addresses. One that has not started has none.
+
+        A client that was given only TLS endpoints takes no other, which would expose its password.
+        """
+        needs_tls = all(self._address(each)[1] for each in self._config.named_targets)
+        targets = [Target(url) for member in members for url in member.texts("clientURLs")]
+        by_address = {self._address(each): each for each in targets if not each.problem}
+        return {address: each for address, each in by_address.items() if address[1] or not needs_tls}
+
+    async def _named_learners(
+        self, learners: list[lite.Message], voters: dict[tuple[str, bool], Target]
+    ) -> dict[tuple[str, bool], Target]:
+        """Return the user's endpoints that lead to learners. Under another name, a refusal shows that."""
+        named = {self._address(each): each for each in self._config.named_targets if learners}
+        listed = self._targets(learners)
+        unlisted = [Endpoint(each, self._config) for at, each in named.items() if at not in listed | voters]
+        replies = await self._ask_each(unlisted)
+        refusing = [each.target for each, reply in replies if reply[3] == NOT_SUPPORTED_FOR_LEARNER.message]
+        return {address: each for address, each in named.items() if address in listed or each in refusing}
+
+    async def _ask_each(self, endpoints: list[Endpoint]) -> list[tuple[Endpoint, Reply]]:
+        """Ask all at once for their member list. Return the replies that come within `dial_timeout`."""
+        metadata = retries.metadata(await self._token(Deadline(self._config.timeout)))
+        deadline = Deadline(self._config.dial_timeout)
+        with ExitStack() as stack:
+            calls = {}
+            for endpoint in endpoints:
+                call = runtime.Call(endpoint.channel(), MEMBER_LIST.path, b"", metadata, deadline.left())
+                calls[endpoint] = stack.enter_context(closing(call))
+            return [
+                (each, reply) for each, call in calls.items() if (reply := await call.wait(deadline.left()))
+            ]
