@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from pyetcd.client.errors import ClientClosed as ClientClosed
     from pyetcd.client.errors import ClusterChanged as ClusterChanged
     from pyetcd.client.errors import Compacted as Compacted
+    from pyetcd.client.errors import ConditionFailed as ConditionFailed
     from pyetcd.client.errors import Conflict as Conflict
     from pyetcd.client.errors import EtcdError as EtcdError
     from pyetcd.client.errors import FutureRevision as FutureRevision
@@ -100,6 +101,7 @@ _EXPORTS = {
         "ClientClosed",
         "ClusterChanged",
         "Compacted",
+        "ConditionFailed",
         "Conflict",
         "EtcdError",
         "FutureRevision",

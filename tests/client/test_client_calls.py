@@ -290,3 +290,41 @@ def test_a_transaction_can_be_pickled_and_copied(other):
     transaction = when(version("k") == 0).then(when().then(put("k", "v"))).otherwise(read)
     assert other.txn(pickle.loads(pickle.dumps(transaction)))
     assert other.txn(copy.deepcopy(transaction))[read].first.text == "v"
+
+
+def transact(client, step, *conditions):
+    """Run `step` with each attempt of `transact`, after that has read the key `k`."""
+
+    async def awaiting(transaction):
+        return step(transaction, await transaction.get("k"))
+
+    def blocking(transaction):
+        return step(transaction, transaction.get("k"))
+
+    return client.transact(blocking if isinstance(client, pyetcd.Client) else awaiting, *conditions)
+
+
+def test_transact_starts_again_after_a_conflict_but_not_after_a_failed_condition(client, other):
+    def step(transaction, item):
+        attempts.append(item and item.text)
+        if interferences:
+            other.put(interferences.pop(), "changed")
+        transaction.put("k", "ours")
+        return "done"
+
+    attempts, interferences = [], ["k"]
+    assert transact(client, step, txn.missing("veto"), txn.missing("other")) == "done"
+    assert attempts == [None, "changed"]
+    other.put("k", "theirs")
+    attempts, interferences = [], ["veto"]
+    with pytest.raises(pyetcd.ConditionFailed):
+        transact(client, step, txn.missing("other"), txn.missing("veto"))
+    assert (attempts, other.get_text("k")) == (["theirs"], "theirs")
+
+
+def test_transact_checks_its_conditions_without_writes_too(client):
+    assert transact(client, lambda *_: "read", txn.missing("veto")) == "read"
+    with pytest.raises(pyetcd.ConditionFailed):
+        transact(client, lambda *_: "read", version("veto") > 0)
+    with pytest.raises(TypeError, match="expected a condition"):
+        transact(client, lambda *_: pytest.fail("it ran"), True)

@@ -69,6 +69,10 @@ class Conflict(EtcdError):
     """
 
 
+class ConditionFailed(EtcdError):
+    """A condition that was passed to `transact` does not hold. Nothing was written."""
+
+
 class LeaseNotFound(EtcdError):
     """The lease has expired, was revoked or never existed."""
 

@@ -25,7 +25,7 @@ from pyetcd.client.arguments import (
 from pyetcd.client.config import Config, Options, merge
 from pyetcd.client.policy import RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
-from pyetcd.client.txn import Operation, Txn, TxnResult
+from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
@@ -294,19 +294,26 @@ class AsyncClient(runtime.Startable):
         return await self.transact(attempt, timeout=timeout)
 
     async def transact(
-        self, function: Callable[[AsyncTransaction], Awaitable[T]], *, timeout: float | None = None
+        self,
+        function: Callable[[AsyncTransaction], Awaitable[T]],
+        *conditions: Condition,
+        timeout: float | None = None,
     ) -> T:
         """Call `function` with a transaction, commit its writes atomically, and return its result.
 
         If a key that it read has changed, the function runs again, so it should have no other effects. No new
         attempt starts after `timeout`, which also limits each request; Conflict is raised instead.
+
+        The commit also depends on `conditions`, such as `lock.guard`. If one of them fails, nothing is
+        written, and ConditionFailed is raised.
         """
+        required = txn.when(*conditions) if conditions else None
         deadline, conflicts = self._connection.deadline(timeout), 0
         while True:
             transaction = AsyncTransaction(self, timeout)
             with suppress(SnapshotCompacted):
                 result = await function(transaction)
-                if await transaction._commit():
+                if await transaction._commit(required):
                     return result
             conflicts += 1
             await runtime.sleep(deadline.cap(backoff(conflicts) * CONFLICT_PAUSE_SHARE))

@@ -6,6 +6,7 @@ from pyetcd.client import errors, txn
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.arguments import Data, HasLeaseId, to_bytes, to_key, to_lease_id
 from pyetcd.client.results import KeyValue
+from pyetcd.proto.errors import FAILED_PRECONDITION
 
 
 class SnapshotCompacted(errors.Compacted):
@@ -49,7 +50,8 @@ class AsyncTransaction:
     def delete(self, key: Data) -> None:
         self._writes[to_key(key)] = None
 
-    async def _commit(self) -> bool:
+    async def _commit(self, required: txn.Txn | None) -> bool:
+        """Return False if a key that was read has changed. Raise if a condition of `required` fails."""
         unchanged = [
             txn.mod_revision(key) == (item.mod_revision if item else 0) for key, item in self._reads.items()
         ]
@@ -58,4 +60,12 @@ class AsyncTransaction:
             for key, item in self._writes.items()
         ]
         commit = txn.when(*unchanged).then(*writes)
-        return not writes or bool(await self._client.txn(commit, timeout=self._timeout))
+        if required is None:
+            return not writes or bool(await self._client.txn(commit, timeout=self._timeout))
+        # Nesting also keeps a member from judging the conditions by its own, possibly stale, data.
+        result = await self._client.txn(required.then(commit), timeout=self._timeout)
+        if not result:
+            raise errors.ConditionFailed(
+                "a condition does not hold, so nothing was written", FAILED_PRECONDITION
+            )
+        return not writes or bool(result[commit])

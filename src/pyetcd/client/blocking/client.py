@@ -26,7 +26,7 @@ from pyetcd.client.blocking.watch import RANGE, Watch
 from pyetcd.client.config import Config, Options, merge
 from pyetcd.client.policy import RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
-from pyetcd.client.txn import Operation, Txn, TxnResult
+from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
@@ -291,18 +291,27 @@ class Client(runtime.Startable):
 
         return self.transact(attempt, timeout=timeout)
 
-    def transact(self, function: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+    def transact(
+        self,
+        function: Callable[[Transaction], T],
+        *conditions: Condition,
+        timeout: float | None = None,
+    ) -> T:
         """Call `function` with a transaction, commit its writes atomically, and return its result.
 
         If a key that it read has changed, the function runs again, so it should have no other effects. No new
         attempt starts after `timeout`, which also limits each request; Conflict is raised instead.
+
+        The commit also depends on `conditions`, such as `lock.guard`. If one of them fails, nothing is
+        written, and ConditionFailed is raised.
         """
+        required = txn.when(*conditions) if conditions else None
         deadline, conflicts = self._connection.deadline(timeout), 0
         while True:
             transaction = Transaction(self, timeout)
             with suppress(SnapshotCompacted):
                 result = function(transaction)
-                if transaction._commit():
+                if transaction._commit(required):
                     return result
             conflicts += 1
             runtime.sleep(deadline.cap(backoff(conflicts) * CONFLICT_PAUSE_SHARE))
