@@ -1,11 +1,11 @@
-"""Generates the reference pages from the code: flags, commands, the API, errors and metrics.
+"""Generates the reference pages from the code: flags, commands, the API, errors, metrics and the client.
 
 Each build of the site generates them again. They are not committed, so they cannot go stale.
 """
 
 from __future__ import annotations
 
-from reference import api_pages, command_pages, server_pages, support_page
+from reference import api_pages, client_page, command_pages, server_pages, support_page
 
 
 def pages() -> dict[str, str]:
@@ -19,5 +19,6 @@ def pages() -> dict[str, str]:
         "reference/messages.md": api_pages.messages(),
         "reference/errors.md": api_pages.errors(),
         "reference/metrics.md": server_pages.metrics(),
+        "reference/python.md": client_page.client(),
         "reference/support.md": support_page.support(),
     }

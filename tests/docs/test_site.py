@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+import pyetcd
 from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.cli.command import Command
@@ -100,6 +101,20 @@ def test_every_rpc_path_and_error_is_in_the_reference(site: Path) -> None:
     assert len(told) > 50
     for error in told:
         assert error.message.replace("'", "&#39;") in errors or error.message in errors, error.message
+
+
+def test_every_name_of_the_client_is_explained_in_the_reference(site: Path) -> None:
+    page = (site / "reference" / "python.html").read_text()
+    exported = [name for names in pyetcd._EXPORTS.values() for name in names]
+    for name in (name for name in exported if "async" not in name.lower()):
+        assert f'id="{name}"' in page, name
+    for kind in pyetcd.Client, pyetcd.Lock, pyetcd.Lease, pyetcd.Watch, pyetcd.Transaction:
+        for name in (name for name in dir(kind) if not name.startswith("_")):
+            assert f'id="{kind.__name__}.{name}"' in page, name
+            assert getattr(kind, name).__doc__, name
+    for option in pyetcd.Options.__annotations__:
+        assert f"<code>{option}: " in page, option
+    assert "Wait for the lock and return its fencing revision." in page
 
 
 def test_nothing_is_fetched_from_elsewhere(site: Path) -> None:

@@ -50,6 +50,8 @@ class Status(NamedTuple):
 
 
 class Alarm(NamedTuple):
+    """An alarm that a member has raised."""
+
     member_id: int
     type: AlarmType
 
@@ -70,6 +72,7 @@ class Permission(NamedTuple):
     end: bytes
 
     def covers(self, key: Data) -> bool:
+        """Return whether a key lies in the permission's range."""
         key = to_key(key)
         if not self.end:
             return key == self.key

@@ -47,6 +47,7 @@ class RangeResult(NamedTuple):
 
     @property
     def first(self) -> KeyValue | None:
+        """The first key, or None if there is none."""
         return self.items[0] if self.items else None
 
 
@@ -77,22 +78,27 @@ class Event(NamedTuple):
 
     @property
     def key(self) -> bytes:
+        """The key that has changed."""
         return self.kv.key
 
     @property
     def value(self) -> bytes:
+        """The new value."""
         return self.kv.value
 
     @property
     def key_text(self) -> str:
+        """The key, decoded as UTF-8."""
         return self.kv.key_text
 
     @property
     def text(self) -> str:
+        """The new value, decoded as UTF-8."""
         return self.kv.text
 
     @property
     def revision(self) -> int:
+        """The revision of the change."""
         return self.kv.mod_revision
 
     def json(self) -> Any:

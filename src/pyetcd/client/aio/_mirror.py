@@ -104,12 +104,15 @@ class AsyncMirror(KeyMapping, Owned):
         return iter(self.snapshot())
 
     def keys(self) -> KeysView[bytes]:
+        """Return the keys of the current snapshot."""
         return self.snapshot().keys()
 
     def values(self) -> ValuesView[KeyValue]:
+        """Return the values of the current snapshot."""
         return self.snapshot().values()
 
     def items(self) -> ItemsView[bytes, KeyValue]:
+        """Return the items of the current snapshot."""
         return self.snapshot().items()
 
     async def _leave_block(self, *, has_raised: bool) -> None:

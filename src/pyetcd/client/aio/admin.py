@@ -54,9 +54,11 @@ class AsyncCluster:
         return _member(response.child("member"))
 
     async def remove(self, member_id: int) -> None:
+        """Remove a member from the cluster. It then stops by itself."""
         await self._change("MemberRemove", ID=_member_id(member_id))
 
     async def update(self, member_id: int, peer_urls: str | Sequence[str]) -> None:
+        """Change the URLs at which the others reach a member."""
         await self._change("MemberUpdate", ID=_member_id(member_id), peerURLs=_urls(peer_urls))
 
     async def promote(self, member_id: int) -> None:
@@ -97,6 +99,7 @@ class AsyncMaintenance:
         self._connection = connection
 
     async def status(self, *, timeout: float | None = None) -> Status:
+        """Return the state of the member that the client is using."""
         status = await self._read("Status", timeout)
         header = status.child("header")
         return Status(
@@ -117,6 +120,7 @@ class AsyncMaintenance:
         )
 
     async def alarms(self) -> list[Alarm]:
+        """List the active alarms of all members."""
         response = await self._connection.ask(Rpc("Maintenance/Alarm", repeatable=True), "Alarm")
         return [
             Alarm(alarm.number("memberID"), get_args(AlarmType)[alarm.number("alarm")])
@@ -199,6 +203,7 @@ class AsyncAuth:
         return "" if token == _NO_LOGIN else token
 
     async def enabled(self) -> bool:
+        """Return whether authentication is on. This needs no permission."""
         try:
             return (await self._read("AuthStatus")).flag("enabled")
         except (errors.AuthenticationFailed, errors.PermissionDenied):
@@ -217,9 +222,11 @@ class AsyncAuth:
         await self._change("AuthEnable")
 
     async def disable(self) -> None:
+        """Turn authentication off. Users and roles remain."""
         await self._change("AuthDisable")
 
     async def users(self) -> list[str]:
+        """Return the names of all users."""
         return (await self._read("UserList")).texts("users")
 
     async def add_user(self, name: str, password: str | None) -> None:
@@ -230,30 +237,39 @@ class AsyncAuth:
         )
 
     async def delete_user(self, name: str) -> None:
+        """Delete a user."""
         await self._change("UserDelete", name=name)
 
     async def change_password(self, name: str, password: str) -> None:
+        """Replace a user's password."""
         await self._change("UserChangePassword", name=name, password=password)
 
     async def roles_of(self, user: str) -> list[str]:
+        """Return the names of a user's roles."""
         return (await self._read("UserGet", name=user)).texts("roles")
 
     async def grant_role(self, user: str, role: str) -> None:
+        """Give a role to a user."""
         await self._change("UserGrantRole", user=user, role=role)
 
     async def revoke_role(self, user: str, role: str) -> None:
+        """Take a role from a user."""
         await self._change("UserRevokeRole", name=user, role=role)
 
     async def roles(self) -> list[str]:
+        """Return the names of all roles."""
         return (await self._read("RoleList")).texts("roles")
 
     async def add_role(self, name: str) -> None:
+        """Add a role, which has no permissions at first."""
         await self._change("RoleAdd", name=name)
 
     async def delete_role(self, name: str) -> None:
+        """Delete a role, and take it from its users."""
         await self._change("RoleDelete", role=name)
 
     async def permissions(self, role: str) -> list[Permission]:
+        """List the permissions of a role."""
         return [
             Permission(get_args(Access)[each.number("permType")], each.data("key"), each.data("range_end"))
             for each in (await self._read("RoleGet", role=role)).children("perm")

@@ -85,6 +85,7 @@ class AsyncClient(runtime.Startable):
 
     @property
     def endpoints(self) -> builtins.list[str]:
+        """The endpoints in use. With `auto_sync_interval`, they follow the member list."""
         return [target.endpoint for target in self.config.targets]
 
     def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
@@ -131,6 +132,7 @@ class AsyncClient(runtime.Startable):
         return default if item is None else item.text
 
     async def exists(self, key: Data, *, timeout: float | None = None) -> bool:
+        """Return whether a key exists, without fetching its value."""
         return (await self.range(key, count_only=True, timeout=timeout)).total > 0
 
     async def count(self, prefix: Data = "", *, revision: int = 0, timeout: float | None = None) -> int:
@@ -447,24 +449,28 @@ class AsyncClient(runtime.Startable):
 
     @property
     def leases(self) -> AsyncLeases:
+        """Single calls on leases, which the client does not keep alive."""
         from pyetcd.client.aio.leases import AsyncLeases
 
         return AsyncLeases(self._connection)
 
     @property
     def cluster(self) -> AsyncCluster:
+        """The members and their leader."""
         from pyetcd.client.aio.admin import AsyncCluster
 
         return AsyncCluster(self._connection)
 
     @property
     def maintenance(self) -> AsyncMaintenance:
+        """Status, alarms, defragmentation, hashes and snapshots."""
         from pyetcd.client.aio.admin import AsyncMaintenance
 
         return AsyncMaintenance(self._connection)
 
     @property
     def auth(self) -> AsyncAuth:
+        """Users, roles and permissions."""
         from pyetcd.client.aio.admin import AsyncAuth
 
         return AsyncAuth(self._connection)

@@ -123,6 +123,7 @@ class AsyncLease(Owned):
 
     @property
     def id(self) -> int:
+        """The lease's ID in etcd."""
         if not self._id:
             raise RuntimeError("the lease has not been granted yet: it must be awaited")
         return self._id

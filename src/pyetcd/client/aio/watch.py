@@ -94,6 +94,7 @@ class AsyncWatch(Owned):
 
     @property
     def closed(self) -> bool:
+        """Whether the watch or its client has been closed."""
         return self._closed
 
     def request_progress(self) -> None:

@@ -105,12 +105,15 @@ class Mirror(KeyMapping, Owned):
         return iter(self.snapshot())
 
     def keys(self) -> KeysView[bytes]:
+        """Return the keys of the current snapshot."""
         return self.snapshot().keys()
 
     def values(self) -> ValuesView[KeyValue]:
+        """Return the values of the current snapshot."""
         return self.snapshot().values()
 
     def items(self) -> ItemsView[bytes, KeyValue]:
+        """Return the items of the current snapshot."""
         return self.snapshot().items()
 
     def _leave_block(self, *, has_raised: bool) -> None:

@@ -55,9 +55,11 @@ class Cluster:
         return _member(response.child("member"))
 
     def remove(self, member_id: int) -> None:
+        """Remove a member from the cluster. It then stops by itself."""
         self._change("MemberRemove", ID=_member_id(member_id))
 
     def update(self, member_id: int, peer_urls: str | Sequence[str]) -> None:
+        """Change the URLs at which the others reach a member."""
         self._change("MemberUpdate", ID=_member_id(member_id), peerURLs=_urls(peer_urls))
 
     def promote(self, member_id: int) -> None:
@@ -98,6 +100,7 @@ class Maintenance:
         self._connection = connection
 
     def status(self, *, timeout: float | None = None) -> Status:
+        """Return the state of the member that the client is using."""
         status = self._read("Status", timeout)
         header = status.child("header")
         return Status(
@@ -118,6 +121,7 @@ class Maintenance:
         )
 
     def alarms(self) -> list[Alarm]:
+        """List the active alarms of all members."""
         response = self._connection.ask(Rpc("Maintenance/Alarm", repeatable=True), "Alarm")
         return [
             Alarm(alarm.number("memberID"), get_args(AlarmType)[alarm.number("alarm")])
@@ -200,6 +204,7 @@ class Auth:
         return "" if token == _NO_LOGIN else token
 
     def enabled(self) -> bool:
+        """Return whether authentication is on. This needs no permission."""
         try:
             return (self._read("AuthStatus")).flag("enabled")
         except (errors.AuthenticationFailed, errors.PermissionDenied):
@@ -218,9 +223,11 @@ class Auth:
         self._change("AuthEnable")
 
     def disable(self) -> None:
+        """Turn authentication off. Users and roles remain."""
         self._change("AuthDisable")
 
     def users(self) -> list[str]:
+        """Return the names of all users."""
         return (self._read("UserList")).texts("users")
 
     def add_user(self, name: str, password: str | None) -> None:
@@ -229,30 +236,39 @@ class Auth:
         self._change("UserAdd", name=name, password="" if password is None else password, options=options)
 
     def delete_user(self, name: str) -> None:
+        """Delete a user."""
         self._change("UserDelete", name=name)
 
     def change_password(self, name: str, password: str) -> None:
+        """Replace a user's password."""
         self._change("UserChangePassword", name=name, password=password)
 
     def roles_of(self, user: str) -> list[str]:
+        """Return the names of a user's roles."""
         return (self._read("UserGet", name=user)).texts("roles")
 
     def grant_role(self, user: str, role: str) -> None:
+        """Give a role to a user."""
         self._change("UserGrantRole", user=user, role=role)
 
     def revoke_role(self, user: str, role: str) -> None:
+        """Take a role from a user."""
         self._change("UserRevokeRole", name=user, role=role)
 
     def roles(self) -> list[str]:
+        """Return the names of all roles."""
         return (self._read("RoleList")).texts("roles")
 
     def add_role(self, name: str) -> None:
+        """Add a role, which has no permissions at first."""
         self._change("RoleAdd", name=name)
 
     def delete_role(self, name: str) -> None:
+        """Delete a role, and take it from its users."""
         self._change("RoleDelete", role=name)
 
     def permissions(self, role: str) -> list[Permission]:
+        """List the permissions of a role."""
         return [
             Permission(get_args(Access)[each.number("permType")], each.data("key"), each.data("range_end"))
             for each in (self._read("RoleGet", role=role)).children("perm")

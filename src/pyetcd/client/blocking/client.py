@@ -86,6 +86,7 @@ class Client(runtime.Startable):
 
     @property
     def endpoints(self) -> builtins.list[str]:
+        """The endpoints in use. With `auto_sync_interval`, they follow the member list."""
         return [target.endpoint for target in self.config.targets]
 
     def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
@@ -132,6 +133,7 @@ class Client(runtime.Startable):
         return default if item is None else item.text
 
     def exists(self, key: Data, *, timeout: float | None = None) -> bool:
+        """Return whether a key exists, without fetching its value."""
         return (self.range(key, count_only=True, timeout=timeout)).total > 0
 
     def count(self, prefix: Data = "", *, revision: int = 0, timeout: float | None = None) -> int:
@@ -445,24 +447,28 @@ class Client(runtime.Startable):
 
     @property
     def leases(self) -> Leases:
+        """Single calls on leases, which the client does not keep alive."""
         from pyetcd.client.blocking.leases import Leases
 
         return Leases(self._connection)
 
     @property
     def cluster(self) -> Cluster:
+        """The members and their leader."""
         from pyetcd.client.blocking.admin import Cluster
 
         return Cluster(self._connection)
 
     @property
     def maintenance(self) -> Maintenance:
+        """Status, alarms, defragmentation, hashes and snapshots."""
         from pyetcd.client.blocking.admin import Maintenance
 
         return Maintenance(self._connection)
 
     @property
     def auth(self) -> Auth:
+        """Users, roles and permissions."""
         from pyetcd.client.blocking.admin import Auth
 
         return Auth(self._connection)

@@ -124,6 +124,7 @@ class Lease(Owned):
 
     @property
     def id(self) -> int:
+        """The lease's ID in etcd."""
         if not self._id:
             raise RuntimeError("the lease has not been granted yet: it must be awaited")
         return self._id

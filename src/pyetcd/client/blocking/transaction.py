@@ -45,10 +45,12 @@ class Transaction:
         return self._reads[key]
 
     def put(self, key: Data, value: Data, *, lease: HasLeaseId | int | None = None) -> None:
+        """Set a key at the commit. Without `lease`, that detaches it from its former one."""
         key = to_key(key)
         self._writes[key] = KeyValue(key, to_bytes(value, "value"), 0, 0, 0, to_lease_id(lease))
 
     def delete(self, key: Data) -> None:
+        """Delete a key at the commit."""
         self._writes[to_key(key)] = None
 
     def _commit(self, required: txn.Txn | None) -> bool:

@@ -95,6 +95,7 @@ class Watch(Owned):
 
     @property
     def closed(self) -> bool:
+        """Whether the watch or its client has been closed."""
         return self._closed
 
     def request_progress(self) -> None:
