@@ -12,8 +12,7 @@ import { every, loader } from "../work.js";
 const KEYS_UNFOLDED = 3;
 const POLL_MS = 1000;
 
-const revokeColumn = (leaseOf) =>
-  session.write && ["", (item) => button("Revoke", () => revoke(leaseOf(item)), { look: ".quiet.danger" }), ".narrow"];
+const revokeButton = (id, label) => button("Revoke", () => revoke(id), { look: ".quiet.danger", label });
 
 export function leasesView(_, signal) {
   return [
@@ -42,17 +41,19 @@ function kindOf({ kind, size }) {
   return { election: "lock or election", semaphore: `semaphore of ${number(size)}` }[kind] ?? kind;
 }
 
-function holderLink({ key, preview, lease }) {
-  return h("div", h("a", { href: href("key", { key }) }, h("code", preview || `lease ${lease}`)));
+/** Each holder of a semaphore has a lease of its own. */
+function holderRow({ key, preview, lease }) {
+  const name = preview || `lease ${lease}`;
+  const link = h("a", { href: href("key", { key }) }, h("code", name));
+  return h("div.row.spread", link, session.write && revokeButton(lease, `Revoke ${name}`));
 }
 
 function locksCard(signal) {
   const columns = [
     ["Name", (queue) => h("code", queue.name)],
     ["Kind", (queue) => badge(kindOf(queue), "accent")],
-    ["Holder", (queue) => h("div", [queue.holder, ...queue.other_holders].map(holderLink))],
+    ["Holder", (queue) => h("div", [queue.holder, ...queue.other_holders].map(holderRow))],
     ["Waiting", (queue) => keyList(queue.waiters, queue.waiting)],
-    revokeColumn((queue) => queue.holder.lease),
   ];
   const body = h("div");
   async function load({ signal, report }) {
@@ -93,7 +94,7 @@ function leasesCard(signal) {
     ["ID", (lease) => h("code", lease.id)],
     ["Time left", countdowns(signal)],
     ["Keys", (lease) => keyList(lease.keys, lease.key_count)],
-    revokeColumn((lease) => lease.id),
+    session.write && ["", (lease) => revokeButton(lease.id), ".narrow"],
   ];
   const list = Object.assign(table(columns, [], ".stacked"), { hidden: true });
   const total = h("small");
