@@ -170,5 +170,6 @@ def test_every_metric_family_of_etcd_is_listed_with_its_type_and_there(member: E
     found = {line.split()[2]: line.split()[3] for line in lines if line.startswith("# TYPE ")}
     listed = {name: row.cells["type"] for name, row in rows.items()}
     assert found.items() <= listed.items()
-    of_shadows = {name for name in listed if name.startswith("pyetcd_shadow_")}
-    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS | OF_CERTIFICATES | of_shadows
+    of_learners = {name for name in listed if name.startswith("pyetcd_shadow_")}
+    of_learners |= {"pyetcd_is_replica", "pyetcd_learners_max"}
+    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS | OF_CERTIFICATES | of_learners

@@ -5,8 +5,8 @@ the member knows no leader, unless `_leader_waits` holds it. An open stream is e
 timeouts in a row without one, because reconnecting costs a client more than waiting out a short election
 (etcdserver/api/v3rpc/interceptor.go).
 
-A learner serves only Snapshot, Status and serializable ranges. Any member refuses a stream whose client API
-version is not valid UTF-8.
+A learner serves only Snapshot, Status and serializable ranges, unless it is a replica. Any member refuses a
+stream whose client API version is not valid UTF-8.
 """
 
 from __future__ import annotations
@@ -69,8 +69,9 @@ def _is_serializable(payload: bytes) -> bool:
 class Leadership:
     """Admits streams, and ends those that want a leader when there is none."""
 
-    def __init__(self, raft: RaftState) -> None:
+    def __init__(self, raft: RaftState, serves_as_learner: bool = False) -> None:
         self._raft = raft
+        self._limits_learner = not serves_as_learner
         self._streams: dict[int, tuple[End, Meta | None]] = {}
         self._leaderless = 0
 
@@ -82,7 +83,7 @@ class Leadership:
 
     def check_stream(self, method: str, meta: Meta) -> None:
         """Raise EtcdError if a new stream must be refused."""
-        if self._raft.is_learner and method != SNAPSHOT:
+        if self._raft.is_learner and self._limits_learner and method != SNAPSHOT:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
         if has_odd_version(meta):
             raise errors.INVALID_CLIENT_API_VERSION()
@@ -95,7 +96,7 @@ class Leadership:
 
     def admission(self) -> Admit | None:
         """Return the check that unary calls must pass now. It is nearly always None."""
-        if self._raft.is_learner:
+        if self._raft.is_learner and self._limits_learner:
             return self._admit_to_learner
         return self._admit_without_leader if not self._raft.leader else None
 

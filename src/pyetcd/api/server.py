@@ -120,7 +120,7 @@ class ClientServer:
             self._server, loop, observers.slow_seconds, observers.unary_ended, observers.stream_ended
         )
         self._health = Health(outbox)
-        self._leadership = Leadership(member)
+        self._leadership = Leadership(member, serves_as_learner=config.replica)
         self._leader_waits = LeaderWaits(member)
         self._leaderless_ticks = 0
         self.hub = WatchHub(
@@ -141,6 +141,8 @@ class ClientServer:
         self._metrics_port: MetricsPort | None = None
         self._memory = MemoryParts(member, self._server.held_bytes)
         self._memory.export(registry)
+        if config.replica:
+            _export_replica(member, registry)
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)
         outbox.failures.export(registry, lambda: member.transport.internal_errors)
@@ -252,6 +254,7 @@ class ClientServer:
             metrics.counter("etcd_server_health_success"),
             metrics.counter("etcd_server_health_failures"),
             None if member.archive is None else member.archive.report,
+            serves_as_learner=config.replica,
         )
         scrapes = Scrapes(registry)
         if config.listen_metrics_urls:
@@ -383,6 +386,18 @@ class ClientServer:
         self._member.disconnect_client_port()
         self._loop.remove_reader(self._wake.fileno())
         await self._loop.run_in_executor(None, self._server.shutdown, STOP_GRACE_SECONDS)
+
+
+def _export_replica(member: Member, registry: Registry) -> None:
+    """Tell the doctor, before it can log in, that this learner serves, and how many learners it allows."""
+    registry.gauge("pyetcd_is_replica", "1 if this member is a replica, and 0 once it has been promoted.")
+    registry.gauge("pyetcd_learners_max", "This member's --max-learners.")
+    registry.bind(
+        {
+            "pyetcd_is_replica": lambda: int(member.is_replica),
+            "pyetcd_learners_max": lambda: member.config.max_learners,
+        }
+    )
 
 
 def _lanes() -> int:

@@ -69,7 +69,7 @@ async def _clear_corrupt(member: Member, logbook: Logbook) -> None:
 async def _disagreement(member: Member) -> str:
     """Return why it is not certain that all members hold the same data, or an empty string if it is."""
     listed = member.cluster.list()
-    ids = {each.id for each in listed if not each.is_learner or (each.has_served and not each.is_shadow)}
+    ids = {each.id for each in listed if not each.is_learner or (each.has_served and not each.stays_learner)}
     away = [id for id in sorted(ids) if not _is_connected(member, id)]
     if away:
         return f"member {away[0]:x} is away; start it, or remove it"

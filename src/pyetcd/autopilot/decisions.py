@@ -36,6 +36,7 @@ from pyetcd.cluster.identity import Identity
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.peer.calls import ClusterInfo
+from pyetcd.proto._replicas import unmarked
 
 # Space. A level is a share of the quota.
 
@@ -185,8 +186,8 @@ def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: Identity | None)
 
 def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
     """Return why healing the claimant would undo what a person has done, or an empty string."""
-    old = claimant.among(members)
-    if old is None and any(each.name == claimant.name or each.id == claimant.lost_id for each in members):
+    old, name = claimant.among(members), unmarked(claimant.name)
+    if old is None and any(unmarked(each.name) == name or each.id == claimant.lost_id for each in members):
         return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
     if old is not None and claimant.lost_id and descends(old.id, claimant.lost_id):
         return ""
@@ -194,7 +195,7 @@ def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = 
         return ""
     if claimant.has_data and (old is None or claimant.lost_id):
         return "it has been removed from the cluster; to bring it back, move its data and its log aside"
-    if old is not None and old.has_served and old.name != claimant.name:
+    if old is not None and old.has_served and unmarked(old.name) != name:
         return f"its peer URL belongs to the member {old.name}; remove that member, or correct the flags"
     return ""
 
@@ -265,10 +266,11 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
         return f"only {count} of the other voters are healthy and agree, and a quorum is {_quorum(members)}"
     learners = [member for member in others if member.is_learner]
     for learner in learners:
-        if not learner.is_shadow:
+        if not learner.stays_learner:
             return f"the learner {learner.hex_id} must be promoted or removed first"
     if len(learners) >= learners_max:
-        return "there is no room for another learner; remove the shadow, or raise --max-learners"
+        which = "the shadow" if all(learner.is_shadow for learner in learners) else "a replica"
+        return f"there is no room for another learner; remove {which}, or raise --max-learners"
     return ""
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import NamedTuple, TypeVar
 
 from pyetcd.cluster import gojson
-from pyetcd.proto import shadows
+from pyetcd.proto import _replicas, shadows
 
 T = TypeVar("T")
 
@@ -45,6 +45,16 @@ class Member(NamedTuple):
     def is_shadow(self) -> bool:
         """Whether this is a learner on trial, which only an operator may promote."""
         return shadows.is_shadow(self.name, self.is_learner)
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether this is a learner that serves clients, and is meant to stay one."""
+        return _replicas.is_replica(self.name, self.is_learner)
+
+    @property
+    def stays_learner(self) -> bool:
+        """Whether this is a shadow or a replica. Neither is promoted automatically, or shares its hashes."""
+        return self.is_shadow or self.is_replica
 
     @property
     def hex_id(self) -> str:

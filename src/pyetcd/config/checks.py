@@ -198,6 +198,10 @@ def _check_bootstrap(config: ServerConfig) -> None:
         raise ConfigError(f"unexpected clusterState {logs.quote(config.initial_cluster_state)}")
     if config.shadow and config.force_new_cluster:
         raise ConfigError("--shadow joins a running cluster, so it cannot be used with --force-new-cluster")
+    if config.replica and config.force_new_cluster:
+        raise ConfigError("--replica joins a running cluster, so it cannot be used with --force-new-cluster")
+    if config.replica and config.shadow:
+        raise ConfigError("--replica serves clients, so it cannot be used with --shadow")
     if config.shadow and config.autopilot:
         raise ConfigError("--shadow must not change its cluster, so it cannot be used with --autopilot")
     if bool(config.initial_cluster) + bool(discovery.srv) + bool(discovery.endpoints) > 1:

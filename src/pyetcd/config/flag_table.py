@@ -988,6 +988,15 @@ _FEATURE_FLAGS: Final = (
         is_ours=True,
     ),
     Flag(
+        "replica",
+        ValueKind.BOOL,
+        field="replica",
+        shown="false",
+        help="Join as a learner that serves clients as a follower does. It has no vote, raises no alarm, and "
+        "is never promoted automatically. Not in etcd.",
+        is_ours=True,
+    ),
+    Flag(
         "snapshot-catchup-entries",
         ValueKind.UINT,
         field="snapshot_catchup_entries",

@@ -227,6 +227,7 @@ class ServerConfig:
     shadow: bool = False
     leader_priority: int = 0
     disk_stall_limit_seconds: float = 10.0
+    replica: bool = False
 
     @property
     def member_dir(self) -> str:
@@ -292,7 +293,7 @@ class ServerConfig:
 
     @property
     def is_new_cluster(self) -> bool:
-        return self.initial_cluster_state == "new" and not self.shadow
+        return self.initial_cluster_state == "new" and not self.shadow and not self.replica
 
     @property
     def quota_limit_bytes(self) -> int | None:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from pyetcd.doctor.checks import data, members, moving, roles, serving, surroundings
+from pyetcd.doctor.checks import _replicas, data, members, moving, roles, serving, surroundings
 from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.doctor.findings import Finding, Report
 from pyetcd.explore.facts import Observed
@@ -20,6 +20,8 @@ CHECKS = (
     serving.refusals,
     serving.endpoints,
     members.learners,
+    _replicas.replicas,
+    _replicas.room,
     members.versions,
     members.lag,
     data.alarms,

@@ -87,18 +87,18 @@ def unhashed(observed: Observed) -> Observed:
     return replace(observed, unchecked=(f"{NOT_HASHED}: only a thorough check does that.",))
 
 
-def _up_to_date_voters(observed: Observed) -> list[Seen]:
-    """Return the voters that can be asked for data, the leader last."""
+def _up_to_date(observed: Observed) -> list[Seen]:
+    """Return the voters and replicas that can be asked for data, the leader last."""
     current = [seen for seen, _ in observed.responding if seen.serves and not observed.entries_behind(seen)]
     return sorted(current, key=lambda seen: seen.role == "leader")
 
 
 def _with_hashes(observed: Observed, observer: Observer, effort: Effort) -> Observed:
-    """Add the voters' hashes, if the database is small enough for `effort`.
+    """Add the members' hashes, if the database is small enough for `effort`.
 
     A single voter is hashed too, because that makes pyetcd verify its pages.
     """
-    current = _up_to_date_voters(observed)
+    current = _up_to_date(observed)
     if len(current) == 1 and len(observed.voters) > 1:
         observed = _with_gap(observed, f"{NOT_HASHED}: only {current[0].name} could be asked.")
     if not current or (len(current) == 1 and current[0].is_go):
@@ -220,8 +220,8 @@ def _may_have_keys(client: Client, revision: int) -> bool:
 
 def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Observed:
     """Read history and keys from a follower, if a finding will show them. The progress is in keys."""
-    current = [seen for seen in _up_to_date_voters(observed) if seen.member.id not in observed.unreadable]
-    if not current or not any(seen.is_crowded for seen, _ in observed.responding):
+    current = [seen for seen in _up_to_date(observed) if seen.member.id not in observed.unreadable]
+    if not current or not any(seen.is_crowded and not seen.is_replica for seen, _ in observed.responding):
         return observed
     began = time.monotonic()
     scan = None
@@ -239,7 +239,7 @@ def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Obser
 
 def _with_roles(observed: Observed, observer: Observer, effort: Effort) -> Observed:
     """Read each role's permissions. That goes through the log, so a cluster without accounts is spared."""
-    current = _up_to_date_voters(observed)
+    current = _up_to_date(observed)
     if not current:
         return observed
     client = observer.client_at(current[0].endpoint)

@@ -14,7 +14,7 @@ from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, HAS_ARCHIVE, HEALTH_CH
 from pyetcd.explore.usage import Space
 from pyetcd.explore.values import key_text
 from pyetcd.explore.work import Progress
-from pyetcd.proto import shadows
+from pyetcd.proto import _replicas, shadows
 from pyetcd.proto.errors import DOES_NOT_VOTE
 
 CROWDED_SHARE = 0.8  # of the quota
@@ -47,6 +47,7 @@ class Sample:
     own_reads: int = 0  # which the next sample's metrics include
     progress: Mapping[int, int] = field(default_factory=dict)  # a leader's view of each member's last index
     other_metrics: Scrape = field(default_factory=Scrape)  # if a balancer gave only another member's
+    learners_max: int = 0  # by its command line, which is read only beside a replica
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +79,17 @@ class Seen:
     @property
     def is_shadow(self) -> bool:
         return shadows.is_shadow(self.member.name, self.member.is_learner)
+
+    @property
+    def is_replica(self) -> bool:
+        """The metric tells even if no member gave the list."""
+        is_listed_so = _replicas.is_replica(self.member.name, self.member.is_learner)
+        return is_listed_so or (self.member.is_learner and self.metrics.whole("pyetcd_is_replica") > 0)
+
+    @property
+    def learners_max(self) -> int:
+        """The member's `--max-learners`, or 0 if that is unknown."""
+        return self.metrics.whole("pyetcd_learners_max") or self.last.learners_max
 
     @property
     def is_go(self) -> bool:
@@ -138,7 +150,9 @@ class Seen:
     @property
     def role(self) -> str:
         status = self.status
-        return role_of(status.member_id, status.leader, status.is_learner) if status else "unreachable"
+        if status is None:
+            return "unreachable"
+        return role_of(status.member_id, status.leader, status.is_learner, self.is_replica)
 
     @property
     def quota(self) -> int:
@@ -194,9 +208,9 @@ def _vouches_for(witness: Seen, seen: Seen) -> bool:
     return is_connected or 0 < metrics.member_id == seen.member.id
 
 
-def role_of(member_id: int, leader: int, is_learner: bool) -> str:
+def role_of(member_id: int, leader: int, is_learner: bool, is_replica: bool = False) -> str:
     if is_learner:
-        return "learner"
+        return "replica" if is_replica else "learner"
     if not leader:
         return "no leader"
     return "leader" if leader == member_id else "follower"
@@ -273,12 +287,12 @@ class Observed:
         )
 
     def takes_part(self, seen: Seen) -> bool:
-        """A voter that responds must serve. One that is out of reach must be connected to the leader."""
+        """A voter or replica that responds must serve. One out of reach must be connected to the leader."""
         if seen.status:
-            works = seen.knows_leader if seen.status.is_learner else seen.serves
+            works = seen.knows_leader if seen.status.is_learner and not seen.is_replica else seen.serves
             # If too many disks hang, the checks of the commits and the disks report that instead.
             writing = sum(not each._hang for each in self.voters)
-            is_left_behind = seen._hang and writing >= quorum_of(len(self.voters))
+            is_left_behind = seen._hang and (seen.is_replica or writing >= quorum_of(len(self.voters)))
             return works and not seen.abstains and not seen.stranding and not is_left_behind
         witnesses = [each for each in self.members if each.serves and each.metrics.families]
         return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)

@@ -121,6 +121,18 @@ def debug_variables(target: Target, tls: Tls | None, seconds: float) -> dict[str
         return {}
 
 
+def learners_max_at(target: Target, tls: Tls | None, seconds: float) -> int:
+    """Return a member's `--max-learners`, or 0 if that is unknown.
+
+    No request tells this limit, but a member shows its command line. The default counts only if that has
+    the member's other settings, because they may also come from variables or from a file.
+    """
+    words = " ".join(debug_variables(target, tls, seconds).get("cmdline", ()))
+    if limits := re.findall(r"-max-learners[= ](\d+)", words):
+        return int(limits[-1])
+    return int("-advertise-client-urls" in words and "-config-file" not in words)
+
+
 def text_at(target: Target, path: str, tls: Tls | None, seconds: float, token: str = "") -> str:
     """Fetch a path from an endpoint. At a Unix socket the text is empty. Raises Unknown."""
     if target.address.startswith("unix"):

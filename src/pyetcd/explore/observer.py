@@ -21,8 +21,9 @@ from pyetcd.client.admin_results import Member, Status
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, EtcdError, PermissionDenied, Unavailable
 from pyetcd.explore.facts import Observed, Sample, Seen
-from pyetcd.explore.metrics import Scrape, Unknown, debug_variables, scrape
+from pyetcd.explore.metrics import Scrape, Unknown, debug_variables, learners_max_at, scrape
 from pyetcd.net.endpoints import Target
+from pyetcd.proto._replicas import is_replica
 from pyetcd.proto.errors import DAMAGED
 
 WAIT_SECONDS = 0.5
@@ -181,6 +182,8 @@ class _Endpoint:
         self.is_balanced = False
         self.asked_at = 0.0
         self._token = ""  # of the previous sample; root's adds users and prefixes to the metrics
+        self._limit = 0  # of learners
+        self._limit_as_of: float | None = None  # the start of the member's process
 
     def sample(self, seconds: float, with_progress: bool) -> Sample:
         """Metrics replace the status where a login is impossible: at a member that takes no writes."""
@@ -193,7 +196,7 @@ class _Endpoint:
                 return Sample(error=f"{self.url}: {REFUSED}")
             metrics = Scrape()
         sample = Sample(_status_in(metrics), metrics, at=time.monotonic())
-        is_closed = metrics.value("etcd_server_has_leader") == 0 or metrics.whole("etcd_server_is_learner")
+        is_closed = metrics.value("etcd_server_has_leader") == 0 or _is_plain_learner(metrics)
         is_stranded = any(value for _, value in metrics.series("pyetcd_stranded"))
         if config.user and not self._token and sample.status and (is_closed or is_stranded):
             return sample
@@ -201,9 +204,11 @@ class _Endpoint:
             reported = self._status(sample.status)
             sample = self._with_metrics_of(reported.member_id, replace(sample, status=reported), deadline)
             self._token = self.client.auth.token()
-            if not reported.is_learner:  # a learner serves none of the rest
+            if not (reported.is_learner and _is_plain_learner(sample.metrics)):  # it serves none of the rest
                 listed = self.client.cluster.members(serializable=True)  # a proxy lists itself, without an ID
                 sample = replace(sample, members=[each for each in listed if each.id])
+                if any(is_replica(each.name, each.is_learner) for each in listed):
+                    sample = replace(sample, learners_max=self._learners_max(sample.metrics, seconds))
                 if with_progress and sample.metrics.whole("etcd_server_is_leader"):
                     sample = replace(sample, progress=self._progress(seconds))
                 sample = self._with_read(sample, seconds)
@@ -241,6 +246,13 @@ class _Endpoint:
                 raise
             return in_metrics
 
+    def _learners_max(self, metrics: Scrape, seconds: float) -> int:
+        """Read the limit once for each start of the member."""
+        config, start = self.client.config, metrics.value("process_start_time_seconds")
+        if start != self._limit_as_of and not self.is_balanced:
+            self._limit, self._limit_as_of = learners_max_at(config.targets[0], config.tls, seconds), start
+        return self._limit
+
     def _progress(self, seconds: float) -> dict[int, int]:
         config = self.client.config
         with suppress(KeyError, TypeError, ValueError):
@@ -259,6 +271,11 @@ class _Endpoint:
         except EtcdError:  # a refusal, such as "permission denied", comes after the quorum's confirmation
             own_reads = 0
         return replace(sample, read_seconds=time.monotonic() - began, own_reads=own_reads)
+
+
+def _is_plain_learner(metrics: Scrape) -> bool:
+    """Return whether the metrics show a learner that is no replica. Without any, only a request can tell."""
+    return metrics.whole("etcd_server_is_learner") > 0 and not metrics.whole("pyetcd_is_replica")
 
 
 def _status_in(metrics: Scrape) -> Status | None:

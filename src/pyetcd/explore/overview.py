@@ -16,8 +16,9 @@ from pyetcd.explore.work import Refused
 class MemberState:
     """Sizes are in bytes, and unknown values are None.
 
-    `role` is `leader`, `follower`, `learner`, `no leader` or `unreachable`. `raft_lag` counts the committed
-    entries that the member has not applied. An unreachable member's `presence` is what its peers tell.
+    `role` is `leader`, `follower`, `learner`, `replica`, `no leader` or `unreachable`. `raft_lag` counts the
+    committed entries that the member has not applied. An unreachable member's `presence` is what its peers
+    tell.
     """
 
     id: int
@@ -103,7 +104,7 @@ def _state(seen: Seen, presence: Presence, commit_index: int) -> MemberState:
         )
     return MemberState(
         *who,
-        role_of(member.id, status.leader, status.is_learner),
+        role_of(member.id, status.leader, status.is_learner, seen.is_replica),
         version=status.version,
         db_size=status.db_size,
         db_size_in_use=status.db_size_in_use,

@@ -25,7 +25,7 @@ from pyetcd.raft import Node
 
 
 def hash_checks(
-    config: ServerConfig, asked: Corruption, unasked: SelfCheck
+    config: ServerConfig, asked: Corruption | SelfCheck, unasked: SelfCheck
 ) -> Iterator[Coroutine[None, None, None]]:
     """Yield the loops that compare hashes. `asked` runs the checks that the operator has asked for."""
     if config.shadow:  # it reports differences, and acts on none
@@ -59,7 +59,7 @@ async def defragmenting(
     fits: Callable[[], Awaitable[bool]] = always_fits,
 ) -> None:
     async def ask_peers() -> Mapping[int, DefragState]:
-        peers = [member for member in state.cluster.list() if member.id != node.id]
+        peers = [member for member in state.cluster.list() if member.id != node.id and not member.is_replica]
         return await calls.defrag_states(peers, config.request_timeout_seconds)
 
     percent = config.auto_defrag_free_percent

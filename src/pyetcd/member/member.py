@@ -17,6 +17,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.side_files import condemn_database
 from pyetcd.member._assembly.reacting import ReactingParts
 from pyetcd.member.admin._peer_hashes import FromGo
+from pyetcd.member.admin._replica import watch_replica
 from pyetcd.member.admin.auto_promote import check_fits_quota, finish_healing
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.chores import auto_compaction, hash_checks
@@ -155,13 +156,16 @@ class Member(ReactingParts):
 
     async def check_fit_to_vote(self) -> None:
         """Wait until this member has applied its log. Raise EtcdError unless it then fits its quota."""
+        if self.is_replica:  # the leader of an earlier release asks all the same
+            raise EtcdError(errors.FAILED_PRECONDITION, "it is a replica")
         await self.read_barrier()
         await check_fits_quota(self.backend, self.quota.limit_bytes, self.alarms)
 
     def check_shares_hashes(self) -> None:
         """Raise EtcdError if peers get no hash, because a Go leader would raise CORRUPT if it differs."""
-        if self.config.shadow:
-            raise EtcdError(errors.UNAVAILABLE, "a shadow withholds its hashes, so that it raises no alarm")
+        if self.config.shadow or self.is_replica:
+            kind = "shadow" if self.config.shadow else "replica"
+            raise EtcdError(errors.UNAVAILABLE, f"a {kind} withholds its hashes, so that it raises no alarm")
 
     # Start and stop
 
@@ -197,6 +201,7 @@ class Member(ReactingParts):
         at the top of `Archiver.run`.
         """
         config = self.config
+        asked = self.self_check if self.is_replica else self.corruption  # whose checks only a leader runs
         loops: list[Coroutine[None, None, None]] = [
             self.ticker.advance_election(self.transport),
             self._file_watch.run(),
@@ -205,11 +210,13 @@ class Member(ReactingParts):
             self.versions.end_downgrades(),
             self.retention.purge_for_ever(),
             self.upkeep.disk.measure_for_ever(),
-            *hash_checks(config, asked=self.corruption, unasked=self.self_check),
+            *hash_checks(config, asked=asked, unasked=self.self_check),
             *auto_compaction(config, self.state, self.consensus.node, self.writes, self.upkeep),
         ]
         if config.shadow:
             loops.append(self.trial.run())
+        elif config.replica:
+            loops.append(watch_replica(lambda: self.is_replica, self.quota, self.backend))
         elif is_meant_to_vote(self.id):
             loops.append(self.become_voter())
         if self.archive is not None:

@@ -49,6 +49,7 @@ def overview(context: Context) -> object:
         | {
             "problem": (seen.stranding or seen._hang or None) if seen.status else cause_of(member.error),
             "takes_part": observed.takes_part(seen),
+            "is_replica": seen.is_replica,
             "disk_hangs": bool(seen._hang),
         }
         for member, seen in zip(found.members, observed.members, strict=True)

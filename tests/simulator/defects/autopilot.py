@@ -57,7 +57,7 @@ IMAGINED = (
     ),
     defect(
         "the autopilot promotes a shadow",
-        ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
+        ("member/admin/reconfigure.py", " and not member.stays_learner", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",
     ),
     defect(

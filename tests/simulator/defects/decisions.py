@@ -125,7 +125,7 @@ DEFECTS = (
     *_weakened(
         "a_wrong_name_changes_no_member",
         ("adds a second member with one name", "if old is None and any(", "if False and any("),
-        ("replaces a member with another name", "and old.name != claimant.name:", "and False:"),
+        ("replaces a member with another name", "and unmarked(old.name) != name:", "and False:"),
     ),
     *_weakened(
         "data_is_not_given_up_for_a_voter_that_an_operator_has_added",
@@ -165,7 +165,7 @@ DEFECTS = (
     *_weakened(
         "a_learner_holds_up_healing_and_makes_no_quorum",
         ("counts learners as healthy voters", "in healthy and not member.is_learner", "in healthy"),
-        ("heals beside another learner", "if not learner.is_shadow:", "if False:"),
+        ("heals beside another learner", "if not learner.stays_learner:", "if False:"),
     ),
     *_weakened(
         "no_member_is_removed_while_a_shadow_has_its_successors_place",

@@ -18,7 +18,7 @@ IMAGINED = (
     ),
     defect(
         "the leader compares its hashes with a shadow's",
-        ("member/admin/_peer_hashes.py", "in others if not member.is_shadow]", "in others]"),
+        ("member/admin/_peer_hashes.py", "in others if not member.stays_learner]", "in others]"),
         ("member/peer_service.py", "member.check_shares_hashes()", "pass"),
         schedule="a_shadow_that_differs_says_so_without_an_alarm",
     ),

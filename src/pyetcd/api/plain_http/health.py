@@ -2,8 +2,8 @@
 
 `/health` looks at alarms, leader and a read, and names the first thing wrong. `/livez` asks whether a restart
 would help (can it read its own store?), `/readyz` whether to send it clients (can it read linearizably, is
-its data sound, does it vote?). A lack of space fails `/health` but neither of the other two: the member still
-serves reads.
+its data sound, does it vote, or is it a replica?). A lack of space fails `/health` but neither of the other
+two: the member still serves reads.
 """
 
 from __future__ import annotations
@@ -70,9 +70,11 @@ class HealthChecks:
         passed: Counter,
         failed: Counter,
         archive: Callable[[], object] | None = None,
+        serves_as_learner: bool = False,
     ) -> None:
         """`archive` reports for `/health?verbose`. A failing archive does not make a member unhealthy."""
         self._archive = archive
+        self._serves_as_learner = serves_as_learner
         self._member = member
         self._passed = passed
         self._failed = failed
@@ -180,7 +182,8 @@ class HealthChecks:
         return DAMAGED if self._member.damage() else _OK
 
     async def _votes(self) -> str:
-        return "not supported for learner" if self._member.is_learner else _OK
+        is_limited = self._member.is_learner and not self._serves_as_learner
+        return "not supported for learner" if is_limited else _OK
 
     async def _serializable(self) -> str:
         return await _failure_of(self._member.serializable_read())

@@ -126,7 +126,8 @@ def hashes(observed: Observed) -> Iterator[Finding]:
 def _verdict(observed: Observed) -> Verdict:
     """Judge the members by descriptions of their hashes, or of their revisions if the hashes are equal."""
     voters = {seen.member.id for seen in observed.voters}
-    found = {id: each for id, each in observed.hashes.items() if id in voters}
+    compared = voters | {seen.member.id for seen in observed.members if seen.is_replica}
+    found = {id: each for id, each in observed.hashes.items() if id in compared}
     if differ(found):
         texts = {id: f"hash {each.hash} at revision {each.revision}" for id, each in found.items()}
         return judge(texts, voters)
@@ -163,7 +164,7 @@ def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
 
 def size(observed: Observed) -> Iterator[Finding]:
     """Report a database that is near its quota, or whose file is mostly free pages."""
-    crowded = [(seen, status) for seen, status in observed.responding if seen.is_crowded]
+    crowded = [(seen, status) for seen, status in _bound_by_quota(observed) if seen.is_crowded]
     fragmented = [
         (seen, status)
         for seen, status in observed.responding
@@ -186,6 +187,11 @@ def size(observed: Observed) -> Iterator[Finding]:
     if any(kind == "NOSPACE" for _, kind in _active_alarms(observed)):
         cure = ("# The cure of the alarm NOSPACE mends this too.",)
     yield Finding("size", severity, summary, evidence, cure)
+
+
+def _bound_by_quota(observed: Observed) -> list[tuple[Seen, Status]]:
+    """Return the members whose quota can stop the cluster's writes."""
+    return [(seen, status) for seen, status in observed.responding if not seen.is_replica]
 
 
 def free_space(observed: Observed) -> Iterator[Finding]:
@@ -236,7 +242,7 @@ def _contents(observed: Observed) -> Iterator[str]:
 
 def _share_in_use(observed: Observed) -> float:
     """Return the largest share of its quota that a member uses, or 1 if none reports a quota."""
-    shares = [status.db_size_in_use / seen.quota for seen, status in observed.responding if seen.quota]
+    shares = [status.db_size_in_use / seen.quota for seen, status in _bound_by_quota(observed) if seen.quota]
     return max(shares, default=1.0)
 
 
@@ -276,7 +282,7 @@ def _compaction_commands(observed: Observed, revision: int) -> Iterator[str]:
 
 def compaction(observed: Observed) -> Iterator[Finding]:
     """Report a large history that was never compacted, or not for a day."""
-    members = [(seen, status) for seen, status in observed.responding if seen.metrics.families]
+    members = [(seen, status) for seen, status in _bound_by_quota(observed) if seen.metrics.families]
     if not members or any(_has_autopilot(seen) for seen, _ in members):
         return
     seen, status = max(members, key=lambda each: each[0].uptime_seconds)

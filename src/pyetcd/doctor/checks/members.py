@@ -27,6 +27,10 @@ _RESTORE_QUORUM = (
     "# Start the missing members, or mend the network between them.",
     "# If they are gone for good, follow 'The quorum is lost' in the manual.",
 )
+_REACH_VOTERS = (
+    "# Run the doctor at the voters, and mend the network to them.",
+    "# If they are gone for good, follow 'A second site' in the manual.",
+)
 
 
 class Outage(NamedTuple):
@@ -49,11 +53,17 @@ def outage_of(observed: Observed) -> Outage | None:
     if has_enough and hung and (has_leader or len(running) - len(hung) < needed):
         cause = f"the disk of {names(hung)} hangs" if len(hung) == 1 else f"the disks of {names(hung)} hang"
         return Outage("Disk hangs", f"Requests fail, because {cause}.")
-    if any(seen.member.is_learner and seen.knows_leader for seen in observed.members):
+    if any(seen.role == "learner" and seen.knows_leader for seen in observed.members):
         return None
+    if _are_only_replicas_in_reach(observed):
+        return Outage("Cut off", "No voter responds, and no replica serves. The voters may still work.")
     if has_enough and has_leader:
         return Outage("Stalled", "Requests fail, although the cluster has a leader.")
     return Outage("No quorum", "The cluster has no quorum, so it serves no writes.")
+
+
+def _are_only_replicas_in_reach(observed: Observed) -> bool:
+    return {seen.role for seen, _ in observed.responding} == {"replica"}
 
 
 def _knows_all_voters(observed: Observed) -> bool:
@@ -103,11 +113,17 @@ def quorum(observed: Observed) -> Iterator[Finding]:
     elif not margin:
         severity = "note" if len(voters) == 1 else "warning"
         summary = f"A cluster of {counted(len(voters), 'voter')} survives no failure."
-        joining = [seen for seen in observed.members if seen.member.is_learner and not seen.is_shadow]
+        joining = _joining(observed)
         cure = (
             (f"# Let the learner {names(joining)} catch up and become a voter.",) if joining else _ADD_MEMBERS
         )
         yield Finding("quorum", severity, summary, (f"voters: {names(voters)}",), cure)
+
+
+def _joining(observed: Observed) -> list[Seen]:
+    """Return the learners that are meant to become voters."""
+    learners = [seen for seen in observed.members if seen.member.is_learner]
+    return [seen for seen in learners if not seen.is_shadow and not seen.is_replica]
 
 
 def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str, ...]:
@@ -126,6 +142,8 @@ def _cure_for_absent_voters(observed: Observed, absent: list[Seen]) -> tuple[str
 
 def _cure_for_outage(observed: Observed) -> tuple[str, ...]:
     """Return how to make a cluster serve again."""
+    if _are_only_replicas_in_reach(observed):
+        return _REACH_VOTERS
     voters = observed.voters
     hung = [seen for seen in voters if seen._hang]
     if _knows_all_voters(observed) and all(
@@ -209,9 +227,9 @@ def _warnings_about_copies(lost: list[Seen]) -> Iterator[str]:
 
 def learners(observed: Observed) -> Iterator[Finding]:
     """Report learners that take no part, exceed their quota, or are ready for promotion."""
-    for seen in observed.members:
-        if not seen.member.is_learner or seen.is_shadow or not observed.is_listed:
-            continue
+    if not observed.is_listed:
+        return
+    for seen in _joining(observed):
         if not observed.takes_part(seen) and observed.presence(seen) != "unknown":
             summary = f"The learner {seen.name} takes no part, and may keep another from joining."
             choice = ("# Start it, or:", removal(seen))

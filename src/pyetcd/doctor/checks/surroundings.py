@@ -110,8 +110,12 @@ def _slow_syncs(seen: Seen) -> str:
 
 
 def network(observed: Observed) -> Iterator[Finding]:
-    """Report slow links between members, and name the member that they have in common."""
-    peers = [seen for seen in observed.members if not seen.is_shadow and observed.is_running(seen)]
+    """Report slow links between members, and name the member that they have in common.
+
+    A replica may be far away, because no election and no commit waits for it.
+    """
+    running = [seen for seen in observed.members if observed.is_running(seen)]
+    peers = [seen for seen in running if not seen.is_shadow and not seen.is_replica]
     slow = []
     for seen in peers:
         for other in peers:

@@ -60,7 +60,7 @@ def absence(seen: Seen) -> str:
         return f"{seen.name} {seen.stranding}"
     if seen._hang:
         return f"{seen.name} {seen._hang}"
-    if seen.status.is_learner and seen.knows_leader:
+    if seen.status.is_learner and seen.knows_leader and not seen.is_replica:
         return f"{seen.name} is a learner"
     if not seen.status.leader:
         return f"{seen.name} knows no leader"
@@ -92,6 +92,8 @@ def replacing(observed: Observed, members: Sequence[Seen]) -> Iterator[str]:
     A new member begins as a learner, and by default there is room for only one.
     """
     for other in observed.members:
+        if other.is_replica:
+            continue  # the check `replicas` warns if it is in the way
         if members and other.member.is_learner and other not in members:
             yield f"# The learner {other.name} must be promoted or removed first, unless two are allowed."
             if observed.presence(other) == "down":

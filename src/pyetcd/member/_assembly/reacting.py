@@ -10,6 +10,7 @@ from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import text_to_store
 from pyetcd.member._assembly.building import Parts
 from pyetcd.member._stranding import PROBE
+from pyetcd.member.admin._replica import forget_silent_leader
 from pyetcd.member.applying import configuration
 from pyetcd.member.applying.state import Effect, LoadedDatabase, MembershipChanged, NewTerm, VersionSet
 from pyetcd.member.telemetry.raft_log import leader_line
@@ -21,6 +22,11 @@ from pyetcd.raft import NONE, AnyConfChange, ReadState, Snapshot
 class ReactingParts(Parts):
     """The parts of one member, with a method for each event."""
 
+    @property
+    def is_replica(self) -> bool:
+        """Whether this member runs with `--replica`, and has not been promoted."""
+        return self.config.replica and self.id not in self.consensus.node.config.voters
+
     def _tick(self) -> None:
         now = self._loop.time()
         self.pause_guard.ticked()
@@ -31,6 +37,8 @@ class ReactingParts(Parts):
             self.lost_writes.stop_repeating()
             self.writes.note_cut_off()
         self._early_election.check()
+        if self.is_replica:
+            forget_silent_leader(self.consensus.node, self.consensus.contact)
         self.succession.tick()
         self._ahead.follow_leader()
         self.consensus.tick()

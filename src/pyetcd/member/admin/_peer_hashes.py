@@ -334,7 +334,7 @@ class Survey:
     def _others(self) -> list[Member]:
         cluster = self._cluster
         others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
-        return [member for member in others if not member.is_shadow]  # it withholds its hashes
+        return [member for member in others if not member.stays_learner]  # those withhold their hashes
 
     async def ask_all(
         self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED

@@ -129,7 +129,7 @@ class Reconfiguration:
         return await self._change(changes.promote(self._next_id(), self._cluster.local_id))
 
     def ready_learners(self) -> Sequence[int]:
-        """Return the learners that `promote_here` would accept now, apart from shadows."""
+        """Return the learners that `promote_here` would accept now, apart from shadows and replicas."""
         if not self._node.is_leader:
             return []
         if self._config.strict_reconfig_check and not self._cluster.can_promote():
@@ -137,7 +137,7 @@ class Reconfiguration:
         return [
             member.id
             for member in self._cluster.list()
-            if member.is_learner and member.is_started and not member.is_shadow
+            if member.is_learner and member.is_started and not member.stays_learner
             if self._share(member.id) >= READY_SHARE
         ]
 

@@ -293,9 +293,11 @@ class _Joining:
         members = await self._assign_ids(configured, info)
         cluster = NewCluster(info.id, members)
         local = cluster.named(config.name)
-        if config.shadow and any(each.id == local.id and not each.is_learner for each in info.members):
+        is_voter = any(each.id == local.id and not each.is_learner for each in info.members)
+        if is_voter and (config.shadow or config.replica):
+            flag = "--shadow" if config.shadow else "--replica"
             raise BadCluster(
-                f"member {local.hex_id} was added as a voter, and --shadow is only for a learner: "
+                f"member {local.hex_id} was added as a voter, and {flag} is only for a learner: "
                 "remove it, and add it with etcdctl member add --learner"
             )
         await self._check_versions([member for member in members if member.id != local.id])

@@ -41,7 +41,7 @@ from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.mvcc.answer import Answer
 from pyetcd.peer.transport import Transport
-from pyetcd.proto import errors, shadows
+from pyetcd.proto import _replicas, errors, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -392,7 +392,8 @@ class Writes:
     async def publish(self) -> None:
         """Propose this member's name and client URLs until the entry is applied."""
         urls = [url.text for url in self._config.advertise_client_urls]
-        request = publish(self._id, shadows.published(self._config.name, self._config.shadow), urls)
+        name = shadows.published(self._config.name, self._config.shadow)
+        request = publish(self._id, _replicas.published(name) if self._config.replica else name, urls)
         payload = request.SerializeToString()
         last_error = ""
         while True:
@@ -418,8 +419,13 @@ class Writes:
     async def send_alarm(self, alarm: AlarmRequest) -> None:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
 
+    def _may_raise_alarms(self) -> bool:
+        """Return False for a shadow and a replica, whose faults must not stop the cluster."""
+        is_replica = self._config.replica and self._id not in self._node.config.voters
+        return not self._config.shadow and not is_replica
+
     def raise_no_space(self) -> None:
-        if self._raising_alarm or self._alarms.no_space or self._config.shadow:
+        if self._raising_alarm or self._alarms.no_space or not self._may_raise_alarms():
             return
         if self._config.autopilot and self._id not in self._node.config.voters:
             return  # a new member replays history that the voters have compacted, and will free it too
@@ -441,7 +447,7 @@ class Writes:
         self._turn.soon()
 
     def raise_corrupt(self, member_id: int) -> None:
-        if self._config.shadow:
+        if not self._may_raise_alarms():
             return
         alarm = AlarmRequest(memberID=member_id, action=AlarmRequest.ACTIVATE, alarm=CORRUPT)
 

@@ -10,7 +10,6 @@ name. A note in the user's state directory keeps its peer URLs and its role.
 from __future__ import annotations
 
 import os
-import re
 import shlex
 import sys
 import time
@@ -33,10 +32,11 @@ from pyetcd.doctor import Effort, Observed, observe
 from pyetcd.doctor.checks.members import release
 from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.explore import Refused, key_text, rights
-from pyetcd.explore.metrics import Unknown, debug_variables, text_at
+from pyetcd.explore.metrics import Unknown, learners_max_at, text_at
 from pyetcd.net.endpoints import Target
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
+from pyetcd.proto._replicas import is_replica, unmarked
 from pyetcd.storage import wal
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal.segments import ASIDE, list_segments
@@ -77,9 +77,10 @@ class _Replacement:
     def __init__(self, client: Client, call: Invocation) -> None:
         self._client = client
         self._call = call
-        self._name = call.args[0]
+        self._name = unmarked(call.args[0])
         self._place = DataDir(call.text("data-dir"), call.text("wal-dir"))
         self._urls: list[str] = []
+        self._was_replica = False
 
     def run(self, given_urls: list[str], stays_learner: bool) -> None:
         try:
@@ -93,7 +94,7 @@ class _Replacement:
         noted = _read(note)
         self._urls = given_urls or [word for word in noted if word != LEARNER]
         old_id = self._call.text("old-id").lower().lstrip("0")
-        named = {f"{each.id:x}": each for each in members if each.name == self._name}
+        named = {f"{each.id:x}": each for each in members if unmarked(each.name) == self._name}
         is_under_way = noted and any(each.is_learner for each in named.values())
         if old_id and named and old_id not in named and not is_under_way:
             _say(f"{self._name} does not have the ID {old_id}, so it has been replaced already.")
@@ -102,6 +103,7 @@ class _Replacement:
         old = self._old_member(members, observed, was_voter=bool(noted) and LEARNER not in noted)
         if old is not None:
             self._urls = given_urls or old.peer_urls
+            self._was_replica = is_replica(old.name, old.is_learner)
         # After an earlier run, a learner of that name is the new member, whatever the old one was.
         stays_learner |= LEARNER in noted if noted else old is not None and old.is_learner
         self._check_urls(members)
@@ -134,7 +136,7 @@ class _Replacement:
 
         `was_voter` says that an earlier run has begun to replace a voter of this name.
         """
-        named = [member for member in members if member.name == self._name]
+        named = [member for member in members if unmarked(member.name) == self._name]
         if len(named) > 1:
             raise Refused(f"several members are named {self._name}; use `member remove` with an ID")
         if not named:
@@ -170,7 +172,7 @@ class _Replacement:
 
     def _check_urls(self, members: list[Member]) -> None:
         for member in members:
-            if member.name not in ("", self._name) and set(member.peer_urls) & set(self._urls):
+            if unmarked(member.name) not in ("", self._name) and set(member.peer_urls) & set(self._urls):
                 raise Refused(
                     f"{','.join(self._urls)} belongs to the member {key_text(member.name.encode())}"
                 )
@@ -191,17 +193,17 @@ class _Replacement:
             self._refuse_unknown(names(absent), "the other voters run")
         learners = [seen for seen in others if seen.member.is_learner]
         if learners and not (old and old.is_learner) and len(learners) >= self._max_learners(observed):
+            advice = "Remove" if all(seen.is_replica for seen in learners) else "Promote or remove"
             raise _unchanged(
-                f"there is no room for a learner beside {names(learners)}. Promote or remove that first. "
+                f"there is no room for a learner beside {names(learners)}. {advice} that first. "
                 "If the members allow more learners, pass their --max-learners"
             )
 
     def _max_learners(self, observed: Observed) -> int:
-        """No request tells this limit, but a member shows its command line."""
-        config, endpoints = self._client.config, observed.serving_endpoints or self._client.endpoints
-        words = debug_variables(Target(endpoints[0]), config.tls, config.timeout).get("cmdline", ())
-        limits = re.findall(r"-max-learners[= ](\d+)", " ".join(words))
-        return self._call.number("max-learners") or (int(limits[-1]) if limits else 1)
+        config = self._client.config
+        endpoints = [seen.endpoint for seen in observed.voters if seen.serves] or self._client.endpoints
+        shown = learners_max_at(Target(endpoints[0]), config.tls, config.timeout)
+        return self._call.number("max-learners") or shown or 1
 
     def _awaits_healing(self) -> bool:
         config = self._client.config
@@ -259,7 +261,8 @@ class _Replacement:
             pairs = (f"{each.name or self._name}={url}" for each in members for url in each.peer_urls)
             _say("4/5 Start it now, with an empty data directory, and with these among its flags:")
             cluster = shlex.quote(",".join(sorted(pairs)))
-            _say(f"    --initial-cluster-state existing --initial-cluster {cluster}")
+            role = "--replica " if self._was_replica else ""
+            _say(f"    {role}--initial-cluster-state existing --initial-cluster {cluster}")
         self._check_urls(self._until(lambda members: self._listed(members).name))
         _say("4/5 It has started.")
 

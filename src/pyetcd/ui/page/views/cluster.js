@@ -48,7 +48,7 @@ const COLUMNS = [
 function roleOf(member) {
   if (isInReach(member)) return member.role;
   if (!isUp(member)) return member.presence;
-  if (member.is_learner) return "learner";
+  if (member.is_learner) return member.is_replica ? "replica" : "learner";
   return member.id === pulse.samples.at(-1).leader ? "leader" : "follower";
 }
 
