@@ -178,7 +178,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 ## Measure
 
 # The pages of bench/results, each with its command. `make bench-latency` writes one of them.
-BENCH_PAGES := current kubernetes outages latency quiet tarball mirror waits gets
+BENCH_PAGES := current kubernetes outages latency quiet tarball mirror waits gets replicas
 BENCH_REQUESTS := put-1,put-256,get-256,txn-256,list-1000,watch-1000,cluster-put-1,cluster-put-64,cluster-get-64
 BENCH_OTHERS := start,start-throttled,restart,cluster-restart,memory-fresh,memory,memory-watchers,defragment
 BENCH_FAULTS := leader-kill,leader-cut,leader-freeze,leader-disk,follower-cut,follower-link,follower-disk
@@ -193,6 +193,7 @@ bench-quiet: BENCH = bench.quiet --rounds 3 --seconds 4
 bench-tarball: BENCH = bench.tarball --rounds 3 --seconds 1.5
 bench-mirror: BENCH = bench.mirror
 bench-gets: BENCH = bench.consistent_gets
+bench-replicas: BENCH = bench.replicas --rounds 3 --seconds 6
 bench-waits: BENCH = bench.waits --rounds 3 --values large
 
 bench: setup  ## measure beside Go etcd (needs Go, micromamba and root); ARGS="--only put-64"

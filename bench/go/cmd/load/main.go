@@ -156,6 +156,8 @@ func main() {
 		result = randomCalls(ctx, pool)
 	case "steady-puts":
 		result = steadyPuts(ctx, pool)
+	case "readers":
+		result = readers(ctx, pool)
 	case "kubernetes":
 		result = kubernetes(ctx, pool)
 	default:
