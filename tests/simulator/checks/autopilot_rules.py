@@ -61,7 +61,7 @@ class Healing:
                 raise Violation(f"{machine.name} has moved its data aside before its removal: {aside[0]}")
             if self._has_caught_up(machine):
                 cluster.lost, machine.has_lost_data = None, False
-        elif listed is not None and listed.client_urls and not listed.is_learner:
+        elif listed is not None and listed.client_urls and (machine.is_replica or not listed.is_learner):
             check_kept(machine, image)
             machine.member_id, cluster.lost, machine.has_lost_data = listed.id, None, False
             machine.is_removed = False

@@ -1,8 +1,8 @@
 """Checks, while faults come and go, that whatever can work does.
 
-* Each healthy voter accepts writes whenever a majority of members and the network are healthy. A probe keeps
-  writing through them, and none may fail for `PATIENCE_SECONDS` on end. That time begins anew when an
-  operator removes the leader, because each such removal costs an election and the writes under way.
+* Each healthy voter or replica accepts writes whenever a majority of voters and the network are healthy. A
+  probe keeps writing through them, and none may fail for `PATIENCE_SECONDS` on end. That time begins anew
+  when an operator removes the leader, because each such removal costs an election and the writes under way.
 * A lease that has expired at a settled leader ends, even if nothing else is written.
 """
 
@@ -64,7 +64,8 @@ class Availability:
             for machine in cluster.machines
             if machine.is_sound and machine is not cluster.lost
         }
-        able = [sound[id] for id in _voters(cluster.roster) if id in sound]
+        serving = [each.id for each in cluster.roster if each.is_replica or not each.is_learner]
+        able = [sound[id] for id in serving if id in sound]
         # A member that has not applied the latest change still needs a majority of the former voters.
         lists = [cluster.roster, *(machine.member.cluster.list() for machine in able if machine.member)]
         ids = {machine.member_id for machine in able}

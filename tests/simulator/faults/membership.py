@@ -40,6 +40,7 @@ from tests.simulator.world.surroundings import Surroundings
 PATH = "/etcdserverpb.Cluster/Member"
 POLL_SECONDS = 0.2
 CALM_SECONDS = 10.0  # the longest wait for the faults to end
+JOINING_SECONDS = 60.0  # for the replicas, before the faults begin
 NEVER_PROPOSED = ("connection refused", "unhealthy cluster", "not supported for learner")
 REFUSED_AT_APPLY = (
     "too many learner",
@@ -143,6 +144,8 @@ async def promote_oversized(around: Surroundings, cluster: Cluster) -> None:
     while True:
         await asyncio.sleep(2.0)
         for member in [each.member for each in cluster.machines if each.member and each.member.is_learner]:
+            if member.is_replica:
+                continue
             leader, quota_bytes = cluster.leader(), member.quota.limit_bytes
             if quota_bytes is None or member.backend.size_bytes < quota_bytes or member.config.shadow:
                 continue
@@ -155,7 +158,10 @@ async def promote_oversized(around: Surroundings, cluster: Cluster) -> None:
 
 
 class Reconfiguring:
-    """Changes the membership until `is_stopped` is set. Unless `is_busy`, it only replaces lost members."""
+    """Changes the membership until `is_stopped` is set. Unless `is_busy`, it only replaces lost members.
+
+    A replica that it has removed is added again.
+    """
 
     def __init__(self, around: Surroundings, cluster: Cluster, is_busy: bool) -> None:
         self._around = around
@@ -182,6 +188,8 @@ class Reconfiguring:
                     await (self._replace_too(cluster.lost) if is_impatient else self._next_deed()())
             elif cluster.lost is not None:
                 await self._replace_lost(cluster.lost)
+            elif missing := [each for each in self._unused() if each.is_replica and not self.is_stopped]:
+                await self._add(missing[0])
             elif self._is_busy and not self.is_stopped:
                 await self._next_deed()()
             cluster.is_changing = False
@@ -189,6 +197,20 @@ class Reconfiguring:
             await self._promote(learners[0])
             await asyncio.sleep(POLL_SECONDS)
         self.has_ended = True
+
+    async def add_replicas(self) -> list[Machine]:
+        """Reserve up to two spare machines for replicas, and return them once they serve."""
+        cluster, end = self._cluster, self._cluster.world.now + JOINING_SECONDS * self._cluster.slowness
+        replicas = self._spare()[: self._random.choice((1, 2, 2))]
+        for machine in replicas:
+            machine.is_replica = True
+            while machine.is_out or not machine.is_ready:
+                if cluster.world.now > end:
+                    raise Violation(f"a replica does not join: {machine.name}. {self.trouble}")
+                if cluster.listed(machine) is None:
+                    await self._add(machine)
+                await asyncio.sleep(POLL_SECONDS)
+        return replicas
 
     async def _pause(self, seconds: float) -> None:
         await asyncio.sleep(0.02)
@@ -198,7 +220,8 @@ class Reconfiguring:
 
     def _next_deed(self) -> Callable[[], Awaitable[None]]:
         size, learners = len(self._cluster.roster), self._learners()
-        if size == self._wanted:
+        replicas = sum(each.is_replica for each in self._cluster.pool)
+        if size == self._wanted or self._wanted <= replicas:
             self._wanted = self._draw_size()
         deeds = [self._update, self._blunder, self._list]
         deeds += (
@@ -213,8 +236,11 @@ class Reconfiguring:
         return max(self._random.randint(1, MACHINES) for _ in range(1 + 2 * self._cluster.is_piloted))
 
     def _learners(self) -> Sequence[Member]:
-        self._cluster.look()
-        return [member for member in self._cluster.roster if member.is_learner]
+        """Return those to promote. A replica that has not started has no name that would tell."""
+        cluster = self._cluster
+        cluster.look()
+        replicas = [cluster.listed(each) for each in cluster.pool if each.is_replica]
+        return [member for member in cluster.roster if member.is_learner and member not in replicas]
 
     # The deeds
 
@@ -222,13 +248,16 @@ class Reconfiguring:
         """Add a member, or several at the same moment."""
         await asyncio.gather(*map(self._add, self._spare()[: self._random.choice((1, 1, 2))]))
 
+    def _unused(self) -> list[Machine]:
+        return [each for each in self._cluster.pool if each.is_out and not self._cluster.listed(each)]
+
     def _spare(self) -> list[Machine]:
-        spare = [each for each in self._cluster.pool if each.is_out and not self._cluster.listed(each)]
+        spare = [each for each in self._unused() if not each.is_replica]
         self._random.shuffle(spare)
         return spare
 
     async def _add(self, machine: Machine) -> None:
-        is_learner = machine.is_shadow or self._random.random() < 0.65
+        is_learner = machine.is_shadow or machine.is_replica or self._random.random() < 0.65
         request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=is_learner)
         await self._change("Add", request, lambda: self._cluster.listed(machine) is not None)
 

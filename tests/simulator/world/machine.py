@@ -53,6 +53,7 @@ class Machine:
         self.member_id = 0  # of the member that it is meant to run
         self.is_out = False  # not a member at the moment
         self.is_shadow = False  # it starts with `--shadow`
+        self.is_replica = False  # it starts with `--replica`
         self.has_lost_data = False  # its disk was emptied or rolled back under its member
         self.disk_fails_until = -math.inf
         self.stutters = False  # it is paused again and again, though not for long enough to be given up
@@ -186,7 +187,7 @@ class Machine:
         )
         settings = self.shared_settings | self.own_settings | self.settings | {"wal_dir": self.wal_dir}
         settings |= {"shadow": True, "autopilot": False} if self.is_shadow else {}
-        return replace(config, **settings)
+        return replace(config, **settings, replica=self.is_replica)
 
     def _run(self, around: Surroundings, config: ServerConfig) -> None:
         task = around.loop.create_task(run(config, _Host(self, around)))

@@ -1,0 +1,29 @@
+"""Faults by which a replica would act as a voter, or fail to act as a follower."""
+
+from tests.simulator.defects.defect import defect
+
+DEFECTS = (
+    defect(
+        "replicas: one confirms its own read",
+        (
+            "member/client_requests/reads.py",
+            "set_current(may_be and is_applied)",
+            "set_current((may_be and is_applied) or node.id in node.config.learners)",
+        ),
+        schedule="a_replica_that_is_cut_off_answers_no_linearizable_read",
+    ),
+    defect(
+        "replicas: one counts towards a quorum",
+        (
+            "raft/tracker.py",
+            "[progress[id].match for id in voters.incoming]",
+            "[each.match for each in progress.values()]",
+        ),
+        schedule="a_leader_and_its_replicas_are_no_quorum",
+    ),
+    defect(
+        "replicas: one keeps a silent leader",
+        ("member/admin/_replica.py", "        node.forget_leader()", "        pass"),
+        schedule="a_replica_that_is_cut_off_answers_no_linearizable_read",
+    ),
+)

@@ -1,0 +1,72 @@
+"""Schedules in which a replica must not stand in for a voter."""
+
+from __future__ import annotations
+
+from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
+from tests.simulator.schedules.stage import ELECTION_SECONDS, MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.world.machine import Machine
+
+KEY = b"key"
+SETTINGS = {"max_learners": 2, "strict_reconfig_check": False}
+
+
+async def _add_replicas(stage: Stage, leader: Machine, count: int) -> list[Machine]:
+    cluster = stage.cluster
+    replicas = [machine for machine in cluster.pool if machine.is_out][:count]
+    for machine in replicas:
+        machine.is_replica = True
+        request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=True)
+        added = await stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)
+        for each in stage.machines:
+            await stage.revision(each)  # after which it lists the new member
+        cluster.look()
+        cluster.join(machine, added.member.ID)
+        await stage.serves()
+    return replicas
+
+
+async def a_replica_that_is_cut_off_answers_no_linearizable_read(stage: Stage) -> None:
+    leader = await stage.leader()
+    [replica] = await _add_replicas(stage, leader, 1)
+    await stage.put(replica, KEY, b"old")
+    links = stage.cut_off(replica)
+    await stage.put(leader, KEY, b"new")
+    assert await failure_of(stage.get(replica, KEY)), "it answers from its old data"
+    await stage.until(lambda: not replica.member.leader, "it keeps its leader", ELECTION_SECONDS)
+    stage.heal(replica, links)
+    await stage.until(lambda: bool(replica.member.leader), "it finds no leader")
+    assert (await stage.get(replica, KEY)).value == b"new"
+
+
+async def a_leader_and_its_replicas_are_no_quorum(stage: Stage) -> None:
+    leader = await stage.leader()
+    followers = stage.others(leader)
+    replicas = await _add_replicas(stage, leader, 2)
+    await stage.put(leader, KEY, b"old")
+    for follower in followers:
+        follower.kill()
+    assert await failure_of(stage.put(replicas[0], KEY, b"new", seconds=0.5)), "three of five have committed"
+    assert await failure_of(stage.get(replicas[1], KEY)), "three of five have confirmed a read"
+
+
+async def no_write_waits_for_replicas_that_are_the_majority(stage: Stage) -> None:
+    leader = await stage.leader()
+    replicas = await _add_replicas(stage, leader, 2)
+
+    async def write() -> float:
+        began = stage.world.now
+        for _ in range(200):
+            await stage.put(leader, KEY, bytes(100_000))
+        return stage.world.now - began
+
+    beside_sound_ones = await write()
+    replicas[0].around.suspend()
+    stage.cut_off(replicas[1])
+    assert await write() < 1.5 * beside_sound_ones
+
+
+SCHEDULES = (
+    Schedule(a_replica_that_is_cut_off_answers_no_linearizable_read, settings=SETTINGS),
+    Schedule(a_leader_and_its_replicas_are_no_quorum, settings=SETTINGS),
+    Schedule(no_write_waits_for_replicas_that_are_the_majority, size=1, settings=SETTINGS),
+)
