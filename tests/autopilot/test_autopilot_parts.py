@@ -43,6 +43,19 @@ def test_a_member_is_replaced_only_beside_a_healthy_quorum_and_no_other_learner(
     assert "no room" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True, "shadow:a")], {1, 2}, 1)
 
 
+def test_a_voter_is_healed_beside_a_replica_where_there_is_room() -> None:
+    members = [*THREE, Member(4, ("http://m4:1",), True, "replica:m4")]
+    assert objection(THIRD, members, {1, 2}, 2) == ""
+    assert "remove a replica, or raise --max-learners" in objection(THIRD, members, {1, 2}, 1)
+    assert "quorum" in objection(THIRD, members, {1, 4}, 2)
+
+
+def test_a_replica_is_known_by_its_name_without_the_mark() -> None:
+    listed = Member(3, THIRD.peer_urls, True, f"replica:{THIRD.name}", ("http://m3:2",))
+    assert unwanted(THIRD, [*THREE[:2], listed]) == ""
+    assert "other peer URLs" in unwanted(THIRD, [*THREE[:2], listed._replace(peer_urls=("http://m4:1",))])
+
+
 def test_a_new_learner_is_replaced_only_if_its_data_was_lost_too() -> None:
     members = [*THREE[:2], Member(4, THIRD.peer_urls, True)]
     assert "yet to join" in objection(THIRD._replace(lost_id=3), members, {1, 2}, 1)
@@ -92,6 +105,12 @@ def test_a_malformed_replacement_request_is_not_decoded(change: dict[str, object
 def test_a_shadow_refuses_the_autopilot() -> None:
     with pytest.raises(ConfigError, match=r"--shadow .* cannot be used with --autopilot"):
         validate(ServerConfig(shadow=True, autopilot=True))
+
+
+@pytest.mark.parametrize("other", ["shadow", "force_new_cluster"])
+def test_a_replica_refuses_flags_that_contradict_it(other: str) -> None:
+    with pytest.raises(ConfigError, match=rf"--replica .* cannot be used with --{other.replace('_', '-')}"):
+        validate(ServerConfig(replica=True, **{other: True}))
 
 
 def test_the_leadership_stays_when_all_disks_are_slow() -> None:

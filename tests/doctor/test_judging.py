@@ -551,3 +551,46 @@ def test_no_link_is_blamed_for_a_member_that_is_down_or_has_just_started() -> No
     starting = replace(linked(3), first=absent)
     assert "links" not in problems(linked(1, 2), linked(2, 1), starting)
     assert "links" not in problems(linked(1, 2), linked(2, 1), replace(starting, last=absent))
+
+
+def replica(metrics: str = "", *, limit: int = 2, **status: Any) -> Seen:
+    metrics = f"pyetcd_is_replica 1\npyetcd_learners_max {limit}\n{metrics}"
+    return changed(member(4, metrics, name="replica:r", is_learner=True, **status), read_seconds=0.001)
+
+
+def test_a_replica_is_shown_with_its_lag_and_no_promotion_is_advised() -> None:
+    members = (member(1), replica())
+    report = judge(Observed(NOW, members, endpoints=members))
+    assert not report.findings
+    assert [(note.summary, note.evidence) for note in report.notes if note.check == "replicas"] == [
+        ("replica:r is a replica.", ("lag: 0 entries",))
+    ]
+    assert "promote" not in str(report)
+    assert "catch up" not in str(report)
+    late = changed(replica(raft_applied_index=60), read_seconds=3.0)
+    assert only(*map(changed, three()), late).summary == "replica:r is at least 10 entries behind."
+
+
+def test_the_cure_for_a_lost_voter_neither_promotes_nor_removes_a_replica() -> None:
+    assert "replica:r" not in str(only(*three()[:2], HIDDEN, replica()).cure)
+
+
+def test_replicas_that_leave_no_room_for_a_learner_are_a_warning() -> None:
+    assert only(*three(), replica(limit=1)).evidence[1:] == ("replica:r allows 1 learner",)
+    finding = only(changed(member(1), learners_max=1), *three()[1:], replica())
+    assert finding.cure == ("# Restart all members, one at a time, with --max-learners=2.",)
+    assert not problems(changed(member(1), learners_max=1), *three()[1:])
+
+
+def test_a_replica_may_be_far_away_and_its_quota_stops_nobody() -> None:
+    assert not problems(*three(round_trips(4, *[0.3] * 20)), replica(**CROWDED))
+    finding = only(*three(), replica(db_size=2100 * MB, db_size_in_use=2100 * MB))
+    assert (finding.check, finding.severity) == ("replicas", "warning")
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_a_replica_that_is_cut_off_does_not_prove_that_the_quorum_is_lost(is_listed: bool) -> None:
+    voters = [changed(seen, status=None, read_seconds=None) for seen in three()] * is_listed
+    found = problems(*voters, unserving(replica(leader=0)), is_listed=is_listed)
+    assert found["quorum"].summary.endswith("The voters may still work.")
+    assert found["replicas"].evidence == ("replica:r knows no leader",)

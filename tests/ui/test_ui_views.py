@@ -15,6 +15,7 @@ from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import hang_disk, preload
 from tests.clusters.programs import GO, OURS
+from tests.support.clusters.replicas import add_replica
 from tests.ui.browser import Tab
 from tests.ui.ui_harness import CONFIG_MAP, ETCDCTL, SECONDS, Ui, pod
 
@@ -150,6 +151,18 @@ def test_a_member_whose_disk_hangs_is_marked_and_not_offered_as_the_leader(
         expect(tab.row(hung.client_url)).to_contain_text("disk hangs")
         expect(tab.row(hung.client_url)).not_to_contain_text("Make leader")
         tab.sees("2 of 3 members up, 1 with a hanging disk, 0 alarms")
+
+
+@pytest.mark.clusters
+def test_a_replica_is_shown_as_such_and_not_offered_as_the_leader(browser: Browser, tmp_path: Path) -> None:
+    with Cluster(tmp_path, [OURS], unsafe_no_fsync=True, max_learners=2) as cluster:
+        replica = add_replica(cluster)
+        with Ui(f"--endpoints={replica.client_url}", "--write") as ui, Tab(browser, ui) as tab:
+            tab.sees("Healthy, 2 of 2 members")
+            cells = tab.row(replica.client_url).get_by_role("cell")
+            expect(cells.nth(1)).to_have_text("replica")
+            expect(cells.nth(4)).to_have_text("0")  # its lag
+            expect(tab.row(replica.client_url)).not_to_contain_text("Make leader")
 
 
 def test_the_page_the_doctor_and_top_name_the_hanging_disk_of_a_sole_member(

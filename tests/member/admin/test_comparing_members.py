@@ -151,15 +151,16 @@ def changed_behind_its_back(directory: Path) -> None:
     backend.discard()
 
 
-def test_a_shadow_withholds_its_hash_from_its_peers(tmp_path: Path) -> None:
+@pytest.mark.parametrize("flag", ["shadow", "replica"])
+def test_a_shadow_or_a_replica_withholds_its_hash_from_its_peers(tmp_path: Path, flag: str) -> None:
     async def work() -> None:
         network = Network()
         async with leading(network, configured(tmp_path / "1"), UnsyncedFiles()) as leader:
-            config, beginning = configured(tmp_path / "2", shadow=True), await learner_of(leader)
-            async with running(network, config, UnsyncedFiles(), beginning=beginning) as shadow:
-                await level(leader, shadow)
-                assert (await PeerService(leader).hash_kv(0)).hash == (await shadow.upkeep.hash_kv(0)).hash
-                with pytest.raises(EtcdError, match="withholds its hashes"):
-                    await PeerService(shadow).hash_kv(0)
+            config, beginning = configured(tmp_path / "2", **{flag: True}), await learner_of(leader)
+            async with running(network, config, UnsyncedFiles(), beginning=beginning) as learner:
+                await level(leader, learner)
+                assert (await PeerService(leader).hash_kv(0)).hash == (await learner.upkeep.hash_kv(0)).hash
+                with pytest.raises(EtcdError, match=f"a {flag} withholds its hashes"):
+                    await PeerService(learner).hash_kv(0)
 
     run(work())
