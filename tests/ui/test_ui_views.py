@@ -417,6 +417,17 @@ def test_leases_names_the_holders_of_locks_and_semaphores(tab: Tab, root: Client
         expect(tab.row("semaphore of 3").get_by_role("link")).to_have_text(["host-b", "host-c"])
 
 
+def test_leases_names_a_waiter_and_revokes_the_chosen_holder(tab: Tab, root: Client) -> None:
+    leases = {name: root.leases.grant(600) for name in ("host-a", "host-b", "host-c")}
+    for name, lease in leases.items():
+        root.put(f"pool/semaphore-2/{lease:x}", name, lease=lease)
+    tab.visit("leases")
+    expect(tab.row("semaphore of 2").get_by_role("link")).to_have_text(list(leases))
+    tab.press("Revoke host-b")
+    tab.confirm("Revoke")
+    assert {item.text for item in root.list("pool/")} == {"host-a", "host-c"}
+
+
 def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
     first, second = root.leases.grant(600), root.leases.grant(900)
     root.put(f"jobs/{first:x}", "", lease=first)

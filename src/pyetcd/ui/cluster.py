@@ -115,6 +115,7 @@ def _queue(queue: explore.Queue) -> object:
         "holder": _claim(queue.holder),
         "other_holders": [_claim(kv) for kv in queue.other_holders],
         "waiters": [kv.key for kv in queue.waiters],
+        "waiter_names": [preview(kv.value) for kv in queue.waiters],
     }
 
 

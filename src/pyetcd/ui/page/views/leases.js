@@ -13,6 +13,7 @@ const KEYS_UNFOLDED = 3;
 const POLL_MS = 1000;
 
 const revokeButton = (id, label) => button("Revoke", () => revoke(id), { look: ".quiet.danger", label });
+const namedLink = (key, name) => h("a", { href: href("key", { key }) }, h("code", name));
 
 export function leasesView(_, signal) {
   return [
@@ -23,10 +24,10 @@ export function leasesView(_, signal) {
   ];
 }
 
-/** `keys` are the first of `count` keys. */
-function keyList(keys, count) {
+/** `keys` are the first of `count` keys. One that has an entry in `names` is shown by that. */
+function keyList(keys, count, names = []) {
   if (!count) return h("span.muted", count === null ? "no permission" : "none");
-  const links = keys.map((key) => h("div", keyLink(key)));
+  const links = keys.map((key, at) => h("div", names[at] ? namedLink(key, names[at]) : keyLink(key)));
   if (count <= KEYS_UNFOLDED) return h("div", links);
   return h(
     "details",
@@ -44,8 +45,7 @@ function kindOf({ kind, size }) {
 /** Each holder of a semaphore has a lease of its own. */
 function holderRow({ key, preview, lease }) {
   const name = preview || `lease ${lease}`;
-  const link = h("a", { href: href("key", { key }) }, h("code", name));
-  return h("div.row.spread", link, session.write && revokeButton(lease, `Revoke ${name}`));
+  return h("div.row.spread", namedLink(key, name), session.write && revokeButton(lease, `Revoke ${name}`));
 }
 
 function locksCard(signal) {
@@ -53,7 +53,7 @@ function locksCard(signal) {
     ["Name", (queue) => h("code", queue.name)],
     ["Kind", (queue) => badge(kindOf(queue), "accent")],
     ["Holder", (queue) => h("div", [queue.holder, ...queue.other_holders].map(holderRow))],
-    ["Waiting", (queue) => keyList(queue.waiters, queue.waiting)],
+    ["Waiting", (queue) => keyList(queue.waiters, queue.waiting, queue.waiter_names)],
   ];
   const body = h("div");
   async function load({ signal, report }) {
