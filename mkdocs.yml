@@ -97,6 +97,7 @@ nav:
       - Messages: reference/messages.md
       - Errors: reference/errors.md
       - Metrics: reference/metrics.md
+      - The Python client: reference/python.md
       - Compatibility: compatibility.md
       - Everything supported: reference/support.md
       - Limits: limits.md
