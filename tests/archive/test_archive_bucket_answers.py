@@ -180,3 +180,8 @@ def test_a_private_authority_is_trusted_and_plain_http_needs_none(
             open_store(secure.place)
     monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
     assert open_store(secure.place).read("a")[0] == b"data"
+
+
+@pytest.mark.parametrize("value", [' "hush"', " 'hush'", ": [104, 117, 115, 104]"])
+def test_an_unknown_error_is_passed_on_without_the_value_that_it_quotes(value: str) -> None:
+    assert cause_of(ValueError(f"a new error{value}")) == "a new error"

@@ -204,3 +204,29 @@ def test_an_answer_with_a_malformed_token_is_not_quoted(server: Scripted, scheme
     with pytest.raises(ArchiveError, match="holds no token") as raised:
         open_store(place(server, scheme, role=True)).read("a")
     assert (raised.type, "hush" in str(raised.value)) == (ArchiveError, False)
+
+
+@pytest.mark.parametrize("line_break", ["\\n", " "], ids=["escaped twice", "folded"])
+def test_a_private_key_that_has_lost_its_line_breaks_is_not_quoted(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch, line_break: str
+) -> None:
+    key = json.loads(service_account_key())
+    key["private_key"] = key["private_key"].replace("\n", line_break)
+    monkeypatch.setenv("GOOGLE_SERVICE_ACCOUNT_KEY", json.dumps(key))
+    with pytest.raises(ArchiveError, match=r"\d: the private key is not in PEM; check its line breaks$"):
+        open_store(place(server, "gs", role=False))
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"AWS_WEB_IDENTITY_TOKEN_FILE": "hush", "AWS_ROLE_ARN": "arn"},
+        {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": "hush", "AWS_CONTAINER_CREDENTIALS_FULL_URI": "{url}"},
+    ],
+)
+def test_a_token_in_place_of_its_file_s_name_is_not_quoted(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch, variables: dict[str, str]
+) -> None:
+    set_all(monkeypatch, {name: value.replace("{url}", server.url) for name, value in variables.items()})
+    with pytest.raises(ArchiveError, match=r"\d: cannot read the file of the role's token$"):
+        open_store(place(server, "s3", role=True)).read("a")

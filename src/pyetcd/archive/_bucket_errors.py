@@ -16,6 +16,7 @@ _UNREACHABLE: Final = r"dns error|kind: (ConnectionRefused|HostUnreachable|Netwo
 _WRONG_PROTOCOL: Final = r"InvalidCertificate|InvalidContentType|AlertReceived|Parse\(|kind: Builder"
 _MALFORMED_JSON: Final = r"at line \d+ column \d+"
 _OF_CREDENTIALS: Final = r"Token(Request|ResponseBody)|FederatedTokenFile|/latest/(api|meta-data)/"
+_VALUES: Final = r"""\?\S+| ".*"| '.*'|:? \[\d+, .*"""  # a query, a quotation, or a list of bytes
 _PASSING_STATUSES: Final = frozenset({408, 429, *range(500, 600)}) - {501, 505, 507}  # 507 is a full disk
 _PASSING_CODES: Final = ("ConditionalRequestConflict", "IncompleteBody", "OperationAborted", "RequestTimeout")
 
@@ -42,7 +43,9 @@ _CAUSES: Final = {
     ),
     r'message: "([^"]+)"': r"\1",  # the system's text, such as "Connection refused"
     r"IncompleteMessage|IncompleteBody|UnexpectedEof": "the server closed the connection",
-    # The library would quote the value in these two.
+    # The library would quote the value in these.
+    r"Error reading pem file": "the private key is not in PEM; check its line breaks",
+    r"Failed to read (EKS )?token file": "cannot read the file of the role's token",
     r"DecodeCredentials": "the credentials lack a field, or one has the wrong type",
     _MALFORMED_JSON: "the answer of the service for credentials holds no token",
 }
@@ -56,7 +59,7 @@ def cause_of(error: Exception, authority_variable: str = "AWS_CA_BUNDLE") -> str
         match = re.search(pattern, text)
         if match:
             return start + match.expand(cause.format(variable=authority_variable))
-    return start + re.sub(r'\?\S+| ".*"', "", text.partition("\n")[0])
+    return start + re.sub(_VALUES, "", text.partition("\n")[0])
 
 
 def status_of(error: Exception) -> int:
