@@ -185,3 +185,20 @@ def test_a_private_authority_is_trusted_and_plain_http_needs_none(
 @pytest.mark.parametrize("value", [' "hush"', " 'hush'", ": [104, 117, 115, 104]"])
 def test_an_unknown_error_is_passed_on_without_the_value_that_it_quotes(value: str) -> None:
     assert cause_of(ValueError(f"a new error{value}")) == "a new error"
+
+
+@pytest.mark.parametrize(
+    ("code", "kind"),
+    [
+        ("Throttling", Unavailable),
+        ("ThrottlingException", Unavailable),
+        ("IDPCommunicationError", Unavailable),
+        ("KMS.ThrottlingException", Unavailable),
+        ("KMS.DisabledException", ArchiveError),
+    ],
+)
+def test_aws_may_throttle_with_the_status_400(server: Scripted, code: str, kind: type[ArchiveError]) -> None:
+    server.answers = [refusal(400, code)]
+    with pytest.raises(ArchiveError, match=f": {code}$") as raised:
+        open_store(server.place).read("a")
+    assert raised.type is kind

@@ -230,3 +230,12 @@ def test_a_token_in_place_of_its_file_s_name_is_not_quoted(
     set_all(monkeypatch, {name: value.replace("{url}", server.url) for name, value in variables.items()})
     with pytest.raises(ArchiveError, match=r"\d: cannot read the file of the role's token$"):
         open_store(place(server, "s3", role=True)).read("a")
+
+
+def test_an_update_of_azure_s_metadata_service_may_pass(server: Scripted) -> None:
+    store = open_store(place(server, "az", role=True))
+    for answers, kind in (([(410, b"")], Unavailable), ([TOKEN, (410, b"")], ArchiveError)):
+        server.answers = answers
+        with pytest.raises(ArchiveError, match="410 Gone") as raised:
+            store.read("a")
+        assert raised.type is kind

@@ -10,7 +10,7 @@ import re
 from typing import Final
 
 _STATUS: Final = re.compile(r"(?:non-2xx status code: |\(code: )(\d{3})")  # the second is of Azure's batches
-_CODE: Final = re.compile(r"<Code>(\w+)</Code>")
+_CODE: Final = re.compile(r"<Code>([\w.]+)</Code>")
 _TIMEOUT: Final = r"kind: Timeout|TimedOut"
 _UNREACHABLE: Final = r"dns error|kind: (ConnectionRefused|HostUnreachable|NetworkUnreachable)"
 _WRONG_PROTOCOL: Final = r"InvalidCertificate|InvalidContentType|AlertReceived|Parse\(|kind: Builder"
@@ -18,7 +18,12 @@ _MALFORMED_JSON: Final = r"at line \d+ column \d+"
 _OF_CREDENTIALS: Final = r"Token(Request|ResponseBody)|FederatedTokenFile|/latest/(api|meta-data)/"
 _VALUES: Final = r"""\?\S+| ".*"| '.*'|:? \[\d+, .*"""  # a query, a quotation, or a list of bytes
 _PASSING_STATUSES: Final = frozenset({408, 429, *range(500, 600)}) - {501, 505, 507}  # 507 is a full disk
-_PASSING_CODES: Final = ("ConditionalRequestConflict", "IncompleteBody", "OperationAborted", "RequestTimeout")
+_PASSING_CODES: Final = (
+    *("ConditionalRequestConflict", "IncompleteBody", "OperationAborted", "RequestTimeout"),
+    # AWS's services for roles and for a bucket's encryption send these with the status 400.
+    *("IDPCommunicationError", "KMS.ThrottlingException", "Throttling", "ThrottlingException"),
+)
+_UPDATING: Final = 410  # from Azure's metadata service, for up to 70 seconds
 
 _NAME_THE_AUTHORITY: Final = "name the authority's certificate with {variable}"
 # The first pattern that matches gives the cause.
@@ -94,6 +99,9 @@ def is_unreachable(error: Exception) -> bool:
 
 def may_pass(error: Exception) -> bool:
     """Return whether the same request may succeed later, though nobody changes a setting."""
-    if status := status_of(error):
+    status = status_of(error)
+    if status == _UPDATING:
+        return bool(re.search(_OF_CREDENTIALS, str(error)))
+    if status:
         return status in _PASSING_STATUSES or _code_of(error) in _PASSING_CODES
     return "HttpError" in str(error) and not re.search(f"{_WRONG_PROTOCOL}|{_MALFORMED_JSON}", str(error))
