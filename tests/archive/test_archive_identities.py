@@ -59,6 +59,13 @@ def test_without_keys_nothing_is_asked_unless_the_place_says_so(server: Scripted
             "needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
         ),
         ("s3", {"AWS_EC2_METADATA_DISABLED": "True"}, "AWS_EC2_METADATA_DISABLED forbids"),
+        ("s3", {"AWS_PROFILE": "backup"}, "cannot use AWS_PROFILE"),
+        ("s3", {"AWS_SHARED_CREDENTIALS_FILE": "file"}, "cannot use AWS_SHARED_CREDENTIALS_FILE"),
+        (
+            "s3",
+            {"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": "file"},
+            "needs AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        ),
         ("s3", {"AWS_ROLE_ARN": "arn"}, "needs AWS_WEB_IDENTITY_TOKEN_FILE"),
         ("s3", {"AWS_WEB_IDENTITY_TOKEN_FILE": "file"}, "needs AWS_ROLE_ARN"),
         ("s3", {"AWS_SECRET_ACCESS_KEY": "hush"}, "AccessKeyId"),

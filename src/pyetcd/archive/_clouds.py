@@ -171,6 +171,9 @@ def _aws_role() -> Config:
     elif variable("AWS_ROLE_ARN"):
         _require("AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE")
     else:
+        _refuse("AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE")
+        if variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"):
+            _require("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI")
         _refuse_if_disabled("AWS_EC2_METADATA_DISABLED")
         name = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
         if service := _checked_url(variable(name), name):
