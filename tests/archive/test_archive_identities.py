@@ -117,8 +117,18 @@ def test_aws_asks_the_metadata_service_that_its_usual_variable_names(
         ({"AZURE_CLIENT_SECRET": "hush\n"}, False, ("/tenant/oauth2/v2.0/token ", "client_secret=hush&")),
         ({"AZURE_FEDERATED_TOKEN_FILE": "file"}, True, ("/tenant/oauth2/v2.0/token ", "assertion=signed&")),
         ({"AZURE_FEDERATED_TOKEN_FILE": "", "AZURE_OBJECT_ID": "other"}, True, ("/?", "client_id=client ")),
+        ({"AZURE_FEDERATED_TOKEN_FILE": "file\n"}, True, ("/tenant/oauth2/v2.0/token ", "assertion=signed&")),
+        ({"IDENTITY_ENDPOINT": ""}, True, ("/?", "client_id=client ")),
+        ({"IDENTITY_ENDPOINT": "{url}/named"}, True, ("/named?", "client_id=client ")),
     ],
-    ids=["service principal", "workload identity", "managed identity"],
+    ids=[
+        "service principal",
+        "workload identity",
+        "managed identity",
+        "line break",
+        "empty",
+        "named service",
+    ],
 )
 def test_azure_gets_a_token_for_the_configured_identity(
     server: Scripted,
@@ -130,6 +140,7 @@ def test_azure_gets_a_token_for_the_configured_identity(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("file").write_text("signed")
+    variables = {name: value.replace("{url}", server.url) for name, value in variables.items()}
     set_all(monkeypatch, PRINCIPAL | variables | {"AZURE_AUTHORITY_HOST": f"{server.url}/"})
     server.answers = [TOKEN, DATA]
     assert open_store(place(server, "az", role=role)).read("a") == (b"data", 4)

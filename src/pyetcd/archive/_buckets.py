@@ -26,7 +26,7 @@ from pyetcd.archive._bucket_errors import (
     status_of,
 )
 from pyetcd.archive._clouds import CLOUDS, Access
-from pyetcd.archive._variables import changed_variables, empty_variables
+from pyetcd.archive._variables import changed_variables, trimmed_variables
 from pyetcd.archive.errors import ArchiveError, Missing, Taken, Unavailable
 
 FIRST_TIMEOUT: Final = timedelta(seconds=10)  # of silence; the request then gets another connection
@@ -61,8 +61,8 @@ class Bucket:
         self._was_reached = False
         access = self._cloud.access(query)
         self._server = f" at {access.endpoint}" if access.endpoint else ""
-        hidden = dict.fromkeys((*empty_variables(self._cloud.variable_prefix), *access.hidden_variables))
-        with changed_variables({**hidden, "TOKIO_WORKER_THREADS": str(LIBRARY_THREADS)}):
+        changes = trimmed_variables(self._cloud.variable_prefix) | dict.fromkeys(access.hidden_variables)
+        with changed_variables({**changes, "TOKIO_WORKER_THREADS": str(LIBRARY_THREADS)}):
             MemoryStore().list_with_delimiter()  # the first call starts the library's threads
             with self._translating("open", ""):
                 self._hasty = self._client(access, bucket, prefix, FIRST_TIMEOUT)

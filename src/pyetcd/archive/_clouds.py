@@ -213,7 +213,9 @@ def _azure_access(query: str) -> Access:
     keys = _azure_keys(connection)
     config = keys or _azure_identity(may_use_role=bool(options.get("credentials")))
     config |= {"account_name": account, "endpoint": endpoint, "use_emulator": False, "skip_signature": False}
-    hidden = ("AZURE_OBJECT_ID", "AZURE_MSI_RESOURCE_ID") if variable("AZURE_CLIENT_ID") else ()
+    hidden = ["IDENTITY_ENDPOINT"]  # `config` has it, unless it is empty
+    if variable("AZURE_CLIENT_ID"):
+        hidden += ["AZURE_OBJECT_ID", "AZURE_MSI_RESOURCE_ID"]
     return Access(config, endpoint, fetches_tokens=not keys, hidden_variables=hidden)
 
 

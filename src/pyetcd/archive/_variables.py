@@ -35,9 +35,16 @@ def set_variables(*names: str) -> list[str]:
     return [name for name in names if os.environ.get(name, "").strip()]
 
 
-def empty_variables(prefix: str) -> list[str]:
-    """Return the names of the empty variables with a prefix. The library would take them for values."""
-    return [name for name, text in os.environ.items() if name.startswith(prefix) and not text.strip()]
+def trimmed_variables(prefix: str) -> dict[str, str | None]:
+    """Return the changes that strip the variables with a prefix, and hide the empty ones.
+
+    The library would take them as they are.
+    """
+    return {
+        name: text.strip() or None
+        for name, text in os.environ.items()
+        if name.startswith(prefix) and (not text or text != text.strip())
+    }
 
 
 @contextmanager
