@@ -415,9 +415,10 @@ def test_secrets_are_not_logged(etcd: Etcd) -> None:
 @pytest.mark.parametrize(
     ("place", "shown"),
     [
-        ("az://a/b?account=c&sig=hush&sp=r", "az://a/b?account=c&sig=***&sp=***"),
-        ("az://a?endpoint=https://b.invalid?sig=hush", "az://a?endpoint=https://b.invalid?sig=***"),
-        ("s3://key:hush/hush@a/b?region=c", "s3://***@a/b?region=c"),
+        ("az://a/b?account=c&sig=hush&sp=r", "az://a/b?***"),
+        ("az://a?endpoint=https://b.invalid%3Fsig%3Dhush", "az://a?***"),
+        ("gs://a?hush", "gs://a?***"),
+        ("s3://key:hush/hush@a/b", "s3://***@a/b"),
     ],
 )
 def test_a_secret_in_an_archive_s_address_is_not_logged(etcd: Etcd, place: str, shown: str) -> None:

@@ -34,8 +34,8 @@ from pyetcd.net.urls import Url, UrlError, parse_urls
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
 
 SECRETS: Final = frozenset(("discovery-password", "discovery-user"))
-# What stands before an @ in an address, and the value of an option that the archive lacks, such as `sig`.
-_PLACE_SECRETS: Final = r"(://)[^?]*(?=@)|([?&](?!(?:account|credentials|endpoint|region)=)[^=&]*=)[^&]*"
+# What stands before an @ in an address, and its options, among which a signature may have been pasted.
+_PLACE_SECRETS: Final = r"(://)[^?]*(?=@)|(\?).*"
 _FORMS: Final = {
     ValueKind.BOOL: "true or false",
     ValueKind.UINT: "a whole number without a unit, such as 50",
