@@ -94,7 +94,7 @@ class Line:
             leases=self.leases,
             leader_leases=self,
             is_certain=True,
-            when_current=self.leases.when_applied,
+            when_current=lambda run, fail: run(),
             config=config,
             store=self,
             header=lambda revision: ResponseHeaders(1, 2).encode(revision, 4),
@@ -220,9 +220,10 @@ def test_a_log_that_stays_behind_ends_the_stream() -> None:
     line = primary()
     line.committed_index += 1
     line.ask(1)
+    line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 0.1)
     assert line.end is None
     line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds)
-    assert line.end == (UNAVAILABLE, errors.TIMEOUT_WAIT_APPLIED_INDEX.message)
+    assert line.end == (UNAVAILABLE, errors.TIMEOUT.message)
     line.catch_up()
     assert line.answers == []
 
@@ -350,7 +351,7 @@ def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
     line.leases.demote()
     assert line.answers == [(1, 3)]
     line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds)
-    assert (line.answers, line.end) == ([(1, 3)], None), "the end of its read no longer concerns it"
+    assert (line.answers, line.end) == ([(1, 3)], None), "the end of its wait no longer concerns it"
 
 
 def test_a_lease_does_not_end_while_its_renewal_waits_for_the_log() -> None:

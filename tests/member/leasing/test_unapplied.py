@@ -104,3 +104,4 @@ def test_a_reused_id_gets_the_ttl_of_the_grant_that_will_succeed() -> None:
     assert unapplied.granted_ttl(7) == 0
     log.applied_index, log.committed_index = 2, 4
     assert unapplied.granted_ttl(7) == 5
+    assert (unapplied.last_change(7), unapplied.last_change(8)) == (4, 0)

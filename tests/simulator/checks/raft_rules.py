@@ -318,15 +318,15 @@ class _Watcher:
         round = self._reads._unconfirmed[-1]
         if round.contexts == [context]:  # not a repetition
             for read in round.reads:
-                read.run = partial(self._reading, question, read.run)
+                read.run = partial(self._reading, question, read.needs_entries, read.run)
         self._ask(context)
 
-    def _reading(self, question: _Question, run: Callable[[], object]) -> None:
+    def _reading(self, question: _Question, needs_entries: bool, run: Callable[[], object]) -> None:
         """Check a read that has waited for a round. `question` is that round's first."""
         if not self._reads.are_current:
             if self._answered_moment < question.moment:
                 self._fail("runs a read without an answer to its round or a later one")
-            if self._reads._applied() < question.commit:
+            if needs_entries and self._reads._applied() < question.commit:
                 self._fail(f"runs a read before it has applied commit {question.commit}")
         run()
 

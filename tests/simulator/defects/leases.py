@@ -64,7 +64,7 @@ ONCE_THERE = (
     ),
     defect(
         "a leader that is cut off denies a lease that its successor has granted",
-        ("member/leasing/renewals.py", "or is_current:", "or is_current or self._leases.is_applied:"),
+        ("member/leasing/renewals.py", "elif not is_confirmed:", "elif False:"),
         schedule="lease_at_a_cut_off_leader",
     ),
     defect(
@@ -89,7 +89,11 @@ ONCE_THERE = (
     ),
     defect(
         "a forwarded renewal fails if the leader needs a second to apply its log",
-        ("member/leasing/renewals.py", "or self._may_revoke(lease_id):", "or not self._leases.is_applied:"),
+        (
+            "member/leasing/renewals.py",
+            "or self._leases.unapplied.may_revoke(lease_id):",
+            "or not self._leases.is_applied:",
+        ),
         (
             "peer/endpoints.py",
             "        try:\n            ttl = await self._serving.renew(",
@@ -101,6 +105,16 @@ ONCE_THERE = (
 )
 
 IMAGINED = (
+    defect(
+        "the renewal of an unknown lease waits until all entries are applied",
+        ("member/client_requests/reads.py", "read.needs_entries = False", "pass"),
+        schedule="a_revoked_lease_holds_up_its_stream_only_once",
+    ),
+    defect(
+        "forwarded renewals queue behind calls that wait for the leader's disk",
+        ("member/client_requests/leader.py", "self._urgent_room if is_urgent else ", ""),
+        schedule="calls_for_times_to_live_hold_up_no_renewal",
+    ),
     defect(
         "a follower never waits for long enough for a lagging leader",
         ("member/leasing/leader_leases.py", "silent.append(url)", "pass"),
@@ -114,7 +128,7 @@ IMAGINED = (
     defect(
         "a renewal that queues at the leader does not count",
         ("api/services/keep_alive.py", "lessor.extend(lease_id)", "pass"),
-        schedule="renewals_count_while_they_queue_behind_two_waits",
+        schedule="renewals_count_while_they_queue_at_the_leader",
     ),
     defect(
         "a lease ends while its renewal waits for its token",
@@ -123,11 +137,7 @@ IMAGINED = (
     ),
     defect(
         "a forwarded renewal waits for entries that do not concern its lease",
-        (
-            "member/leasing/_unapplied.py",
-            "return self._revocations.get(lease_id, 0) > applied",
-            "return True",
-        ),
+        ("member/_assembly/building.py", "entries_after=opened.node.entries_after,", ""),
         schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
     ),
     defect(

@@ -58,7 +58,7 @@ class Keeper:
                 self.renew((await granted(self._around, chance.choice(machines), SESSION_SECONDS)).ID)
 
     async def renew_unknown(self) -> None:
-        """Keep renewing a lease that never existed, which holds the stream up."""
+        """Keep renewing a lease that never existed."""
         while True:
             await asyncio.sleep(self._around.chance.uniform(1.0, 8.0))
             self.renew(NEVER_GRANTED)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -22,8 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.raft import Message, MessageType
-from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper
-from tests.simulator.loads.leases import NEVER_GRANTED
+from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper, granted
 from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
 from tests.simulator.schedules.guarantees import leased_key, renewed
@@ -142,17 +141,57 @@ async def _lagging(stage: Stage, leader: Machine) -> asyncio.Task[None]:
     return writing
 
 
-async def renewals_count_while_they_queue_behind_two_waits(stage: Stage) -> None:
+async def _check_keeps(
+    stage: Stage, machine: Machine, ttl: int, disturb: Callable[[Keeper], Awaitable]
+) -> None:
+    """Keep a lease alive through a machine while the leader lags, and call `disturb` twice a second."""
     leader = await stage.leader()
-    lease = await leased_key(stage, leader, TTL)
-    keeper = Keeper(stage.around, leader, [lease], TTL / 3)
+    keeper = Keeper(stage.around, machine, [await leased_key(stage, leader, ttl)], ttl / 3)
     tasks = [asyncio.create_task(keeper.run()), await _lagging(stage, leader)]
-    for _ in range(2):
-        keeper.renew(NEVER_GRANTED)
-    await asyncio.sleep(12.0)
+    for _ in range(50):
+        await disturb(keeper)
+        await asyncio.sleep(0.5)
     assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
     for task in tasks:
         task.cancel()
+
+
+async def renewals_count_while_they_queue_at_the_leader(stage: Stage) -> None:
+    """Each renewal before them waits until the leader has applied a revocation."""
+    leader = await stage.leader()
+
+    async def renew_a_revoked_lease(keeper: Keeper) -> None:
+        follower, _ = stage.others(leader)
+        lease = (await granted(stage.around, follower, 60)).ID
+        await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
+        keeper.renew(lease)
+
+    await _check_keeps(stage, leader, TTL, renew_a_revoked_lease)
+
+
+async def a_revoked_lease_holds_up_its_stream_only_once(stage: Stage) -> None:
+    """Go's client repeats a renewal twice a second until it has an answer."""
+    follower, _ = stage.others(await stage.leader())
+    lease = (await granted(stage.around, follower, 60)).ID
+
+    async def revoke_once(keeper: Keeper) -> None:
+        if follower.member.leases.lessor.exists(lease):
+            await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
+        keeper.renew(lease)
+
+    await _check_keeps(stage, follower, 10, revoke_once)
+
+
+async def calls_for_times_to_live_hold_up_no_renewal(stage: Stage) -> None:
+    follower, _ = stage.others(await stage.leader())
+
+    async def ask_often(keeper: Keeper) -> None:
+        for _ in range(30):
+            Stream(
+                stage.around, follower.client_address, TIME_TO_LIVE, (), LeaseTimeToLiveRequest(ID=1), 10.0
+            )
+
+    await _check_keeps(stage, follower, TTL, ask_often)
 
 
 async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
@@ -260,7 +299,12 @@ SCHEDULES = (
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
     Schedule(a_lease_outlasts_the_wait_for_a_new_token, settings={"features": OFF}),
     Schedule(a_slow_leader_answers_for_a_revoked_lease_through_a_follower, settings={"features": OFF}),
-    Schedule(renewals_count_while_they_queue_behind_two_waits, settings={"features": OFF}),
+    Schedule(
+        renewals_count_while_they_queue_at_the_leader,
+        settings={"features": OFF.with_text("FastLeaseKeepAlive=false")},
+    ),
+    Schedule(a_revoked_lease_holds_up_its_stream_only_once, settings={"features": OFF}),
+    Schedule(calls_for_times_to_live_hold_up_no_renewal, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

@@ -64,7 +64,7 @@ async def endure(spell: Spell, stage: Stage) -> None:
     def begin(work: Work) -> None:
         tasks.append(asyncio.create_task(work))
 
-    kept = await _keep_leases(stage, leader, ttl, begin)
+    kept = await _keep_leases(stage, ttl, begin)
     abandoned = (await kept_leases.granted(around, leader, ttl + 5)).ID
     begin(kept_leases.renew_revoked(around, founders, 2 * ttl))
     begin(_write(stage, founders, spell.puts_per_second))
@@ -94,9 +94,7 @@ async def endure(spell: Spell, stage: Stage) -> None:
         task.cancel()
 
 
-async def _keep_leases(
-    stage: Stage, leader: Machine, ttl: int, begin: Callable[[Work], None]
-) -> dict[int, str]:
+async def _keep_leases(stage: Stage, ttl: int, begin: Callable[[Work], None]) -> dict[int, str]:
     """Begin two clients at each member: one that renews at the last moment, and one with several leases and
     ever new ones. Return how each lease is renewed."""
     around, founders, kept = stage.around, list(stage.machines), {}
@@ -107,8 +105,7 @@ async def _keep_leases(
             keeper = kept_leases.Keeper(around, machine, leases, pause)
             begin(keeper.run())
         begin(keeper.begin_sessions(founders))
-        if machine is leader:  # at a follower, the renewals behind it would not reach the leader in time
-            begin(keeper.renew_unknown())
+        begin(keeper.renew_unknown())
     return kept
 
 

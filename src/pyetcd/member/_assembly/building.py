@@ -33,7 +33,7 @@ from pyetcd.member.applying import configuration
 from pyetcd.member.applying.apply import Applier
 from pyetcd.member.applying.inquiries import Inquiries
 from pyetcd.member.applying.quota import Admit, Quota
-from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState, min_ttl_seconds
+from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
@@ -44,7 +44,6 @@ from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.jobs import Jobs
-from pyetcd.member.leasing._unapplied import Unapplied
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
@@ -424,12 +423,10 @@ class Parts:
             flush_soon=turn.soon,
             background=self.background.start_job,
             last_index=lambda: opened.node.last_index,
+            entries_after=opened.node.entries_after,
+            has_alarm=lambda: bool(self.alarms.active()),
         )
-        unapplied = Unapplied(
-            self, opened.node.entries_after, lambda: bool(self.alarms.active()), min_ttl_seconds(config)
-        )
-        is_fast = config.feature("FastLeaseKeepAlive")
-        self.renewals = Renewals(self.leases, self, is_fast, unapplied.may_revoke, unapplied.granted_ttl)
+        self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"), self.reads.confirm)
         self.leader_leases = LeaderLeases(
             leases=self.leases,
             node=opened.node,

@@ -40,6 +40,7 @@ class Leader:
         self._timeout_seconds = timeout_seconds
         self._changed = asyncio.Event()
         self._room = asyncio.Semaphore(ASKED_AT_ONCE)
+        self._urgent_room = asyncio.Semaphore(ASKED_AT_ONCE)
         self._repeatable: dict[asyncio.Timeout, int] = {}  # requests under way, and whom each has asked
         self._known: Member | None = None  # the leader whose URLs were parsed last; members are immutable
         self._known_urls: list[Url] = []
@@ -54,15 +55,19 @@ class Leader:
             if asked != self._node.lead and not attempt.expired():
                 attempt.reschedule(0)
 
-    async def ask(self, question: Callable[[Url], Awaitable[T]], is_repeatable: bool = False) -> T:
+    async def ask(
+        self, question: Callable[[Url], Awaitable[T]], is_repeatable: bool = False, is_urgent: bool = False
+    ) -> T:
         """Call `question` with the leader's URLs until it succeeds.
 
         CallFailed causes a retry, so `question` may raise it only if a retry is safe. Its other errors
-        propagate. If it `is_repeatable`, it may also be cancelled at any moment and called again. Raises
-        WeLead, or NO_LEADER or TIMEOUT when the time is up.
+        propagate. If it `is_repeatable`, it may also be cancelled at any moment and called again. One that
+        `is_urgent` never queues behind others, which may wait for the leader's disk. Raises WeLead, or
+        NO_LEADER or TIMEOUT when the time is up.
         """
+        room = self._urgent_room if is_urgent else self._room
         try:
-            async with asyncio.timeout(self._timeout_seconds), self._room:
+            async with asyncio.timeout(self._timeout_seconds), room:
                 while True:
                     urls = await self._urls()
                     attempt = asyncio.timeout(None)

@@ -18,7 +18,7 @@ Rules that hold here:
   commit, because the leader may have dropped it until then.
 * When the leader changes, the unconfirmed rounds ask the new one. Without the gate SeamlessFailover, the
   oldest fails with "leader changed", as etcd's only round does (server/etcdserver/read).
-* While a stalled disk holds the reads, none runs, even if its index is applied.
+* While a stalled disk holds the reads, none runs that needs entries, even if its index is applied.
 * A read fails at its own deadline with "request timed out", and ends with its call. Its round continues.
 """
 
@@ -57,7 +57,7 @@ Fail = Callable[[Exception], object]
 class WaitingRead:
     """A read that waits; `deadline` is loop time."""
 
-    __slots__ = ("call", "deadline", "fail", "meta", "run")
+    __slots__ = ("call", "deadline", "fail", "meta", "needs_entries", "run")
 
     def __init__(
         self, run: Run, fail: Fail, deadline: float, call: int | None = None, meta: Meta | None = None
@@ -67,6 +67,7 @@ class WaitingRead:
         self.run = run
         self.fail = fail
         self.deadline = deadline
+        self.needs_entries = True  # or only the confirmation of its round
 
 
 class _Round:
@@ -131,6 +132,16 @@ class Reads:
         else:
             self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds, call, meta))
 
+    def confirm(self, run: Run, fail: Fail) -> None:
+        """Like `add`, but call `run` as soon as a quorum has confirmed the leader. If that is this member, it
+        has then committed everything acknowledged before now, but may not have applied it."""
+        if self._stopped or self.are_current:
+            self.add(run, fail)
+        else:
+            read = WaitingRead(run, fail, self._clock() + self._timeout_seconds)
+            read.needs_entries = False
+            self._gathering.append(read)
+
     def abandon(self, calls: Collection[int]) -> None:
         """End the reads of calls whose clients have gone, with CANCELED."""
         for read in self._take_of(calls):
@@ -185,14 +196,20 @@ class Reads:
         if not count:
             self._report_late_response(state.context)
             return
+        early: list[WaitingRead] = []
         for _ in range(count):
             round = self._unconfirmed.popleft()
+            early += [read for read in round.reads if not read.needs_entries]
+            if early:
+                round.reads = [read for read in round.reads if read.needs_entries]
             if state.context not in round.contexts:
                 self._superseded.extend(round.contexts)
             round.index = state.index
             round.confirmed_at = self._clock()
             round.applied_when_confirmed = self._applied()
             self._confirmed.append(round)
+        for read in early:
+            read.run()
         self.applied()
 
     def applied(self) -> None:

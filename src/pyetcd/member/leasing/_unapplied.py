@@ -8,19 +8,27 @@ leases would lose them. So the leader looks into those entries, and waits only f
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 from google.protobuf.message import DecodeError
 
 from pyetcd.lease.lease import MAX_TTL_SECONDS, NO_LEASE
 from pyetcd.member.applying.state import NoRequest, decode
-from pyetcd.member.leasing.leases import LogIndexes
 from pyetcd.member.requests import first_tag
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest
 from pyetcd.raft import Compacted, Entry
 
 _OF_KEYS: Final = b"\x22\x2a\x32"  # the tags of a put, a deletion and a transaction, which need no parsing
+
+
+class LogIndexes(Protocol):
+    """The log's commit and applied indexes."""
+
+    @property
+    def committed_index(self) -> int: ...
+    @property
+    def applied_index(self) -> int: ...
 
 
 class Unapplied:
@@ -56,6 +64,16 @@ class Unapplied:
             return True
         return self._revocations.get(lease_id, 0) > applied
 
+    def last_change(self, lease_id: int) -> int:
+        """Return the index of the last such entry that may grant or revoke this lease, or 0."""
+        try:
+            self._look_ahead()
+        except Compacted:
+            return self._log.committed_index
+        grants = self._grants.get(lease_id)
+        index = max(self._revocations.get(lease_id, 0), grants[-1][0] if grants else 0)
+        return index if index > self._log.applied_index else 0
+
     def granted_ttl(self, lease_id: int) -> int:
         """Return the TTL of a lease that does not exist yet, if such an entry will surely grant it, or 0."""
         applied = self._log.applied_index
@@ -69,7 +87,7 @@ class Unapplied:
     def _look_ahead(self) -> None:
         """Forget the entries that are applied, and note those that were committed since the last call."""
         applied, committed = self._log.applied_index, self._log.committed_index
-        if self._seen_index >= committed:
+        if max(self._seen_index, applied) >= committed:
             return
         self._revocations = {lease: index for lease, index in self._revocations.items() if index > applied}
         self._grants = {lease: grants for lease, grants in self._grants.items() if grants[-1][0] > applied}

@@ -95,7 +95,7 @@ class LeaderLeases:
         def question(url: Url, seconds: float) -> Awaitable[LeaseTimeToLiveResponse]:
             return self._calls.time_to_live(url, lease_id, keys, seconds)
 
-        self._spawn(self._ask_leader(question, again, answered, fail))
+        self._spawn(self._ask_leader(question, again, answered, fail, is_urgent=False))
 
     def _is_leading(self) -> bool:
         return self._node.is_leader or self._leases.lessor.is_primary
@@ -127,7 +127,11 @@ class LeaderLeases:
             if len(renewals) == 1:
                 lease_id, again, answered, fail = renewals[0]
                 await self._ask_leader(
-                    lambda url, seconds: self._calls.renew(url, lease_id, seconds), again, answered, fail
+                    lambda url, seconds: self._calls.renew(url, lease_id, seconds),
+                    again,
+                    answered,
+                    fail,
+                    is_urgent=True,
                 )
             else:
                 await self._forward_batch(renewals)
@@ -139,7 +143,9 @@ class LeaderLeases:
         leases = [renewal.lease_id for renewal in renewals]
         try:
             ttls = await self._leader.ask(
-                lambda url: self._calls.renew_many(url, leases, self._ask_seconds), is_repeatable=True
+                lambda url: self._calls.renew_many(url, leases, self._ask_seconds),
+                is_repeatable=True,
+                is_urgent=True,
             )
         except WeLead:
             for renewal in renewals:
@@ -166,6 +172,7 @@ class LeaderLeases:
         again: Run,
         answered: Callable[[T], object],
         fail: Fail,
+        is_urgent: bool,
     ) -> None:
         silent: list[Url] = []
 
@@ -177,7 +184,7 @@ class LeaderLeases:
                 raise
 
         try:
-            answer = await self._leader.ask(ask, is_repeatable=True)
+            answer = await self._leader.ask(ask, is_repeatable=True, is_urgent=is_urgent)
         except WeLead:
             self._leases.when_primary(again, fail)
         except FAILURES as error:  # a caller is waiting, so every error must reach it

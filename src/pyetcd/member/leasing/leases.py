@@ -24,11 +24,15 @@ from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.lessor import Lessor
 from pyetcd.lease.revoker import Revoker
+from pyetcd.member.applying.state import min_ttl_seconds
+from pyetcd.member.leasing._unapplied import LogIndexes as LogIndexes
+from pyetcd.member.leasing._unapplied import Unapplied
 from pyetcd.member.requests import Done, Token
 from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
+from pyetcd.raft import Compacted, Entry
 
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER
@@ -53,15 +57,6 @@ class Propose(Protocol):
     ) -> None: ...
 
 
-class LogIndexes(Protocol):
-    """The log's commit and applied indexes."""
-
-    @property
-    def committed_index(self) -> int: ...
-    @property
-    def applied_index(self) -> int: ...
-
-
 class _Waiter:
     def __init__(self, index: int, deadline: float, run: Run, fail: Fail) -> None:
         self.index = index
@@ -71,7 +66,7 @@ class _Waiter:
 
 
 class Parked:
-    """A queue of callbacks that each wait for an index until a deadline. Indexes and deadlines ascend."""
+    """A queue of callbacks that each wait for an index until a deadline. None overtakes another."""
 
     def __init__(self, timeout_seconds: float, error: type[errors.KnownError]) -> None:
         self._timeout_seconds = timeout_seconds
@@ -119,6 +114,10 @@ class Hold:
             retry()
 
 
+def _no_entries(index: int) -> list[Entry]:
+    raise Compacted
+
+
 class Leases:
     """One member's leases. Use it only on the loop."""
 
@@ -134,8 +133,11 @@ class Leases:
         flush_soon: Run,
         background: Callable[[Job[None]], object],
         last_index: Callable[[], int] = lambda: 0,
+        entries_after: Callable[[int], list[Entry]] = _no_entries,
+        has_alarm: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log."""
+        """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log.
+        Without `entries_after`, any entry that is not applied may revoke any lease."""
         self._config = config
         self._log = log
         self._last_index = last_index
@@ -145,6 +147,7 @@ class Leases:
         self._flush_soon = flush_soon
         self._background = background
         self.lessor = lessor
+        self.unapplied = Unapplied(log, entries_after, has_alarm, min_ttl_seconds(config))
         self.revoker = Revoker(
             self.lessor,
             loop,
@@ -158,6 +161,7 @@ class Leases:
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
+        self._until_changed = Parked(config.request_timeout_seconds, errors.TIMEOUT)
         self._until_ended: dict[int, Parked] = {}  # by lease
         self._holds: deque[Hold] = deque()  # the oldest first
 
@@ -189,6 +193,8 @@ class Leases:
         """Wake the requests whose entries have now been applied."""
         if self._until_applied:
             self._until_applied.release(self._log.applied_index)
+        if self._until_changed:
+            self._until_changed.release(self._log.applied_index)
         if self._failed:
             self._report_failed()
 
@@ -205,7 +211,7 @@ class Leases:
             parked.fail(errors.STOPPED())
 
     def _all_parked(self) -> list[Parked]:
-        return [self._until_primary, self._until_applied, *self._until_ended.values()]
+        return [self._until_primary, self._until_applied, self._until_changed, *self._until_ended.values()]
 
     def stop(self) -> None:
         self.revoker.stop()
@@ -246,6 +252,11 @@ class Leases:
             run()
         else:
             self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
+
+    def when_changed(self, lease_id: int, run: Run, fail: Fail) -> None:
+        """Call `run` once the entries are applied that grant or revoke a lease and are committed now, or
+        `fail` at the request timeout. There must be such an entry."""
+        self._until_changed.add(self.unapplied.last_change(lease_id), self._loop.time(), run, fail)
 
     def when_ended(self, lease_id: int, run: Run, fail: Fail | None = None) -> None:
         """Revoke an expired lease ahead of the queue, and call `run` once it is gone. If there is a `fail`,

@@ -4,13 +4,15 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 
 | case | the renewal waits for |
 | --- | --- |
-| this member was suspended or cut off, and may no longer lead | a linearizable read |
-| a committed entry revokes the lease, unless FastLeaseKeepAlive skips this | the same, which applies it |
-| the lease is unknown, and no committed entry surely grants it | the same: a successor may have granted it |
+| this member was suspended or cut off, and may no longer lead | a quorum's confirmation that it leads |
+| a committed entry revokes the lease, unless FastLeaseKeepAlive skips this | that entry |
+| the lease is unknown, and a committed entry may grant it, but not surely | that entry |
+| the lease is still unknown | the confirmation: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 
-As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal.
+As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal. None waits
+for entries of other leases, because a slow disk would then hold up its stream again and again.
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
 lease gets its TTL when the wait begins, or when the renewal queues behind another. And until the wait is
@@ -25,7 +27,7 @@ from functools import partial
 from typing import Protocol
 
 from pyetcd.lease.lessor import NotRenewed
-from pyetcd.member.leasing.leases import Leases
+from pyetcd.member.leasing.leases import Fail, Leases, Run
 
 
 class Requester(Protocol):
@@ -77,7 +79,7 @@ class _Waiting:
         self._requester.failed(error)
         self._leases.release(self.hold)
 
-    def read_failed(self, error: Exception) -> None:
+    def give_up(self, error: Exception) -> None:
         """Fail, unless a demotion has sent the renewal to the next leader meanwhile."""
         if self.hold.retry is not None:
             self.hold.retry = None
@@ -87,8 +89,7 @@ class _Waiting:
 class Renewals:
     """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive.
 
-    `may_revoke` and `granted_ttl` are those of `Unapplied`. Without them, any entry that is not applied may
-    revoke any lease, and none surely grants one.
+    `when_confirmed` is `Reads.confirm`. Without it, a whole linearizable read takes its place.
     """
 
     def __init__(
@@ -96,14 +97,12 @@ class Renewals:
         leases: Leases,
         member: Certainty,
         is_fast: bool,
-        may_revoke: Callable[[int], bool] | None = None,
-        granted_ttl: Callable[[int], int] = lambda lease_id: 0,
+        when_confirmed: Callable[[Run, Fail], None] | None = None,
     ) -> None:
         self._leases = leases
         self._member = member
         self._is_fast = is_fast
-        self._may_revoke: Callable[[int], bool] = may_revoke or (lambda lease_id: not leases.is_applied)
-        self._granted_ttl = granted_ttl
+        self._when_confirmed = when_confirmed
 
     def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
         """Renew a lease for a client. Former callers pass `caught_up` if they have waited for the log."""
@@ -115,17 +114,49 @@ class Renewals:
 
     def renew_without_waiting(self, lease_id: int) -> int | None:
         """Renew a lease and return its TTL, or do nothing if any case of the table might apply."""
-        if not self._member.is_certain or self._may_revoke(lease_id):
+        if not self._member.is_certain or self._leases.unapplied.may_revoke(lease_id):
             return None
         ttl = self._leases.lessor.renew(lease_id)
         return None if isinstance(ttl, NotRenewed) else ttl
 
     def _begin(self, lease_id: int, requester: Requester, is_fast: bool) -> None:
-        is_certain = self._member.is_certain
-        if is_certain and (is_fast or not self._leases.lessor.is_primary or not self._may_revoke(lease_id)):
-            self._try(lease_id, requester)
+        if self._member.is_certain:
+            self._try(lease_id, requester, is_fast)
         elif requester.may_renew(lease_id):
-            self._try_when_current(lease_id, self._waiting(lease_id, requester))
+            self._confirm(lease_id, self._waiting(lease_id, requester), is_fast, is_applied=False)
+
+    def _try(
+        self,
+        lease_id: int,
+        requester: Requester,
+        is_fast: bool,
+        is_applied: bool = False,
+        is_confirmed: bool = False,
+    ) -> None:
+        """Make one attempt. The last two say which waits the renewal has behind it."""
+        if not requester.may_renew(lease_id):
+            return
+        lessor, unapplied = self._leases.lessor, self._leases.unapplied
+        if not (is_fast or is_applied) and lessor.is_primary and unapplied.may_revoke(lease_id):
+            self._apply(lease_id, self._waiting(lease_id, requester), is_confirmed)
+            return
+        ttl = lessor.renew(lease_id)
+        if not isinstance(ttl, NotRenewed):
+            requester.renewed(lease_id, ttl)
+        elif ttl is NotRenewed.NOT_PRIMARY:
+            requester.not_primary(lease_id, partial(self.renew, lease_id, requester))
+        elif ttl is not NotRenewed.UNKNOWN:
+            self._propose(lease_id, self._waiting(lease_id, requester), ttl)
+        elif granted := unapplied.granted_ttl(lease_id):
+            requester.renewed(lease_id, granted)  # its time begins only when the grant is applied
+        elif not is_applied and unapplied.last_change(lease_id):
+            self._apply(lease_id, self._waiting(lease_id, requester), is_confirmed)
+        elif not is_confirmed:
+            self._confirm(lease_id, self._waiting(lease_id, requester), is_fast, is_applied)
+        else:
+            requester.renewed(lease_id, 0)
+
+    # The waits. A demotion ends the first two through `Hold.retry`, because the log here may hang for good.
 
     def _waiting(self, lease_id: int, requester: Requester) -> _Waiting:
         """Count a renewal that has to wait, and hold the other leases until it has an outcome."""
@@ -134,30 +165,24 @@ class Renewals:
         self._leases.lessor.extend(lease_id)
         return _Waiting(self._leases, requester)
 
-    def _try_when_current(self, lease_id: int, waiting: _Waiting) -> None:
-        """Try after a linearizable read, or once this member is demoted: its log may hang for good."""
-        waiting.hold.retry = partial(self._try, lease_id, waiting, is_current=True)
-        self._member.when_current(waiting.hold.resume, waiting.read_failed)
-
-    def _try(self, lease_id: int, requester: Requester, is_current: bool = False) -> None:
-        """Make one attempt. `is_current` says that the requester has waited for a linearizable read."""
-        if not requester.may_renew(lease_id):
-            return
-        ttl = self._leases.lessor.renew(lease_id)
-        if not isinstance(ttl, NotRenewed):
-            requester.renewed(lease_id, ttl)
-        elif ttl is NotRenewed.NOT_PRIMARY:
-            requester.not_primary(lease_id, partial(self.renew, lease_id, requester))
-        elif ttl is not NotRenewed.UNKNOWN:
-            self._try_after_entry(lease_id, self._waiting(lease_id, requester), ttl)
-        elif (granted := self._granted_ttl(lease_id)) or is_current:
-            requester.renewed(lease_id, granted)  # a lease's time begins only when its grant is applied
+    def _confirm(self, lease_id: int, waiting: _Waiting, is_fast: bool, is_applied: bool) -> None:
+        """Try again once a quorum has confirmed that this member leads."""
+        waiting.hold.retry = partial(self._try, lease_id, waiting, is_fast, is_applied, is_confirmed=True)
+        if self._when_confirmed is None:
+            self._member.when_current(waiting.hold.resume, waiting.give_up)
         else:
-            self._try_when_current(lease_id, self._waiting(lease_id, requester))
+            self._when_confirmed(waiting.hold.resume, waiting.give_up)
 
-    def _try_after_entry(self, lease_id: int, waiting: _Waiting, obstacle: NotRenewed) -> None:
-        """Try again once the lease is revoked, or its checkpoint is cleared."""
-        retry, fail = partial(self._try, lease_id, waiting), waiting.failed
+    def _apply(self, lease_id: int, waiting: _Waiting, is_confirmed: bool) -> None:
+        """Try again once the committed entries of this lease are applied."""
+        waiting.hold.retry = partial(
+            self._try, lease_id, waiting, is_fast=False, is_applied=True, is_confirmed=is_confirmed
+        )
+        self._leases.when_changed(lease_id, waiting.hold.resume, waiting.give_up)
+
+    def _propose(self, lease_id: int, waiting: _Waiting, obstacle: NotRenewed) -> None:
+        """Try again once the expired lease is revoked, or its checkpoint is cleared."""
+        retry, fail = partial(self._try, lease_id, waiting, is_fast=True), waiting.failed
         if obstacle is NotRenewed.EXPIRED:
             self._leases.when_ended(lease_id, retry, fail)
         else:
