@@ -19,6 +19,7 @@ from tests.clusters.history import Violation
 from tests.simulator.checks.autopilot_rules import Healing
 from tests.simulator.checks.availability import Availability
 from tests.simulator.checks.final import Settling
+from tests.simulator.checks.replica_rules import watch_replicas
 from tests.simulator.faults.disaster import Disaster
 from tests.simulator.faults.injection import Fault, Faults
 from tests.simulator.faults.membership import Reconfiguring, Staffing, promote_oversized
@@ -153,11 +154,15 @@ class Run:
         availability = Availability(self._prober, cluster)
         cluster.let_compact(self._seen)
         busy: list[Any] = [self.reconfiguring]
+        replicas = self._await(self.reconfiguring.add_replicas, around=around) if "replicas" in loads else []
         if "users" in loads:
             users = Users(around, self._prober, machines)
             self._await(users.enable, around=around)
             busy.append(users)
         self.watchers += [Watcher(around, machines[at % len(machines)], self.first) for at in range(WATCHERS)]
+        if replicas:
+            self.watchers += [Watcher(around, replica, self.first) for replica in replicas]
+            self._keep(partial(watch_replicas, cluster), self._prober)
         cluster.on_retired = self._move_watchers
         if "clients" in loads:
             self.clients += [Client(around, machines, number, *self.plan.pace) for number in range(4)]

@@ -12,6 +12,7 @@ MODULES = (
     "log_retention",
     "overlapping_rounds",
     "follower_reads",
+    "replicas",
     "failover",
     "stranded_members",
     "moved_streams",

@@ -187,7 +187,8 @@ class Cluster:
         quorum, have all that it has, and know on their disks that it has served."""
         self.look()
         voters = [each for each in self.machines if self.is_voter(each)]
-        if self.lost or self.is_changing or machine not in voters or len(voters) < 3 or not machine.member:
+        is_replaceable = (machine in voters or machine.is_replica) and len(voters) >= 3
+        if self.lost or self.is_changing or not is_replaceable or not machine.member:
             return False
         if self.is_piloted and self._losses[machine.name] >= PILOTED_LOSSES_MAX:
             return False
