@@ -67,6 +67,7 @@ nav:
       - Space: operations/space.md
       - Versions: operations/versions.md
       - TLS and users: operations/security.md
+      - Replicas: operations/replicas.md
       - Proxies: operations/proxies.md
       - Monitoring: operations/monitoring.md
       - Inspecting a cluster: operations/data.md
