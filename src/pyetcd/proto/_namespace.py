@@ -70,7 +70,8 @@ def _within(rewrites: dict[int, _Rewrite]) -> _Rewrite:
     """Return a function that rewrites these fields of a message, and keeps the others."""
 
     def rewrite(prefix: bytes, message: bytes) -> bytes:
-        parts, copied = [], 0
+        parts: list[bytes] = []
+        copied = 0
         for number, start, at, end in _payloads(message):
             if number in rewrites:
                 parts += message[copied:start], field_bytes(number, rewrites[number](prefix, message[at:end]))
