@@ -70,6 +70,7 @@ ONCE_THERE = (
     defect(
         "a lease ends while its renewal waits at an uncertain leader",
         ("lease/lessor.py", "self._held_at = when", "pass"),
+        ("member/leasing/renewals.py", "self._leases.lessor.extend(lease_id)", "pass"),
         schedule="renewals_in_time_at_an_uncertain_leader",
     ),
     defect(
