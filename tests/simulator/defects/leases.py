@@ -107,6 +107,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "forwarded renewals queue behind those that wait at the leader",
+        ("member/leasing/leader_leases.py", "return 2 * self._under_way >= ASKED_AT_ONCE", "return False"),
+        schedule="many_renewals_of_revoked_leases_hold_up_no_other",
+    ),
+    defect(
         "the renewal of an unknown lease waits until all entries are applied",
         ("member/client_requests/reads.py", "read.needs_entries = False", "pass"),
         schedule="a_revoked_lease_holds_up_its_stream_only_once",

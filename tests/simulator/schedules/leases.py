@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from pyetcd.member.client_requests.leader import ASKED_AT_ONCE
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -194,6 +195,23 @@ async def calls_for_times_to_live_hold_up_no_renewal(stage: Stage) -> None:
     await _check_keeps(stage, follower, TTL, ask_often)
 
 
+async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None:
+    """Each has a stream of its own at the same follower."""
+    follower, other = stage.others(await stage.leader())
+    leases = [(await granted(stage.around, other, 60)).ID for _ in range(ASKED_AT_ONCE + 6)]
+
+    async def revoke_and_renew(lease: int) -> None:
+        await stage.ask(other, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
+        await asyncio.sleep(0.006 * leases.index(lease))  # too slowly for batches
+        Stream(stage.around, follower.client_address, KEEP_ALIVE).send(LeaseKeepAliveRequest(ID=lease))
+
+    async def revoke_all(keeper: Keeper) -> None:
+        await asyncio.gather(*map(revoke_and_renew, leases))
+        leases.clear()
+
+    await _check_keeps(stage, follower, TTL, revoke_all)
+
+
 async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
     """It always lags by more than a follower waits for a first answer."""
     leader = await stage.leader()
@@ -305,6 +323,7 @@ SCHEDULES = (
     ),
     Schedule(a_revoked_lease_holds_up_its_stream_only_once, settings={"features": OFF}),
     Schedule(calls_for_times_to_live_hold_up_no_renewal, settings={"features": OFF}),
+    Schedule(many_renewals_of_revoked_leases_hold_up_no_other, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

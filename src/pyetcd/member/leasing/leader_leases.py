@@ -3,6 +3,9 @@
 A renewal leaves at once, unless the member forwards very many and some are under way. It then waits for an
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
 (`peer/lease_batch.py`).
+
+A single renewal may wait at the leader, but a batch never does. So batches also take over once single ones
+fill half of the places for urgent requests, and what a batch could not renew is no longer urgent.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from typing import NamedTuple, TypeVar
 
 from pyetcd._native import FAILURES
 from pyetcd.member._load import Load
-from pyetcd.member.client_requests.leader import Leader, WeLead
+from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls, Unanswered
@@ -74,7 +77,7 @@ class LeaderLeases:
         now = asyncio.get_running_loop().time()
         self._load.add(now, 1, _BUSY_RENEWALS_PER_SECOND)
         leader_takes_batches = self._term_without_batches != self._node.term
-        if self._under_way and self._load.is_high(now) and leader_takes_batches:
+        if leader_takes_batches and (self._is_crowded() or (self._under_way and self._load.is_high(now))):
             self._gather(renewal)
         else:
             self._send([renewal])
@@ -100,6 +103,9 @@ class LeaderLeases:
     def _is_leading(self) -> bool:
         return self._node.is_leader or self._leases.lessor.is_primary
 
+    def _is_crowded(self) -> bool:
+        return 2 * self._under_way >= ASKED_AT_ONCE
+
     def _gather(self, renewal: _Renewal) -> None:
         self._gathered.append(renewal)
         if len(self._gathered) == BATCH_MAX:
@@ -116,25 +122,25 @@ class LeaderLeases:
     def _send_gathered(self) -> None:
         gathered, self._gathered = self._gathered, []
         if gathered:
-            self._send(gathered)
+            self._send(gathered, is_batch=len(gathered) > 1 or self._is_crowded())
 
-    def _send(self, renewals: Sequence[_Renewal]) -> None:
+    def _send(self, renewals: Sequence[_Renewal], is_batch: bool = False, is_urgent: bool = True) -> None:
         self._under_way += 1
-        self._spawn(self._forward(renewals))
+        self._spawn(self._forward(renewals, is_batch, is_urgent))
 
-    async def _forward(self, renewals: Sequence[_Renewal]) -> None:
+    async def _forward(self, renewals: Sequence[_Renewal], is_batch: bool, is_urgent: bool) -> None:
         try:
-            if len(renewals) == 1:
+            if is_batch:
+                await self._forward_batch(renewals)
+            else:
                 lease_id, again, answered, fail = renewals[0]
                 await self._ask_leader(
                     lambda url, seconds: self._calls.renew(url, lease_id, seconds),
                     again,
                     answered,
                     fail,
-                    is_urgent=True,
+                    is_urgent,
                 )
-            else:
-                await self._forward_batch(renewals)
         finally:
             self._under_way -= 1
         self._send_gathered()
@@ -164,7 +170,7 @@ class LeaderLeases:
             elif ttl == 0:
                 renewal.fail(errors.LEASE_NOT_FOUND())
             else:
-                self._send([renewal])
+                self._send([renewal], is_urgent=False)
 
     async def _ask_leader(
         self,

@@ -12,7 +12,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 
 As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal. None waits
-for entries of other leases, because a slow disk would then hold up its stream again and again.
+for all committed entries, because a slow disk would then hold up its stream again and again.
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
 lease gets its TTL when the wait begins, or when the renewal queues behind another. And until the wait is
