@@ -5,6 +5,9 @@ message. It parses a record fully only if the second-to-last byte could belong t
 most of the work: a revision costs 0.8 us on top of the scan. A tombstone whose puts were compacted still
 yields a dead key.
 
+A member opens its database with an `Indexer`, which gets the records while their pages are verified. The job
+then reads only those that are left, so the file is read once.
+
 A snapshot from the leader is read while the member runs. All work is therefore sliced, including the sort.
 
 The current revision is the highest of the last stored, the compacted and the scheduled revision. A compaction
@@ -38,6 +41,7 @@ from pyetcd.mvcc.scans import slices
 from pyetcd.mvcc.seams import Paging, StoreBackend
 from pyetcd.proto.splice import view
 from pyetcd.storage import schema
+from pyetcd.storage.backend import Backend
 
 CHUNK = 1000  # records between two yields: about 2 ms
 
@@ -55,18 +59,61 @@ class Restored:
     leases: Shards[bytes, int]
 
 
-def restore(backend: StoreBackend, paging: Paging | None = None) -> Job[Restored]:
-    """Read the whole `key` bucket. Pass the database's `paging` if the loop must not wait for the disk."""
-    index = KeyIndex()
-    leases: Shards[bytes, int] = Shards()
-    number = 0
+class Indexer:
+    """Indexes the stored revisions while a database opens, as its `RowReader`."""
+
+    def __init__(self) -> None:
+        self.bucket = schema.KEY
+        self.index = KeyIndex()
+        self.leases: Shards[bytes, int] = Shards()
+        self.number = 0  # of the last revision that it has indexed
+        self.next_key = bucket_key(revision_of(1))
+        self.has_failed = False
+
+    def take(self, rows: list[tuple[bytes, bytes]]) -> None:
+        """Index the next rows, or give up.
+
+        An unreadable record must not end the opening: the database may be of a newer version, or about to be
+        replaced. Otherwise `restore` reads it again, and raises the error.
+        """
+        if self.has_failed:
+            return
+        if rows[0][0] < self.next_key:
+            rows = [row for row in rows if row[0] >= self.next_key]
+        try:
+            self.add(rows)
+        except Exception:
+            self.has_failed = True
+
+    def add(self, rows: list[tuple[bytes, bytes]]) -> None:
+        if rows:
+            self.number = _take(rows, self.index, self.leases)
+            self.next_key = rows[-1][0] + b"\0"
+
+
+def take_indexer(backend: Backend) -> Indexer | None:
+    """Remove the indexer with which a backend was opened, and return it unless it has failed."""
+    reader = backend.reader
+    backend.reader = None
+    return reader if isinstance(reader, Indexer) and not reader.has_failed else None
+
+
+def restore(
+    backend: StoreBackend, paging: Paging | None = None, begun: Indexer | None = None
+) -> Job[Restored]:
+    """Read the `key` bucket, or the part that `begun` lacks.
+
+    Pass the database's `paging` if the loop must not wait for the disk.
+    """
+    indexer = begun or Indexer()
+    index, leases = indexer.index, indexer.leases
     has_after = partial(_has_after, paging)
-    for rows in slices(backend, schema.KEY, bucket_key(revision_of(1)), None, CHUNK, has_after):
-        number = _take(rows, index, leases) or number
+    for rows in slices(backend, schema.KEY, indexer.next_key, None, CHUNK, has_after):
+        indexer.add(rows)
         yield
     compacted = _revision_in(backend, schema.FINISHED_COMPACT)
     scheduled = _revision_in(backend, schema.SCHEDULED_COMPACT)
-    revision = max(main_of(number), compacted, scheduled, 1)
+    revision = max(main_of(indexer.number), compacted, scheduled, 1)
     index.top = index.births_and_deaths.floor = bound_of(revision)
     index.keys = yield from in_order(map(list, index.live.parts))
     index.dead = yield from in_order(_dead(index))

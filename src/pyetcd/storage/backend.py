@@ -41,6 +41,7 @@ from pyetcd.storage.bolt._image import Image
 from pyetcd.storage.bolt.page import MAX_KEY_SIZE, MAX_VALUE_SIZE
 from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
 from pyetcd.storage.bolt.tree import value_bytes
+from pyetcd.storage.bolt.walk import RowReader
 from pyetcd.storage.files import Files
 from pyetcd.storage.overlay import layers_of, leading, read_many, read_one, scan_some
 from pyetcd.storage.threads import in_order
@@ -104,6 +105,7 @@ class Backend:
         self.on_committed: Callable[[WriteBuffer], None] | None = None  # `defrag` gets each durable buffer
         self.exchanging = asyncio.Lock()  # held while the database file is being replaced
         self.paging: Paging | None = None  # while pages are missing from memory: ask it before reading
+        self.reader: RowReader | None = None  # the one that `open` was given, until its owner takes it back
         self.failure: BaseException | None = None
         self.full = False
         self.paused_bytes_max = PAUSED_FULL_BYTES
@@ -146,14 +148,17 @@ class Backend:
         checksums: bool = True,
         sync: bool = True,
         rest: Callable[[], object] | None = None,
+        reader: RowReader | None = None,
     ) -> Backend:
         """Open or create the database at `path`.
 
-        See `Database.open` for `rest` and the errors. An `executor` of None selects the loop's default
-        executor.
+        See `Database.open` for `rest`, `reader` and the errors. An `executor` of None selects the loop's
+        default executor.
         """
-        database = Database.open(files, path, checksums=checksums, sync=sync, rest=rest)
-        return cls(database, executor, interval_seconds=interval_seconds, writes_max=writes_max)
+        database = Database.open(files, path, checksums=checksums, sync=sync, rest=rest, reader=reader)
+        backend = cls(database, executor, interval_seconds=interval_seconds, writes_max=writes_max)
+        backend.reader = reader
+        return backend
 
     # Sizes
 

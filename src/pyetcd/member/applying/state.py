@@ -40,7 +40,7 @@ from pyetcd.member.requests import LoggedRequest
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.existing import Existing
-from pyetcd.mvcc.restore import Restored, restore
+from pyetcd.mvcc.restore import Restored, restore, take_indexer
 from pyetcd.mvcc.store import Store
 from pyetcd.proto import deep, errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
@@ -199,7 +199,7 @@ class ReplicatedState:
             persists_checkpoints=lambda: persists or (self.cluster.version or LOWEST) >= CHECKPOINTS_SINCE,
             background=background,
         )
-        keys = finish(restore(backend))
+        keys = finish(restore(backend, begun=take_indexer(backend)))
         self.lessor.replace(finish(self.lessor.read(backend, keys.leases, keys.index.keys)))
         compaction = CompactionConfig(
             config.effective_compaction_batch_limit, config.effective_compaction_sleep_interval_seconds

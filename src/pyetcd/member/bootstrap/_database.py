@@ -12,6 +12,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap._checks import CannotOpen, check_contents
+from pyetcd.mvcc.restore import Indexer
 from pyetcd.raft import Entry
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.defrag import defragment_now
@@ -129,6 +130,7 @@ class DatabaseOpener:
             interval_seconds=config.effective_backend_batch_interval_seconds,
             writes_max=config.effective_backend_batch_limit,
             sync=not config.unsafe_no_fsync,
+            reader=Indexer(),
         )
         try:
             check_contents(backend)

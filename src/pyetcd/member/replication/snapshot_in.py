@@ -28,7 +28,7 @@ from pyetcd.member.applying.state import LoadedDatabase
 from pyetcd.member.bootstrap._checks import check_contents
 from pyetcd.member.bootstrap.old_members import settle_received
 from pyetcd.member.jobs import Jobs
-from pyetcd.mvcc.restore import restore
+from pyetcd.mvcc.restore import Indexer, restore, take_indexer
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.raft import Message, Snapshot
 from pyetcd.raft.codec import encode_conf_state
@@ -254,7 +254,7 @@ class Installer:
             _log.info("applySnapshot: opened snapshot backend")
             _log.info("restoring mvcc store")
             paging = None if self.paging is None else self.paging.of(fresh.database)
-            restored = await self._jobs.run(restore(fresh, paging), goes_first=True)
+            restored = await self._jobs.run(restore(fresh, paging, take_indexer(fresh)), goes_first=True)
             reading = self._lessor.read(fresh, restored.leases, restored.index.keys)
             leases = await self._jobs.run(reading, goes_first=True)
         except BaseException:
@@ -277,7 +277,9 @@ class Installer:
 
     def _open(self, snapshot: Snapshot) -> Backend:
         """Open the new database, in the executor. Check it so that `adopt` cannot fail halfway."""
-        fresh = Backend.open(self._files, self._data_dir.database, None, sync=False, rest=rest)
+        fresh = Backend.open(
+            self._files, self._data_dir.database, None, sync=False, rest=rest, reader=Indexer()
+        )
         fresh.database.sync = not self._config.unsafe_no_fsync  # only now, because the file is synced already
         try:
             check_contents(fresh)

@@ -42,7 +42,7 @@ from pyetcd.storage.bolt.rewrite import (
     write_root,
 )
 from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
-from pyetcd.storage.bolt.walk import Advance, Walk
+from pyetcd.storage.bolt.walk import Advance, RowReader, Walk
 from pyetcd.storage.files import Files, named
 
 PAGE_SIZE = 4096
@@ -79,6 +79,7 @@ class Database:
         grow_bytes: int,
         rest: Callable[[], object] | None = None,
         advance: Advance | None = None,
+        reader: RowReader | None = None,
     ) -> None:
         self.path = path
         self.read_only = read_only
@@ -94,7 +95,7 @@ class Database:
         view = files.mmap(fd, self._file_size)
         self.pages = Pages(path, first.page_size, view)
         known = sums.load(first) if sums is not None else None
-        walk = Walk(path, view, first, known, rest, advance)
+        walk = Walk(path, view, first, known, rest, advance, reader)
         buckets, above = walk.run(first)
         self.state = State(first, buckets, above)
         self.free = FreePages(walk.used)
@@ -121,6 +122,7 @@ class Database:
         grow_bytes: int | None = None,
         rest: Callable[[], object] | None = None,
         advance: Advance | None = None,
+        reader: RowReader | None = None,
     ) -> Database:
         """Open the file, or create it unless `read_only`, and verify every page in use.
 
@@ -129,7 +131,7 @@ class Database:
 
         `checksums` maintains `<path>.sum`. Turning `sync` off skips every fsync, which is unsafe. The file
         grows by `grow_bytes` more than needed. When opening in a thread, pass `rest`: it is called
-        periodically to let other threads run. `advance` is told the progress.
+        periodically to let other threads run. `advance` is told the progress, and `reader` is given its rows.
         """
         fd = files.open(path, write=not read_only, create=not read_only)
         try:
@@ -141,7 +143,7 @@ class Database:
                 _create(files, fd, path, sync)
             sums = SumFile(files, path + ".sum") if checksums else None
             grow = GROW_BYTES if grow_bytes is None else grow_bytes
-            return cls(files, path, fd, sums, read_only, sync, grow, rest, advance)
+            return cls(files, path, fd, sums, read_only, sync, grow, rest, advance, reader)
         except BaseException as error:
             files.close(fd)
             clear_frames(error.__traceback__)  # they hold the map, and a caller may keep the error

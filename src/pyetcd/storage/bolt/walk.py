@@ -9,24 +9,41 @@ A page that is reached twice, a page outside the file or a cycle raises `Databas
 iterative, so a hostile file cannot exhaust the stack.
 
 Nearly all pages are sound leaves, which the crate checks without the GIL. This module checks the rest.
+
+A database may be larger than the memory, so a second pass would read it from the disk again. Whoever needs a
+whole bucket at the start is therefore given its rows by the walk, as a `RowReader`.
 """
 
 from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Sequence
+from typing import Protocol
 
-from pyetcd._native import Map, sums_of, take_leaves
+from pyetcd._native import Map, scan_rows, sums_of, take_leaves
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
-from pyetcd.storage.bolt.tree import Bucket, Leaf
+from pyetcd.storage.bolt.tree import SCAN_BYTES, Bucket, Leaf
 
 REST_PAGES = 64  # visited between two rests, a millisecond at most
+REST_ROWS = 500  # given to a reader between two rests, about a millisecond
 
 # A page to visit, with the range [low, high) that its keys must lie in. None means no upper bound.
 _Visit = tuple[int, bytes, bytes | None]
 Advance = Callable[[int, int], None]  # is told how many bytes are done, and of how many
+
+
+class RowReader(Protocol):
+    """Takes the rows of one bucket in order, each just after its page was verified.
+
+    The rows end early at a leaf that the crate has not checked, such as the only one of a small bucket. The
+    reader must then scan the rest from the open database.
+    """
+
+    @property
+    def bucket(self) -> bytes: ...
+    def take(self, rows: list[tuple[bytes, bytes]]) -> None: ...
 
 
 class Walk:
@@ -46,6 +63,7 @@ class Walk:
         known: Sequence[int] | None,
         rest: Callable[[], object] | None = None,
         advance: Advance | None = None,
+        reader: RowReader | None = None,
     ) -> None:
         self.used = bytearray(meta.high_water)
         self.used[0:2] = b"\1\1"
@@ -56,6 +74,7 @@ class Walk:
         self._known = known
         self._rest = rest
         self._advance = advance
+        self._reader = reader
         self._done_pages = 0
 
     def corrupt(self, page_id: int, reason: str) -> DatabaseCorrupt:
@@ -74,12 +93,14 @@ class Walk:
                 raise self.corrupt(meta.root, f"{key!r} in the root is not a bucket")
             buckets[key] = self._bucket(meta.root, key, value)
         pending = list(buckets.values())
+        wanted = None if self._reader is None else buckets.get(self._reader.bucket)
         while pending:
             bucket = pending.pop()
             if bucket.inline is None:
+                reader = self._reader if bucket is wanted else None
                 pending += [
                     self._bucket(bucket.root, key, value)
-                    for key, value, flag in self._tree(bucket.root)
+                    for key, value, flag in self._tree(bucket.root, reader=reader)
                     if flag
                 ]
         if meta.freelist != NO_FREELIST:
@@ -102,7 +123,9 @@ class Walk:
         keys, values, _ = page.decode_leaf(content, count)
         return Bucket(0, sequence, Leaf(keys, values))
 
-    def _tree(self, root: int, pages: list[tuple[int, int]] | None = None) -> list[tuple[bytes, bytes, int]]:
+    def _tree(
+        self, root: int, pages: list[tuple[int, int]] | None = None, reader: RowReader | None = None
+    ) -> list[tuple[bytes, bytes, int]]:
         """Visit one tree, and return its flagged items (nested buckets).
 
         For the tree of buckets, pass `pages`. The tree's page runs are added to it, and all items are
@@ -130,9 +153,28 @@ class Walk:
                 if children:
                     visits += children
                     before_rest = 0
-            elif known is None or pages is not None or page_id == root:
+                    if len(children) < count:
+                        reader = None  # it would miss the leaves among them
+                elif reader is not None:
+                    self._give_rows(page_id, reader)
+                continue
+            reader = None
+            if known is None or pages is not None or page_id == root:
                 items += self._leaf_items(page_id, data, count, low, high, pages is not None)
         return items
+
+    def _give_rows(self, branch: int, reader: RowReader) -> None:
+        """Give the reader the rows below a branch page whose leaves have all been verified."""
+        start = b""
+        while rows := scan_rows(
+            self._map, self._size, branch, (start, None), REST_ROWS, SCAN_BYTES, self.sums
+        ):
+            if isinstance(rows, int):
+                raise self.corrupt(rows, CHANGED)
+            reader.take(rows)
+            start = rows[-1][0] + b"\0"
+            if self._rest is not None:
+                self._rest()
 
     def _without_leaves(self, visits: list[_Visit]) -> list[_Visit]:
         """Visit the plain, sound leaves in the order of their keys, and return the other pages."""
