@@ -48,7 +48,6 @@ GROUPS = {
     "victim": "The client whose only endpoint is the member that the fault hits",
 }
 FAILED = "failed calls of a client with all endpoints"
-SLOW_OR_FAILED = "slow or failed calls of a client with all endpoints"
 
 Figures = dict[str, float]
 """By the heading of their column."""
@@ -194,9 +193,8 @@ def main() -> int:
         by_title["The cluster"] = cluster_figures(record, seconds)
         for title, figures in by_title.items():
             sections.setdefault(title, {}).setdefault((fault, mixture), []).append(figures)
-        failed, slow = by_title[GROUPS["all"]]["failed"], by_title[GROUPS["all"]]["slow"]
-        for measure, calls in ((FAILED, failed), (SLOW_OR_FAILED, slow + failed)):
-            rounds.setdefault(f"{fault}: {measure}", {}).setdefault(mixture, []).append(calls)
+        failed = by_title[GROUPS["all"]]["failed"]
+        rounds.setdefault(f"{fault}: {FAILED}", {}).setdefault(mixture, []).append(failed)
         errors = Counter(
             f"{call.group}, {call.kind}: {call.error:.70}" for call in record.calls if call.error
         )

@@ -14,7 +14,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from bench.kubernetes import PEAK
-from bench.outages import FAILED, SLOW_OR_FAILED
+from bench.outages import FAILED
 from bench.programs import REPOSITORY
 from bench.servers import GO, KINDS, PYETCD
 from bench.tarball import ETCDCTL_GET
@@ -58,7 +58,7 @@ PANELS = {
         Row("the leader is killed", "outages", f"leader-kill: {FAILED}"),
         Row("the leader is cut off", "outages", f"leader-cut: {FAILED}"),
         Row("the leader freezes", "outages", f"leader-freeze: {FAILED}"),
-        Row("one slow disk (with slow calls)", "outages", f"follower-slowdisk: {SLOW_OR_FAILED}"),
+        Row("a follower's disk hangs", "outages", f"follower-disk: {FAILED}"),
     ),
 }
 RATIOS = (
