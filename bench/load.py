@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from subprocess import PIPE, Popen
+from threading import Timer
 from typing import Protocol
 
 from bench.process import Threads, busiest, cpu_seconds
@@ -63,6 +65,7 @@ def run(
     server: System,
     workload: str,
     on_held: Callable[[], object] = lambda: None,
+    limit_seconds: float | None = None,
     /,
     nice: float | str = 0,
     **options: float | str,
@@ -70,7 +73,8 @@ def run(
     """Run `workload` to its end. Options are the load's own (`value_bytes` is -value-bytes).
 
     `on_held` is called when a workload says that it holds what it has created. Then its standard input is
-    closed, which ends a workload that has no duration of its own. `nice` lowers the load's priority.
+    closed, which ends a workload that has no duration of its own. `nice` lowers the load's priority. A load
+    that takes longer than `limit_seconds` is killed, and fails.
     """
     command = ["nice", f"-n{nice}", str(programs.load), "-endpoint", server.endpoint, "-workload", workload]
     for name, value in options.items():
@@ -80,7 +84,10 @@ def run(
     load: dict[str, float] = {}
     threads: dict[str, Threads] = {}
     result = ""
-    with Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as process:
+    with (
+        Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as process,
+        _limit(process, limit_seconds),
+    ):
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stderr is not None
@@ -104,6 +111,17 @@ def run(
         kernel_seconds=kernel["end"] - kernel["begin"],
         load_seconds=load["end"] - load["begin"],
     )
+
+
+@contextmanager
+def _limit(process: Popen[str], seconds: float | None) -> Iterator[None]:
+    timer = Timer(seconds or 0, process.kill)
+    if seconds is not None:
+        timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
 
 
 def parse_result(line: str, cpu: float) -> Sample:

@@ -1,4 +1,4 @@
-"""Reads a process's CPU time and anonymous memory from /proc.
+"""Reads a process's CPU time, anonymous memory and disk reads from /proc.
 
 CPU time is the user and system time of all threads, which is what an operator pays for. Memory is RssAnon.
 Pages of a mapped database file are not counted, because the kernel can reclaim them at any time.
@@ -83,6 +83,12 @@ def throttled(pid: int, cores: float) -> Iterator[None]:
 def anonymous_bytes(pid: int) -> int:
     """Resident memory that is not backed by a file."""
     return parse_anonymous_bytes(Path(f"/proc/{pid}/status").read_text())
+
+
+def read_bytes(pid: int) -> int:
+    """The bytes that a process has read from disks so far."""
+    counts = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(counts["read_bytes"])
 
 
 @contextmanager

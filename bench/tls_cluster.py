@@ -81,14 +81,19 @@ class TlsCluster(Cluster):
         name, bound = "etcd_disk_wal_fsync_duration_seconds_bucket", f'le="{SLOW_SYNC_MS / 1000}"'
         return int(sum(member.metric(name, "+Inf") - member.metric(name, bound) for member in self.members))
 
-    def burden(self, workload: str, **options: float | str) -> Sample:
+    def burden(self, workload: str, limit_seconds: float | None = None, /, **options: float | str) -> Sample:
         """Run a workload on one connection, at the members' priority."""
-        return run(self.programs, self, workload, nice=NICE, tls=str(self.certificates), conns=1, **options)
+        own: dict[str, float | str] = {"nice": NICE, "tls": str(self.certificates), "conns": 1}
+        return run(self.programs, self, workload, lambda: None, limit_seconds, **own, **options)
 
-    def kubernetes(self, meanwhile: Callable[[], object], **options: float | str) -> Sample:
+    def kubernetes(
+        self, meanwhile: Callable[[], object], limit_seconds: float | None = None, /, **options: float | str
+    ) -> Sample:
         """Run Kubernetes' load until `meanwhile` returns. The sample's own latencies are the generator's."""
         tls = str(self.certificates)
-        return run(self.programs, self, "kubernetes", meanwhile, tls=tls, conns=CONNECTIONS, **options)
+        return run(
+            self.programs, self, "kubernetes", meanwhile, limit_seconds, tls=tls, conns=CONNECTIONS, **options
+        )
 
 
 @contextmanager

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -23,6 +24,8 @@ const (
 	nodeLeases  = "/registry/leases/"
 	events      = "/registry/events/"
 )
+
+var podGets = flag.Float64("pod-gets", 0, "a second, of stored pods, which an API server would take from its cache")
 
 // part is one kind of call, with its number per second.
 type part struct {
@@ -215,7 +218,7 @@ func kubernetesParts(ctx context.Context, pool []*clientv3.Client) (parts []part
 	check(err)
 	var leases [apiServers]eventLease
 	pod, small, nodes := value(), string(make([]byte, 500)), max(1, int64(5000**scale))
-	return []part{
+	parts = []part{
 		{"node lease", 500 * *scale, func(ctx context.Context, n int64) error {
 			return nodeStore.write(ctx, n, clientv3.OpPut(fmt.Sprint(nodeLeases, n%nodes), small))
 		}},
@@ -251,7 +254,14 @@ func kubernetesParts(ctx context.Context, pool []*clientv3.Client) (parts []part
 			_, err := eventStore.through(n).KeepAliveOnce(ctx, renewed.ID)
 			return err
 		}},
-	}, nodeStore.through(0)
+	}
+	if *podGets > 0 {
+		parts = append(parts, part{"pod get", *podGets, func(ctx context.Context, n int64) error {
+			_, err := podStore.through(n).Get(ctx, key(n*104729+1))
+			return err
+		}})
+	}
+	return parts, nodeStore.through(0)
 }
 
 // kubernetes is the load of 5,000 nodes times -scale, on the pods that `fill` has written. It says "held", and goes on
