@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 import time
+import zlib
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from itertools import chain
@@ -15,8 +16,9 @@ import pytest
 from bench import plot, waits
 from bench.__main__ import _names
 from bench.cluster import Cluster, Member
+from bench.databases import write_objects
 from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline, without_stall
-from bench.load import Sample, parse_result
+from bench.load import LoadFailed, Sample, parse_result, run
 from bench.machine import parse_cpu_model
 from bench.outages import LEASE_NOT_FOUND, Call, Record, client_figures, cluster_figures
 from bench.pages import figure, median_and_range, write_page, write_rounds
@@ -83,6 +85,23 @@ def test_a_load_s_line_becomes_throughput_and_cost_per_operation() -> None:
     )
     seen = parse_result(line, cpu=0.01)
     assert (seen.throughput, seen.cpu_us_per_op, seen.p50_us, seen.errors) == (250, 20, 7.5, 1)
+
+
+def test_a_load_that_exceeds_its_time_limit_fails(tmp_path) -> None:
+    endless = tmp_path / "load"
+    endless.write_text("#!/bin/sh\nexec sleep infinity\n")
+    endless.chmod(0o755)
+    programs = Programs(Path("goetcd"), Path("etcd"), endless, "go1")
+    with pytest.raises(LoadFailed, match="put against go: -9"):
+        run(programs, Cluster(GO, programs, 0), "put", lambda: None, 0.1)
+
+
+def test_the_members_get_equal_databases_that_cannot_be_compressed(tmp_path) -> None:
+    for name in ("one", "other"):
+        write_objects(tmp_path / name, 100, 10_000)
+    data = (tmp_path / "one").read_bytes()
+    assert data == (tmp_path / "other").read_bytes()
+    assert len(zlib.compress(data)) > 100 * 10_000
 
 
 def test_only_what_both_servers_were_measured_for_is_compared() -> None:
