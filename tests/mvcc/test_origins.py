@@ -44,7 +44,7 @@ def check(store: Store, revision: int = 0) -> None:
     assert everything(store, True, revision) == whole
 
 
-def test_only_keys_with_a_history_or_a_lease_need_their_records() -> None:
+def test_only_keys_with_a_lease_need_their_records() -> None:
     def reads(store: Store) -> int:
         check(store)
         store._reader.cache = RecordCache()
@@ -59,7 +59,7 @@ def test_only_keys_with_a_history_or_a_lease_need_their_records() -> None:
         store.put_simple(b"leased", b"value", LEASE)
         store.delete_range(DeleteRangeRequest(key=b"reborn"))
         store.put_simple(b"reborn", b"value")
-        assert reads(store) == 3
+        assert reads(store) == reads(started(backend, book)) == 1
         store.compact(store.revision)
         await store.compacted()
         for each in (store, started(backend, book)):

@@ -69,15 +69,12 @@ def index_bytes(index: KeyIndex) -> int:
     key_bytes = BYTES_BYTES + _mean(map(len, keys.spread(SAMPLED_KEYS)))
     tables = sum(map(getsizeof, (*index.live.parts, *index.history.parts, *index.origins.listed.parts)))
     pointers = len(index.keys) + len(index.dead) + 2 * index.births_and_deaths.count
-    # Each table has its own copy of a key, which came with a request or a record.
-    objects = (live + with_history) * key_bytes + live * INT_BYTES + listed * _listed_bytes(index, key_bytes)
+    # An unknown origin is a shared number. A key's first update brings a second copy of it, which `history`
+    # and `origins` share.
+    known = listed * _mean(map(bool, _ends(index.origins.listed.parts)))
+    objects = (live + max(with_history, known)) * key_bytes + (live + known) * INT_BYTES
     others = pointers * POINTER_BYTES + index.large.count * LARGE_RECORD_BYTES
     return round(tables + objects + _past_bytes(index, index.records - live) + others)
-
-
-def _listed_bytes(index: KeyIndex, key_bytes: float) -> float:
-    """An unknown origin is a shared number, and was listed with the key of `live`."""
-    return _mean(map(bool, _ends(index.origins.listed.parts))) * (key_bytes + INT_BYTES)
 
 
 def _past_bytes(index: KeyIndex, revisions: int) -> float:

@@ -57,7 +57,7 @@ class KeyIndex:
     # Writing
 
     def put(self, key: bytes, revision: int, old: int, lease: int = 0) -> None:
-        """Record a put (0.4 us, or 1.5 us for a new key).
+        """Record a put (0.5 us, or 1.5 us for a new key).
 
         `old` is the key's previous revision number, or 0 if the key did not exist.
         """
@@ -68,10 +68,12 @@ class KeyIndex:
         history = self.history.parts[part]
         if old:
             push(history, key, old)
+            self.origins.update(part, key, old, lease)
             return
         if history and key in history:
             self.dead.remove(key)
-        elif lease:
+            self.origins.listed.pop(key)
+        if lease:
             self.origins.listed[key] = UNKNOWN
         self.keys.add(key)
         self.births_and_deaths.add(revision, key)
@@ -120,9 +122,11 @@ class KeyIndex:
 
     def without_values(self, keys: list[bytes], revisions: list[int]) -> list[bytes | None]:
         """Encode rows of `walk` for a keys-only read. None stands for a record that must be read."""
-        origins, history = self.origins, self.history
+        origins, history, live = self.origins, self.history, self.live
         return [
-            None if key in history else origins.without_value(key, revisions[at])
+            None
+            if key in history and live.get(key) != revisions[at]
+            else origins.without_value(key, revisions[at])
             for at, key in enumerate(keys)
         ]
 
@@ -199,8 +203,7 @@ class KeyIndex:
         bound = bound_of(compact_revision)
         live = self.live.get(key)
         if live is not None and live <= bound:
-            if self.history.pop(key) is not None:
-                self.origins.listed[key] = UNKNOWN
+            self.history.pop(key)
             return number == live
         before = self.history.get(key)
         if before is None:
@@ -226,9 +229,7 @@ class KeyIndex:
             del before[:WIDTH]
             return
         del self.history[key]
-        if key in self.live:
-            self.origins.listed[key] = UNKNOWN
-        else:
+        if key not in self.live:
             self.origins.listed.pop(key)
             self.dead.remove(key)
 

@@ -1,11 +1,12 @@
 """Lets a keys-only read answer for most keys without their records.
 
-Such an answer has a key's create revision, version and lease. A key without history is *settled*: its record
-is the only one. Most settled keys were put once and have no lease, so their revision number says it all, and
-they cost no memory here. `Origins` lists the others, at 70 bytes each. A compaction and a start fill it in,
-because they read each record anyway. An update costs nothing: it gives the key a history.
+Such an answer has a key's create revision, version and lease. Many keys were put once and have no lease, so
+their revision number says it all, and they cost no memory here. `Origins` lists the others, at 70 bytes each.
+A start fills it in, and an update counts the version up. A key that has lost its lease stays unknown until a
+compaction reads its record.
 
-This saves two thirds of the CPU of a keys-only read of 100,000 keys.
+This saves two thirds of the CPU of a keys-only read of 100,000 keys. If the database exceeds the memory, it
+also saves a read from the disk for each key.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ VERSION_MAX: Final = (1 << VERSION_BITS) - 1
 
 
 class Origins:
-    """The create revision and version of settled keys, as one number. Other keys' entries mean nothing."""
+    """The create revision and version of live keys, as one number. A dead key's entry means nothing."""
 
     __slots__ = ("listed",)
 
@@ -31,7 +32,7 @@ class Origins:
         self.listed: Shards[bytes, int] = Shards()
 
     def learn(self, key: bytes, revision: int, record: bytes) -> None:
-        """Take in the record of a settled key."""
+        """Take in the latest record of a key."""
         main = revision >> SHIFT
         origin = _origin(main, record)
         if origin == main << VERSION_BITS | 1:
@@ -39,8 +40,17 @@ class Origins:
         else:
             self.listed[key] = origin
 
+    def update(self, part: int, key: bytes, old: int, lease: int) -> None:
+        """Take in a put over the revision `old`. `part` is the key's shard."""
+        listed = self.listed.parts[part]
+        origin = listed.get(key)
+        if origin is None:
+            origin = old >> SHIFT << VERSION_BITS | 1
+        is_known = not lease and origin != UNKNOWN and origin & VERSION_MAX != VERSION_MAX
+        listed[key] = origin + 1 if is_known else UNKNOWN
+
     def without_value(self, key: bytes, revision: int) -> bytes | None:
-        """Encode a settled key's record without its value, or return None if it must be read."""
+        """Encode a key's latest record without its value, or return None if it must be read."""
         origin, main = self.listed.get(key), varint(revision >> SHIFT)
         if origin is None:
             return b"\x0a%b%b\x10%b\x18%b\x20\x01" % (varint(len(key)), key, main, main)

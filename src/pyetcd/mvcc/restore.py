@@ -160,6 +160,7 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
             push(index.history.parts[part], key, number)
             if old is not None:
                 del live[key]
+                index.origins.listed.pop(key)
         else:
             live[key] = number
             index.large.add(number, record)
@@ -167,7 +168,7 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
             # `etcdutl snapshot restore --bump-revision` writes one to raise the revision.
             if record and (record[-2] >= 0x80 or record[-2] == 0x30):
                 lease = view(record).lease
-            if old is None and (lease or not is_first(key, number, record)):
+            if old is not None or lease or not is_first(key, number, record):
                 index.origins.learn(key, number, record)
         if lease:
             leases.parts[part][key] = lease

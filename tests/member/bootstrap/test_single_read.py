@@ -45,7 +45,8 @@ def write(path: Path, revisions: int, value_bytes: int, *odd_keys: bytes) -> Non
 
 def content(restored: Restored) -> list[object]:
     index = restored.index
-    return [restored.revision, index.records, index.live.parts, index.history.parts, restored.leases.parts]
+    tables = index.live, index.history, index.origins.listed, restored.leases
+    return [restored.revision, index.records, *(table.parts for table in tables)]
 
 
 @pytest.mark.parametrize("has_checksums", [True, False])
