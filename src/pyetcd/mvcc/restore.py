@@ -1,9 +1,8 @@
 """Rebuilds the key index from the `key` bucket, at every start and after a snapshot.
 
 The job reads all stored revisions in order and extracts only key, revision and lease, without building a
-message. It parses a record fully only if the second-to-last byte could belong to a lease field. That saves
-most of the work: a revision costs 0.8 us on top of the scan. A tombstone whose puts were compacted still
-yields a dead key.
+message. It parses a record fully only if it updates a key, or if the second-to-last byte could belong to a
+lease field. A tombstone whose puts were compacted still yields a dead key.
 
 A member opens its database with an `Indexer`, which gets the records while their pages are verified. The job
 then reads only those that are left, so the file is read once.

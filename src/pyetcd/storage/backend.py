@@ -456,6 +456,7 @@ class Backend:
     def discard(self) -> None:
         """Close the file and drop the buffered writes. A refused start uses this."""
         assert self._task is None, "a commit is under way"
+        self.reader = None  # or its index would stay in memory beside the next database's
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

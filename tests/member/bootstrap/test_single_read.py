@@ -105,6 +105,13 @@ def test_no_row_of_a_damaged_page_is_indexed(tmp_path: Path) -> None:
     assert 0 < indexer.index.records < 1700
 
 
+def test_a_discarded_database_keeps_no_index(tmp_path: Path) -> None:
+    write(tmp_path / "db", 100, 10)
+    backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, reader=Indexer())
+    backend.discard()
+    assert take_indexer(backend) is None
+
+
 class Limited(Etcd):
     """A member whose command may be preceded by that of a cgroup."""
 

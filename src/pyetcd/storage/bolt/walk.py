@@ -51,8 +51,8 @@ class Walk:
 
     Pages are verified against the `known` checksums, if any. Otherwise `sums` collects one CRC-32C per page.
 
-    `rest` is called periodically to let other threads run. With it, the walk never waits for a page while
-    holding the GIL.
+    `rest` is called periodically to let other threads run. With it, the walk holds the GIL only for pages
+    that it has just read without it. Those are still cached, unless one branch's leaves exceed the cache.
     """
 
     def __init__(
