@@ -22,7 +22,7 @@ from pyetcd.peer.calls import (
 )
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
-from pyetcd.peer.lease_batch import ASK_ALONE
+from pyetcd.peer.lease_batch import ASK_ALONE, ASK_PATIENTLY
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CORRUPT
@@ -89,9 +89,18 @@ class PeerService:
         renewal = _Attempt()
         self._member.renewals.renew_forwarded(lease_id, renewal)
         renewal.is_over = True
-        if renewal.ttl == ASK_ALONE:
-            self._member.turn.soon()
-        return renewal.ttl
+        if renewal.ttl != ASK_ALONE:
+            return renewal.ttl
+        self._member.turn.soon()
+        return ASK_PATIENTLY if self._waits_for_disk(lease_id) else ASK_ALONE
+
+    def _waits_for_disk(self, lease_id: int) -> bool:
+        """Return whether a renewal that has to wait needs an entry, and not only a quorum's confirmation."""
+        lessor = self._leases.lessor
+        if not lessor.is_primary:
+            return False
+        is_changing = self._leases.unapplied.last_change(lease_id) > 0
+        return is_changing or (self._member.is_certain and lessor.exists(lease_id))
 
     def _renew_without_waiting(self, lease_id: int) -> int | None:
         # An earlier message of this turn may have ended the leadership, which the lessor learns only later.

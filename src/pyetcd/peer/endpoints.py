@@ -125,7 +125,8 @@ class Serving(Protocol):
         LEASE_NOT_FOUND, NotPrimary or TIMEOUT."""
 
     def renew_at_once(self, lease_id: int) -> int:
-        """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or ASK_ALONE."""
+        """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or else
+        ASK_ALONE or ASK_PATIENTLY."""
 
     def _renew_without_waiting(self, lease_id: int) -> int | None:
         """Renew a lease and return its TTL, or None. Unlike `renew_at_once`, it then begins nothing."""

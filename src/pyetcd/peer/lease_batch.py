@@ -11,6 +11,7 @@ from typing import Final
 LEASE_BATCH: Final = "/pyetcd/leases"
 BATCH_MAX: Final = 1024
 ASK_ALONE: Final = -1  # in place of a TTL: this renewal has to wait, and must not hold up the others
+ASK_PATIENTLY: Final = -2  # the same, and it waits for a disk; earlier releases take it for ASK_ALONE
 
 
 def encode_numbers(numbers: Sequence[int]) -> bytes:

@@ -107,6 +107,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "forwarded renewals queue behind a disk if a batch cannot answer them",
+        ("member/leasing/leader_leases.py", "is_urgent=ttl == ASK_ALONE", "is_urgent=False"),
+        schedule="many_renewals_of_revoked_leases_hold_up_no_other",
+    ),
+    defect(
         "forwarded renewals queue behind those that wait at the leader",
         ("member/leasing/leader_leases.py", "return 2 * self._under_way >= ASKED_AT_ONCE", "return False"),
         schedule="many_renewals_of_revoked_leases_hold_up_no_other",

@@ -24,6 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.raft import Message, MessageType
 from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper, granted
+from tests.simulator.loads.leases import NEVER_GRANTED
 from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
 from tests.simulator.schedules.guarantees import leased_key, renewed
@@ -198,7 +199,7 @@ async def calls_for_times_to_live_hold_up_no_renewal(stage: Stage) -> None:
 async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None:
     """Each has a stream of its own at the same follower."""
     follower, other = stage.others(await stage.leader())
-    leases = [(await granted(stage.around, other, 60)).ID for _ in range(ASKED_AT_ONCE + 6)]
+    leases = [(await granted(stage.around, other, 60)).ID for _ in range(2 * ASKED_AT_ONCE)]
 
     async def revoke_and_renew(lease: int) -> None:
         await stage.ask(other, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
@@ -208,6 +209,7 @@ async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None
     async def revoke_all(keeper: Keeper) -> None:
         await asyncio.gather(*map(revoke_and_renew, leases))
         leases.clear()
+        keeper.renew(NEVER_GRANTED)  # a batch cannot answer it, but it needs no disk either
 
     await _check_keeps(stage, follower, TTL, revoke_all)
 

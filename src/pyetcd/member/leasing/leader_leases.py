@@ -4,8 +4,9 @@ A renewal leaves at once, unless the member forwards very many and some are unde
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
 (`peer/lease_batch.py`).
 
-A single renewal may wait at the leader, but a batch never does. So batches also take over once single ones
-fill half of the places for urgent requests, and what a batch could not renew is no longer urgent.
+A single renewal may wait at the leader, but since 0.7.0 a batch never does. So batches also take over once
+single ones fill half of the places for urgent requests. A renewal that the leader then says must wait for its
+disk is no longer urgent.
 """
 
 from __future__ import annotations
@@ -146,7 +147,7 @@ class LeaderLeases:
         self._send_gathered()
 
     async def _forward_batch(self, renewals: Sequence[_Renewal]) -> None:
-        leases = [renewal.lease_id for renewal in renewals]
+        leases, term = [renewal.lease_id for renewal in renewals], self._node.term
         try:
             ttls = await self._leader.ask(
                 lambda url: self._calls.renew_many(url, leases, self._ask_seconds),
@@ -162,7 +163,7 @@ class LeaderLeases:
                 renewal.fail(error)
             return
         if ttls is None:
-            self._term_without_batches = self._node.term
+            self._term_without_batches = term
             ttls = [ASK_ALONE] * len(leases)
         for renewal, ttl in zip(renewals, ttls, strict=True):
             if ttl > 0:
@@ -170,7 +171,7 @@ class LeaderLeases:
             elif ttl == 0:
                 renewal.fail(errors.LEASE_NOT_FOUND())
             else:
-                self._send([renewal], is_urgent=False)
+                self._send([renewal], is_urgent=ttl == ASK_ALONE)
 
     async def _ask_leader(
         self,
