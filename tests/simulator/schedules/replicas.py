@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from pyetcd.member._stranding import PROBE
 from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
+from pyetcd.raft import MessageType, ReadState
 from tests.simulator.schedules.stage import ELECTION_SECONDS, MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world.machine import Machine
 
@@ -38,6 +42,43 @@ async def a_replica_that_is_cut_off_answers_no_linearizable_read(stage: Stage) -
     assert (await stage.get(replica, KEY)).value == b"new"
 
 
+async def a_replica_takes_no_read_index_from_before_the_first_commit(stage: Stage) -> None:
+    """The sole voter answers as Go's does after a crash: with a commit index that lacks its last write.
+
+    Our raft never does, and its checks would object. So the answers go to the member directly.
+    """
+    voter = await stage.leader()
+    [replica] = await _add_replicas(stage, voter, 1)
+    await stage.put(replica, KEY, b"old")
+    old_index, old_term = replica.member.applied_index, replica.member.consensus.node.term
+    answers: list[ReadState] = []
+
+    def route(message, send) -> None:
+        if message.type is MessageType.MsgReadIndexResp:
+            answers.append(ReadState(old_index, message.entries[0].data))
+        elif message.type is not MessageType.MsgApp:
+            send()
+
+    links = stage.cut_off(replica)
+    await stage.put(voter, KEY, b"new")
+    voter.kill()
+    stage.start_again(voter)
+    await stage.serves(voter)
+    voter.intercept(route)
+    stage.heal(replica, links)
+    await stage.until(lambda: replica.member.consensus.node.term > old_term, "it hears no leader")
+    answers.clear()
+    read = asyncio.create_task(stage.get(replica, KEY))
+    await asyncio.sleep(0.2)
+    assert any(not answer.context.startswith(PROBE) for answer in answers)
+    for answer in answers:
+        replica.member._read_index_answered(answer)
+    await asyncio.sleep(0.2)
+    assert not read.done(), "it answers from its old data"
+    voter.intercept(None)
+    assert (await read).value == b"new"
+
+
 async def a_leader_and_its_replicas_are_no_quorum(stage: Stage) -> None:
     leader = await stage.leader()
     followers = stage.others(leader)
@@ -67,6 +108,7 @@ async def no_write_waits_for_replicas_that_are_the_majority(stage: Stage) -> Non
 
 SCHEDULES = (
     Schedule(a_replica_that_is_cut_off_answers_no_linearizable_read, settings=SETTINGS),
+    Schedule(a_replica_takes_no_read_index_from_before_the_first_commit, size=1, settings=SETTINGS),
     Schedule(a_leader_and_its_replicas_are_no_quorum, settings=SETTINGS),
     Schedule(no_write_waits_for_replicas_that_are_the_majority, size=1, settings=SETTINGS),
 )

@@ -10,7 +10,7 @@ from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import text_to_store
 from pyetcd.member._assembly.building import Parts
 from pyetcd.member._stranding import PROBE
-from pyetcd.member.admin._replica import forget_silent_leader
+from pyetcd.member.admin._replica import forget_silent_leader, trusts_read_indexes
 from pyetcd.member.applying import configuration
 from pyetcd.member.applying.state import Effect, LoadedDatabase, MembershipChanged, NewTerm, VersionSet
 from pyetcd.member.telemetry.raft_log import leader_line
@@ -82,7 +82,7 @@ class ReactingParts(Parts):
 
     def _read_index_answered(self, state: ReadState) -> None:
         self.stranding.answered(state)
-        if not state.context.startswith(PROBE):
+        if not state.context.startswith(PROBE) and trusts_read_indexes(self.consensus):
             self.reads.answered(state)
 
     def _leader_found(self) -> None:

@@ -10,6 +10,8 @@ differs from other learners in these places:
 * It withholds its hashes. So it compares itself with the voters, and stops if they outvote it (`self_check`).
 
 All of that ends if somebody promotes it, except for the name.
+
+No learner takes a read index that a sole Go voter may have given too early (`trusts_read_indexes`).
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from collections.abc import Callable
 from pyetcd import logs
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.replication._contact import Contact
+from pyetcd.member.replication.consensus import Consensus
 from pyetcd.raft import NONE, Node
 from pyetcd.storage.backend import Backend
 
@@ -36,6 +39,16 @@ def forget_silent_leader(node: Node, contact: Contact) -> None:
     """
     if node.lead != NONE and contact.silent_ticks >= node.election_ticks:
         node.forget_leader()
+
+
+def trusts_read_indexes(consensus: Consensus) -> bool:
+    """Return False on a learner that has not applied an entry of the present term yet.
+
+    A sole Go voter answers before its first commit. After a crash, its commit index may then lack the last
+    writes that it has acknowledged. They all precede the new term. `Reads` asks again when that begins.
+    """
+    node = consensus.node
+    return node.id in node.config.voters or node.has_entry(consensus.applied_index, node.term)
 
 
 async def watch_replica(is_replica: Callable[[], bool], quota: Quota, backend: Backend) -> None:
