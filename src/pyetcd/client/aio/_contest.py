@@ -155,6 +155,14 @@ class Claim(AsyncLease):
         finally:
             self._wake()
 
+    async def _step(self) -> None:
+        await super()._step()
+        if self._was_held and not self._ended.is_set():  # `_monitor` has been cancelled too
+            with suppress(errors.EtcdError):
+                await self._verify(Deadline(self._until_renewal()))
+            if self._ended.is_set():
+                await super()._step()
+
     def _drop(self) -> None:
         super()._drop()
         if self.revision and self._needs_revoking():

@@ -13,6 +13,7 @@ import warnings
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from functools import partial, update_wrapper
+from math import inf
 from types import MethodType
 from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar, cast
 from weakref import WeakValueDictionary, finalize
@@ -30,6 +31,7 @@ _P = ParamSpec("_P")
 _Resource = TypeVar("_Resource", bound="Startable")
 DRAIN_MAX = 1024
 _WORKERS_MAX = 64  # tasks that share one kind of background work
+_STEP_PAUSE_SECONDS = 0.05  # so that a loop which ends at once leaves no unfinished task
 
 can_invoke = callable
 
@@ -340,6 +342,37 @@ def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.T
     reactor.tasks.add(task)
     task.add_done_callback(reactor.tasks.discard)
     return task
+
+
+def spawn_lasting(
+    work: Callable[[], Coroutine[Any, Any, None]],
+    name: str,
+    step: Callable[[], Coroutine[Any, Any, None]],
+    due_in: Callable[[], float],
+) -> None:
+    """Like `spawn`. If `work` is cancelled, go on with a `step` after each `due_in()` seconds, until `inf`.
+
+    `asyncio.run` cancels all tasks at once, and those of the program may then need long to leave their
+    blocks. A task that ignored this would keep the loop from ending. Timers end with their loop.
+    """
+    loop = _reactor().loop
+
+    def schedule(seconds: float) -> None:
+        if seconds < inf:
+            loop.call_later(seconds, lambda: spawn(step, name).add_done_callback(after_step))
+
+    def after_step(task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            after_work(task)
+        else:
+            task.result()  # lets the loop log a failure, which ends the steps
+            schedule(due_in())
+
+    def after_work(task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            schedule(max(due_in(), _STEP_PAUSE_SECONDS))
+
+    spawn(work, name).add_done_callback(after_work)
 
 
 async def shielded(cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -156,6 +156,14 @@ class Claim(Lease):
         finally:
             self._wake()
 
+    def _step(self) -> None:
+        super()._step()
+        if self._was_held and not self._ended.is_set():  # `_monitor` has been cancelled too
+            with suppress(errors.EtcdError):
+                self._verify(Deadline(self._until_renewal()))
+            if self._ended.is_set():
+                super()._step()
+
     def _drop(self) -> None:
         super()._drop()
         if self.revision and self._needs_revoking():

@@ -29,7 +29,7 @@ class LastingLease(Lease):
         self._grant_deadline = deadline
         self._subject = subject
         self._on_news = on_news
-        self._renewal = Job(connection, "renewals", self._renew)
+        self._renewal = Job(connection, "renewals", self._renew, is_lasting=True)
         super().__init__(connection, ttl)
 
     @property
@@ -50,9 +50,12 @@ class LastingLease(Lease):
     def _renew(self) -> None:
         if self._ended.is_set():
             return
-        pause = self._attempts.make(self._renew_once)
-        if not self._ended.is_set():
-            self._renewal.run_in(min(pause, self.ttl / RENEWALS_PER_TTL) or self._until_renewal())
+        pause = 0.0
+        try:
+            pause = self._attempts.make(self._renew_once)
+        finally:  # also if the worker is cancelled
+            if not self._ended.is_set():
+                self._renewal.run_in(min(pause, self.ttl / RENEWALS_PER_TTL) or self._until_renewal())
         self._on_news()
 
     def _renew_once(self) -> None:

@@ -25,11 +25,21 @@ GROWTH_MAX = 16  # times the usual number of workers
 
 
 class Job:
-    """Work that runs when it is due, and never twice at once. Jobs of one `kind` share their workers."""
+    """Work that runs when it is due, and never twice at once. Jobs of one `kind` share their workers.
 
-    def __init__(self, connection: Connection, kind: str, work: Callable[[], None]) -> None:
+    A kind that `is_lasting` goes on after its workers have been cancelled.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        kind: str,
+        work: Callable[[], None],
+        *,
+        is_lasting: bool = False,
+    ) -> None:
         key = (connection, kind, runtime.current_reactor())
-        self._workers = _pools.setdefault(key, _Workers(f"pyetcd-{kind}"))
+        self._workers = _pools.setdefault(key, _Workers(f"pyetcd-{kind}", is_lasting))
         self.work = work
         self.due_at = inf
         self.is_running = False
@@ -49,8 +59,8 @@ class Job:
 
 
 class _Workers:
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, is_lasting: bool) -> None:
+        self._name, self._is_lasting = name, is_lasting
         self._lock = ThreadLock()  # a signal handler may close what its thread is starting
         self._queue: list[tuple[float, int, Job]] = []  # a heap; an entry counts while its job is due then
         self._numbers = count()
@@ -88,8 +98,8 @@ class _Workers:
                 if self._queue and not self._idle and len(self._all) < self._size_max:
                     self._all.add(bell)
             self.wake_idle()
-            if bell in self._all:
-                runtime.spawn(partial(self._work, bell), self._name)  # gevent switches here, so hold no lock
+            if bell in self._all:  # gevent switches here, so hold no lock
+                runtime.spawn_lasting(partial(self._work, bell), self._name, self._step, self._until_step)
         except BaseException as error:
             self._all.discard(bell)
             if not isinstance(error, RuntimeError):
@@ -106,6 +116,17 @@ class _Workers:
             self._all.discard(bell)
             if bell in self._idle:
                 self._idle.remove(bell)
+
+    def _step(self) -> None:
+        """Run one job in place of a worker that has been cancelled."""
+        with self._lock:
+            job = self._take_first() if self._seconds_to_first() <= 0 else None
+        if job is not None:
+            self._run(job)
+
+    def _until_step(self) -> float:
+        with self._lock:
+            return self._seconds_to_first() if self._is_lasting else inf
 
     def _run(self, job: Job) -> None:
         try:
@@ -126,15 +147,18 @@ class _Workers:
                     self._idle.remove(bell)
                 seconds = self._seconds_to_first()
                 if seconds <= 0:
-                    job = heappop(self._queue)[2]
-                    job.due_at, job.is_running = inf, True
-                    return job
+                    return self._take_first()
                 if seconds == inf or len(self._idle) >= IDLE_MAX:
                     self._all.discard(bell)
                     self.wake_idle()  # its last job may be due before the one that they wait for
                     return None
                 self._idle.append(bell)
             bell.receive(seconds)
+
+    def _take_first(self) -> Job:
+        job = heappop(self._queue)[2]
+        job.due_at, job.is_running = inf, True
+        return job
 
     def _seconds_to_first(self) -> float:
         while self._queue:

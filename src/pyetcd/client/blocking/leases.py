@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from math import inf
 from time import monotonic
 from typing import NoReturn, Self
 from weakref import WeakValueDictionary
@@ -116,6 +117,7 @@ class Lease(Owned):
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
         self._loss: str | None = None
+        self._reactor: object = None  # in which it is renewed
         self._inherited = self._is_revoked = self._is_dropped = False
         super().__init__()
 
@@ -142,7 +144,7 @@ class Lease(Owned):
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lease is lost or revoked, for at most `timeout` seconds. Return `lost`."""
-        forks.notice()
+        self._notice_expiry()
         self._ended.wait(to_wait(timeout))
         return self.lost
 
@@ -196,7 +198,8 @@ class Lease(Owned):
         self._ended.set()
 
     def _start_renewals(self) -> None:
-        runtime.spawn(self._keep_alive, "pyetcd-lease")
+        self._reactor = runtime.current_reactor()
+        runtime.spawn_lasting(self._keep_alive, "pyetcd-lease", self._step, self._until_step)
 
     def _call_deadline(self) -> Deadline:
         return self._connection.deadline()
@@ -205,10 +208,22 @@ class Lease(Owned):
         try:
             while not self._ended.wait(self._until_renewal()):
                 self._renew()
-        finally:
-            self._lose("its renewals were interrupted")
+        except BaseException as error:
+            if not runtime.is_cancellation(error):
+                self._lose("its renewals were interrupted")
+            raise
         if self._loss not in (None, CLIENT_CLOSED) and not self._inherited:
             self._report_loss()
+
+    def _step(self) -> None:
+        """Do one round of `_keep_alive`, whose task has been cancelled."""
+        if not self._ended.is_set():
+            self._renew()
+        if self._ended.is_set():
+            self._keep_alive()  # only reports a loss
+
+    def _until_step(self) -> float:
+        return inf if self._ended.is_set() else self._until_renewal()
 
     def _report_loss(self) -> None:
         logger().warning("%s", self._error())
@@ -251,6 +266,8 @@ class Lease(Owned):
         forks.notice()
         if monotonic() >= self._expires_at:  # the process may have been paused
             self._lose("it was not renewed within its TTL")
+        elif self._reactor is not None and runtime._is_gone(self._reactor):
+            self._lose("its renewals were interrupted")
 
     def _lose(self, reason: str) -> None:
         if not self._ended.is_set():

@@ -379,6 +379,13 @@ def spawn(work: Callable[[], None], name: str) -> None:
         _Thread(work, name).start()
 
 
+def spawn_lasting(
+    work: Callable[[], None], name: str, step: Callable[[], None], due_in: Callable[[], float]
+) -> None:
+    """Run `work` in the background. Nothing cancels a thread, so it needs no `step`."""
+    spawn(work, name)
+
+
 def _start_beyond_signals(thread: _Thread) -> None:
     """Start a thread from a bare one, where no signal handler runs.
 
