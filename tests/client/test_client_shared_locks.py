@@ -210,6 +210,26 @@ def test_a_block_calls_the_try_acquire_of_a_subclass(other):
     assert not keys(other)
 
 
+def test_a_wrapper_around_a_saved_exit_ends_the_block_of_its_caller(other):
+    saved = pyetcd.Semaphore.__exit__
+
+    class Traced(pyetcd.Semaphore):
+        def __exit__(self, *exception):
+            return saved(self, *exception)
+
+    def visit():
+        with semaphore:
+            pass
+
+    with Traced(other, "pool", 2, "", LONG, PATIENCE, None) as semaphore, ThreadPoolExecutor(1) as pool:
+        key = semaphore.key
+        pool.submit(visit).result()
+        assert keys(other) == {key}
+        visit()
+        assert keys(other) == {key}
+    assert not keys(other)
+
+
 def test_each_block_of_a_subclass_that_awaits_keeps_its_slot(server, other):
     class Polite(pyetcd.AsyncSemaphore):
         async def __aenter__(self):

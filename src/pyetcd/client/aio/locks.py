@@ -279,7 +279,9 @@ class AsyncLock:
 
     def _slot_to_release(self, start: Mark | None) -> _Slot | None:
         caller, slots = self._caller(to_release=True), list(self._slots)
-        if start is not None and (slot := _ownership.entered(slots, start)):
+        # A class that has replaced `__aexit__` may have looked up ours long ago, for all its blocks.
+        exits = [vars(each)["__aexit__"] for each in type(self).__mro__ if "__aexit__" in vars(each)]
+        if start is not None and exits[0] is _exit_block and (slot := _ownership.entered(slots, start)):
             return slot
         return _ownership.released(slots, caller, is_exclusive=self._is_exclusive, by_block=bool(start))
 
