@@ -9,11 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyetcd.proto._namespace import remove_prefix
 from pyetcd.proto.errors import COMPACTED
 from pyetcd.proto.key_ranges import prefix_end
-from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchResponse
+from pyetcd.proto.rpc_pb2 import RangeRequest, TxnResponse, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
-from pyetcd.proxy.namespace import prefixed_span
+from pyetcd.proxy.kv import RANGE, TXN
+from pyetcd.proxy.namespace import NamespaceKv, prefixed_span
 from pyetcd.proxy.remotes import Remote, Remotes
 from pyetcd.proxy.watch_line import Watch, WatchLine
 
@@ -96,6 +98,29 @@ def test_a_range_in_a_namespace_is_the_same_range_below_the_prefix(
     assert holds(*inner, prefix + one) == holds(key, end, one)
     if one < prefix or (prefix_end(prefix) != b"\0" and one >= prefix_end(prefix)):
         assert not holds(*inner, one)
+
+
+def test_a_namespace_accepts_a_request_with_an_unknown_group() -> None:
+    kv, group = Mock(), b"\xa3\x06\xa4\x06"
+    NamespaceKv(kv, b"in/").begin(RANGE, RangeRequest(key=b"k").SerializeToString() + group, Mock(), Mock())
+    assert RangeRequest.FromString(kv.begin.call_args.args[1]) == RangeRequest(key=b"in/k")
+
+
+def test_the_proxy_and_the_client_hide_a_prefix_alike() -> None:
+    def answer(key: bytes) -> bytes:
+        kv = {"key": key, "value": b"in/v"}
+        results = [
+            {"response_range": {"kvs": [kv, kv]}},
+            {"response_put": {"prev_kv": kv}},
+            {"response_put": {}},
+            {"response_delete_range": {"prev_kvs": [kv]}},
+        ]
+        return TxnResponse(responses=[*results, {"response_txn": {"responses": results}}]).SerializeToString()
+
+    upstream, done = Mock(), Mock()
+    NamespaceKv(upstream, b"in/").begin(TXN, b"", Mock(), done)
+    upstream.begin.call_args.args[3](answer(b"in/k"), 0, "")
+    assert done.call_args.args[0] == remove_prefix(b"in/", TXN, answer(b"in/k")) == answer(b"k")
 
 
 @pytest.mark.parametrize("bases", [(), (Watch,)])
