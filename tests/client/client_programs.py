@@ -298,6 +298,24 @@ def a_daemon_thread_may_be_leaving_a_block_at_exit(endpoint):
     is_leaving.wait()
 
 
+def exit_beside_a_holder(endpoint):
+    """Exit while a daemon thread is in its block. A second client has the lock of a thread that has ended."""
+    is_holding = threading.Event()
+
+    def work():
+        with pyetcd.connect(endpoint, timeout=60).lock("running", ttl=LONG):
+            is_holding.set()
+            time.sleep(LONG)
+
+    sys.client = pyetcd.connect(endpoint, timeout=60)
+    sys.lock = sys.client.lock("ended", ttl=LONG)
+    ended = threading.Thread(target=sys.lock.acquire)
+    ended.start()
+    ended.join()
+    threading.Thread(target=work, daemon=True).start()
+    is_holding.wait()
+
+
 def count_and_close(client):
     if isinstance(client, pyetcd.AsyncClient):
         return asyncio.run(client.count())

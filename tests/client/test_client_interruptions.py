@@ -247,3 +247,11 @@ def test_an_interrupted_end_of_a_block_gives_up_no_other_slot(server, other):
 def test_real_signals_and_exits_leave_nothing(server, other, name):
     program = Path(__file__).with_name("client_programs.py")
     subprocess.run([sys.executable, program, name, server.client_url], check=True)
+
+
+def test_an_exit_releases_no_lock_whose_thread_still_runs(server, other):
+    program = Path(__file__).with_name("client_programs.py")
+    subprocess.run([sys.executable, program, "exit_beside_a_holder", server.client_url], check=True)
+    [left] = other.list("")
+    assert left.key.startswith(b"running/")
+    other.leases.revoke(left.lease)

@@ -43,6 +43,7 @@ class Claim(AsyncLease):
         self._watch: Feed | None = None
         self.revision = 0
         self._was_held = False
+        self._owners: frozenset[object] = frozenset()
         super().__init__(contest.connection, contest.ttl)
 
     @property
@@ -71,8 +72,13 @@ class Claim(AsyncLease):
             await self._wait_behind(ahead, deadline)
         return False
 
-    def hold(self, on_lost: OnLost | None) -> None:
-        self._on_lost, self._was_held = on_lost, True
+    @property
+    def holders(self) -> frozenset[object]:
+        """The threads or tasks that have acquired the lock, until it is released or lost."""
+        return frozenset() if self._ended.is_set() else self._owners
+
+    def hold(self, on_lost: OnLost | None, owners: frozenset[object]) -> None:
+        self._on_lost, self._was_held, self._owners = on_lost, True, owners
         runtime.spawn(self._monitor, "pyetcd-lock")
 
     def _call_deadline(self) -> Deadline:

@@ -157,6 +157,11 @@ class Connection:
     def forget(self, resource: Resource) -> None:
         self._resources.pop(id(resource), None)
 
+    def has_running_holder(self) -> bool:
+        """Return whether a thread other than the caller still runs, and holds a lock of this client."""
+        holders = [task for each in self._adopted() for task in getattr(each, "holders", ())]
+        return any(task is not runtime.current_task() and not runtime.has_ended(task) for task in holders)
+
     def _adopted(self) -> list[Resource]:
         # Unlike iteration, `valuerefs` is safe while other threads add resources.
         resources = [reference() for reference in self._resources.valuerefs()]
@@ -447,7 +452,9 @@ def _after_fork() -> None:
 def _close_all() -> None:
     forks.notice()  # while all connections are still listed
     while _connections:
-        _connections.pop().close()
+        connection = _connections.pop()
+        if not connection.has_running_holder():  # else its leases expire after the process has ended
+            connection.close()
 
 
 forks.in_child(_after_fork)

@@ -231,7 +231,9 @@ class Lock:
                     self._slots.pop(lost, None)
                 self._slots[slot] = claim  # first, so that `resign` finds either a waiter or a holder
                 if slot.decide():
-                    claim.hold(self._on_lost and partial(self._report_loss, self._on_lost, claim.id))
+                    claim.hold(
+                        self._on_lost and partial(self._report_loss, self._on_lost, claim.id), slot.owners
+                    )
                     return claim.revision
             if slot.error is not None:
                 raise slot.error
