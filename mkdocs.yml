@@ -48,32 +48,39 @@ validation:
   anchors: warn
 nav:
   - Why: index.md
+  - How it works: design.md
   - Installing: install.md
   - Tour: tour.md
   - Migrating: migrating.md
   - Operations:
       - operations/index.md
-      - Setting up three machines: operations/setup.md
-      - How data can be lost: operations/data-loss.md
-      - The doctor: operations/doctor.md
-      - The autopilot: operations/autopilot.md
-      - Clusters: operations/clusters.md
-      - When a member fails: operations/failures.md
-      - A disk hangs: operations/hung-disk.md
-      - How failures differ from etcd: operations/differences.md
-      - Backup and recovery: operations/backup.md
-      - Continuous archive: operations/archive.md
-      - Working with keys: operations/keys.md
-      - Space: operations/space.md
-      - Versions: operations/versions.md
-      - TLS and users: operations/security.md
-      - Replicas: operations/replicas.md
-      - Proxies: operations/proxies.md
-      - Monitoring: operations/monitoring.md
-      - Inspecting a cluster: operations/data.md
-      - Kubernetes: operations/kubernetes.md
-      - kubeadm: operations/kubeadm.md
-      - Tuning and systemd: operations/tuning.md
+      - Set up:
+          - Setting up three machines: operations/setup.md
+          - Kubernetes: operations/kubernetes.md
+          - kubeadm: operations/kubeadm.md
+          - TLS and users: operations/security.md
+          - Tuning and systemd: operations/tuning.md
+      - Watch:
+          - Monitoring: operations/monitoring.md
+          - The doctor: operations/doctor.md
+          - Inspecting a cluster: operations/data.md
+      - Maintain:
+          - Clusters: operations/clusters.md
+          - The autopilot: operations/autopilot.md
+          - Space: operations/space.md
+          - Working with keys: operations/keys.md
+          - Versions: operations/versions.md
+      - Serve more clients:
+          - Replicas: operations/replicas.md
+          - Proxies: operations/proxies.md
+      - Back up and restore:
+          - Backup and recovery: operations/backup.md
+          - Continuous archive: operations/archive.md
+          - How data can be lost: operations/data-loss.md
+      - Handle failures:
+          - When a member fails: operations/failures.md
+          - A disk hangs: operations/hung-disk.md
+          - How failures differ from etcd: operations/differences.md
   - Checklist for clients: clients.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md
@@ -108,5 +115,4 @@ nav:
       - Glossary: glossary.md
   - Performance: performance.md
   - Threat model: security.md
-  - How it works: design.md
   - Testing: testing.md
