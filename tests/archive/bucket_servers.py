@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlencode
-from urllib.request import Request, urlopen
+from urllib.request import ProxyHandler, Request, build_opener, install_opener, urlopen
 
 import pytest
 
@@ -52,6 +52,7 @@ class BucketServer(NamedTuple):
 
 def use_only(patch: pytest.MonkeyPatch, url: str) -> None:
     """Set keys for each cloud. All endpoints lead to `url`, so even a faulty client stays on loopback."""
+    install_opener(build_opener(ProxyHandler({})))  # or `urlopen` would keep this proxy for all later tests
     for name in list(os.environ):
         if name.startswith(_CLOUD_VARIABLES) or name.lower().endswith("_proxy"):
             patch.delenv(name)
