@@ -267,7 +267,6 @@ NAMES: dict[str, dict[str, str]] = {
         "Backend": "CommittingBackend",
         "Leases.keys_of": "pyetcd.former_names.retired.member:keys_of",
         "Log": "LogIndexes",
-        "min_ttl_seconds": "pyetcd.member.applying.state:min_ttl_seconds",
     },
     "pyetcd.member.lost_files": {"LOOK_SECONDS": "POLL_SECONDS"},
     "pyetcd.member.member": {
