@@ -166,8 +166,8 @@ IMAGINED = (
         schedule="a_revoked_permission_ends_at_once",
     ),
     defect(
-        "a read without values takes a key for new once a compaction has dropped its history",
-        ("mvcc/index.py", "if self.history.pop(key) is not None:", "if self.history.pop(key) and False:"),
+        "a read without values takes an updated key for new",
+        ("mvcc/index.py", "self.origins.update(part, key, old, lease)", "pass"),
         schedule="versions_outlast_a_compaction",
     ),
 )
