@@ -241,8 +241,14 @@ def test_a_member_serves_without_the_calls_that_macos_lacks(
     for name in ("os.fdatasync", "os.posix_fadvise", "os.sched_getaffinity", "time.CLOCK_BOOTTIME"):
         monkeypatch.delattr(name)
     monkeypatch.setattr("sys.platform", "other")
-    exists = os.path.lexists
-    monkeypatch.setattr("os.path.lexists", lambda path: not str(path).startswith("/proc") and exists(path))
+
+    def without_proc(call):
+        return lambda path, *rest, **options: call(
+            f"/absent{path}" if str(path).startswith("/proc") else path, *rest, **options
+        )
+
+    for name in ("open", "stat"):
+        monkeypatch.setattr(os, name, without_proc(getattr(os, name)))
     with embed.Member(tmp_path / "data") as member:
         assert put(member, b"k", b"v") == 2
         with urllib.request.urlopen(f"{member.client_url}/metrics", timeout=SECONDS) as answer:
