@@ -401,7 +401,8 @@ class Site:
         """`member` is taken from the running members. They are stopped only when the restore begins."""
         machines = [self.machines[name] for name in NAMES]
         for machine in machines:
-            shutil.rmtree(machine.data / "member")
+            # Renamed first, because its member would add and rename files while they are deleted.
+            shutil.rmtree((machine.data / "member").rename(machine.data / "deleted"))
         for _ in range(int(MOVED_SECONDS / ROUND_SECONDS)):  # Go's members would die of a client's write
             time.sleep(ROUND_SECONDS)
             for machine in machines:
