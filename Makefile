@@ -178,7 +178,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 ## Measure
 
 # The pages of bench/results, each with its command. `make bench-latency` writes one of them.
-BENCH_PAGES := current kubernetes outages latency quiet tarball mirror waits gets replicas
+BENCH_PAGES := headline current kubernetes outages latency quiet tarball mirror waits gets replicas arenas
 BENCH_REQUESTS := put-1,put-256,get-256,txn-256,list-1000,watch-1000,cluster-put-1,cluster-put-64,cluster-get-64
 BENCH_OTHERS := start,start-throttled,restart,cluster-restart,memory-fresh,memory,memory-watchers,defragment
 BENCH_FAULTS := leader-kill,leader-cut,leader-freeze,leader-disk,follower-cut,follower-link,follower-disk
@@ -191,6 +191,8 @@ bench-outages: BENCH = bench.outages --rounds 3 --faults $(BENCH_FAULTS)
 bench-latency: BENCH = bench.latency --rounds 3 --seconds 4
 bench-quiet: BENCH = bench.quiet --rounds 3 --seconds 4
 bench-tarball: BENCH = bench.tarball --rounds 3 --seconds 1.5
+bench-headline: BENCH = bench.headline
+bench-arenas: BENCH = bench.arenas
 bench-mirror: BENCH = bench.mirror
 bench-gets: BENCH = bench.consistent_gets
 bench-replicas: BENCH = bench.replicas --rounds 3 --seconds 6

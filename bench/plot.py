@@ -46,8 +46,8 @@ class Row(NamedTuple):
 
 PANELS = {
     ("Requests a second", "3 members, 64 clients"): (
-        Row("puts", "current", f"cluster-put-64: {THROUGHPUT}"),
-        Row("linearizable gets", "current", f"cluster-get-64: {THROUGHPUT}"),
+        Row("puts", "headline", f"cluster-put-64: {THROUGHPUT}"),
+        Row("linearizable gets", "headline", f"cluster-get-64: {THROUGHPUT}"),
     ),
     ("Memory beside a greedy client", "peak MiB of the largest of 3 members"): (
         Row("8 loops of large lists", "kubernetes", f"3 members, lists: {PEAK}"),
@@ -63,8 +63,8 @@ PANELS = {
 }
 RATIOS = (
     Row("puts a second: 3 members, 1 client", "current", f"cluster-put-1: {THROUGHPUT}"),
-    Row("puts a second: 3 members, 64 clients", "current", f"cluster-put-64: {THROUGHPUT}"),
-    Row("gets a second: 3 members, 64 clients", "current", f"cluster-get-64: {THROUGHPUT}"),
+    Row("puts a second: 3 members, 64 clients", "headline", f"cluster-put-64: {THROUGHPUT}"),
+    Row("gets a second: 3 members, 64 clients", "headline", f"cluster-get-64: {THROUGHPUT}"),
     Row("events a second to 1,000 watchers", "current", f"watch-1000: {THROUGHPUT}"),
     Row("latency of a put, members 2 ms apart", "latency", "zones: put"),
     Row("latency of a get, members 2 ms apart", "latency", "zones: get"),

@@ -155,7 +155,7 @@ def test_a_plot_reads_the_rounds_that_a_benchmark_wrote(tmp_path) -> None:
 
 
 def test_a_plot_without_its_results_names_the_command_that_measures_them(tmp_path) -> None:
-    with pytest.raises(SystemExit, match="Run `make bench-current`"):
+    with pytest.raises(SystemExit, match="Run `make bench-headline`"):
         plot.draw(tmp_path, tmp_path)
 
 
