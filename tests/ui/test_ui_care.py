@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -80,8 +81,16 @@ def test_every_view_names_a_refused_prefix_but_public_metrics_do_not(
 ) -> None:
     tab.visit("keys")
     root.put("/app/a", bytes(980))
+
+    def grow() -> None:
+        """A measurement that began while the first put was under way misses it, and the next one has it."""
+        end = time.monotonic() + SECONDS
+        while time.monotonic() < end:
+            root.put("/app/b", bytes(500))
+            root.delete("/app/b")
+
     with pytest.raises(NoSpace):
-        root.put("/app/b", bytes(500))
+        grow()
     tab.sees('Writes under "/app/" have been refused since 20')
     expect(tab.page.locator(".status")).to_contain_text("Refusing writes")
     public = fetch(f"{member.client_url}/metrics", None, SECONDS)
