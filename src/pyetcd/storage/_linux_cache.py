@@ -1,4 +1,4 @@
-"""The system calls behind `OsFiles._drop_cached`. `_page_cache` says why a start needs them."""
+"""The system calls behind `OsFiles.forget_unwritten`. `_page_cache` says why a start needs them."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from pyetcd import logs
 from pyetcd._native import Map
 
 _FOLIO_BYTES = 2 << 20  # Linux caches up to this much as a unit, and drops only whole units
@@ -24,6 +25,8 @@ _STUCK = (
     "Stop the programs that have mapped this file, or restart the machine"
 )
 
+_log = logs.get("storage")
+
 
 class Extent(NamedTuple):
     """A range of a file, and where it lies on the device."""
@@ -34,16 +37,48 @@ class Extent(NamedTuple):
     flags: int
 
 
-def drop_cached(path: str, length: int) -> None:
-    """See `OsFiles._drop_cached`."""
+def drop_cached(path: str, length: int) -> list[Extent]:
+    """Drop the first `length` bytes of a synced file from the cache, and all that was never written.
+
+    Return the extents that have no blocks in spite of the sync.
+    """
     with open(path, "rb", buffering=0) as file:
         fd = file.fileno()
         _drop(fd, 0, length)
-        for extent in extents(fd):
-            if extent.flags & (_UNALLOCATED | _UNWRITTEN):
-                _drop(fd, extent.start, extent.start + extent.length)
-            if extent.flags & _UNALLOCATED:
-                _zero_unreadable(path, extent)
+        unwritten = [extent for extent in extents(fd) if extent.flags & (_UNALLOCATED | _UNWRITTEN)]
+        for extent in unwritten:
+            _drop(fd, extent.start, extent.start + extent.length)
+    return [extent for extent in unwritten if extent.flags & _UNALLOCATED]
+
+
+def zero_unreadable(path: str, extent: Extent) -> None:
+    """Write zeros where an extent without blocks cannot be read, and log that.
+
+    ext4 may take blocks back when their first write fails. They give EIO until the next mount, and zeros from
+    then on. A bad sector has its block, and so is never overwritten here.
+    """
+    zeroed = 0
+    with open(path, "r+b", buffering=0) as file:
+        fd = file.fileno()
+        end = min(extent.start + extent.length, os.fstat(fd).st_size)
+        for offset in range(extent.start, end, mmap.PAGESIZE):
+            length = min(mmap.PAGESIZE, end - offset)
+            try:
+                os.pread(fd, length, offset)
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                zeroed += os.pwrite(fd, bytes(length), offset)
+        os.fsync(fd)
+    if zeroed:
+        fields = {"path": path, "offset": extent.start, "bytes": zeroed}
+        _log.warn("wrote zeros where a failed write has left a file without blocks", fields)
+
+
+def check_cached(path: str, length: int) -> None:
+    """Raise OSError if the cache still has pages of the first `length` bytes that differ from the disk."""
+    with open(path, "rb", buffering=0) as file:
+        fd = file.fileno()
         if not _equals_disk(fd, path, _cached_parts(fd, length)):
             raise OSError(errno.EIO, _STUCK, path)
 
@@ -68,26 +103,6 @@ def extents(fd: int) -> Iterator[Extent]:
 def _drop(fd: int, start: int, end: int) -> None:
     start, end = start - start % _FOLIO_BYTES, end + -end % _FOLIO_BYTES
     os.posix_fadvise(fd, start, end - start, os.POSIX_FADV_DONTNEED)
-
-
-def _zero_unreadable(path: str, extent: Extent) -> None:
-    """Write zeros where an extent that has no blocks even after a sync cannot be read.
-
-    ext4 may take blocks back when their first write fails. They give EIO until the next mount, and zeros from
-    then on. A bad sector has its block, and so is never overwritten here.
-    """
-    with open(path, "r+b", buffering=0) as file:
-        fd = file.fileno()
-        end = min(extent.start + extent.length, os.fstat(fd).st_size)
-        for offset in range(extent.start, end, mmap.PAGESIZE):
-            length = min(mmap.PAGESIZE, end - offset)
-            try:
-                os.pread(fd, length, offset)
-            except OSError as error:
-                if error.errno != errno.EIO:
-                    raise
-                os.pwrite(fd, bytes(length), offset)
-        os.fsync(fd)
 
 
 def _cached_parts(fd: int, length: int) -> list[int]:

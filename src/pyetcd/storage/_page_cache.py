@@ -29,6 +29,6 @@ def match_disk(files: Files, fd: int, path: str, length: int | None = None) -> N
             files.fdatasync(fd)
             length = None
         if isinstance(files, OsFiles):
-            files._drop_cached(path, files.size(fd) if length is None else length)
+            files.forget_unwritten(path, files.size(fd) if length is None else length)
     except OSError as error:
         raise named(error, path) from None

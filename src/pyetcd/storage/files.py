@@ -249,14 +249,17 @@ class OsFiles:
     def write_back(self, fd: int, offset: int, length: int) -> None:
         write_back(fd, offset, length)
 
-    def _drop_cached(self, path: str, length: int) -> None:
-        """Drop from Linux's cache the first `length` bytes of a synced file, and all that was never written.
+    def forget_unwritten(self, path: str, length: int) -> None:
+        """Make the first `length` bytes of a synced file read as after a reboot, and all that was never
+        written.
 
-        Pages stay if another process has mapped them. Raise OSError if those first bytes then differ from the
-        disk. Other `Files` need not have this.
+        Pages stay in Linux's cache if another process has mapped them. Raise OSError if those first bytes
+        then differ from the disk. Other `Files` need not have this.
         """
         if sys.platform == "linux":
-            _linux_cache.drop_cached(path, length)
+            for extent in _linux_cache.drop_cached(path, length):
+                _linux_cache.zero_unreadable(path, extent)
+            _linux_cache.check_cached(path, length)
 
     def mmap(self, fd: int, length: int) -> Map:
         return Map(fd, length)

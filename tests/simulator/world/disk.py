@@ -433,7 +433,7 @@ class SimulatedFiles(OsFiles):
     def fsync(self, fd: int) -> None:
         self.fdatasync(fd)
 
-    def _drop_cached(self, path: str, length: int) -> None:
+    def forget_unwritten(self, path: str, length: int) -> None:
         self._disk.drop_cached(path, length)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
