@@ -103,5 +103,7 @@ def test_a_call_is_let_in_although_a_proxy_opens_a_connection_for_each_attempt()
     returning, outcomes = ReturningCalls(timeout_seconds=7.0), []
     for attempt in range(11):
         meta, now = Meta(peer=f"proxy:{attempt}", authority="member", headers=[]), attempt / 10
-        outcomes.append(returning.attempts_of("Put", b"", meta, now).admit_repeated(now, round_seconds=0.5))
+        outcomes.append(
+            returning.attempts_of("Put", b"", meta, now).admit(Client.OURS, now, round_seconds=0.5)
+        )
     assert outcomes == [False] * 10 + [True]

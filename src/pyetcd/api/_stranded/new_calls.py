@@ -104,25 +104,30 @@ class NewCalls:
 
     def _turn_away(self, call: int, kind: Call, method: str, meta: Meta, payload: bytes) -> bool:
         """Take a call over if it moves, or return False to let it in. Raises NO_LEADER if it is refused."""
-        client, loop = classify(meta, call), asyncio.get_running_loop()
+        client = classify(meta, call)
         action = self._open_calls.action_for(client, kind, meta)
         if action is not Action.SERVE:
             self._open_calls.ask_to_reconnect(call, meta)
         if action is Action.REFUSE and not self._member.leader:
             raise errors.NO_LEADER
-        is_too_late = meta.timeout_seconds is not None and meta.timeout_seconds < 2 * self._delay_seconds
-        if action is not Action.MOVE or is_too_late:
+        if action is not Action.MOVE or self._is_too_late_to_move(meta):
             return False
+        loop = asyncio.get_running_loop()
         now = loop.time()
         attempts = self._returning.attempts_of(method, payload, meta, now)
-        round_seconds = ROUND_FACTOR * max(len(self._member.cluster.members), 3) * self._delay_seconds
-        if kind is Call.WATCH and client is Client.OURS:
-            round_seconds += OWN_WATCH_PAUSE_SECONDS
-        if attempts.admit_repeated(now, round_seconds) if client in REPEATING else attempts.admit_reread(now):
+        if attempts.admit(client, now, self._round_seconds(client, kind)):
             return False
         self._delayed.append(call)
         loop.call_later(self._delay_seconds, self._answer_next)
         return True
+
+    def _is_too_late_to_move(self, meta: Meta) -> bool:
+        return meta.timeout_seconds is not None and meta.timeout_seconds < 2 * self._delay_seconds
+
+    def _round_seconds(self, client: Client, kind: Call) -> float:
+        """Return the time within which a call that is turned away has tried all members."""
+        seconds = ROUND_FACTOR * max(len(self._member.cluster.members), 3) * self._delay_seconds
+        return seconds + OWN_WATCH_PAUSE_SECONDS if kind is Call.WATCH and client is Client.OURS else seconds
 
     def _answer_next(self) -> None:
         if self._delayed:

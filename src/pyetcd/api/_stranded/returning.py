@@ -10,6 +10,7 @@ from collections import OrderedDict, deque
 from typing import Final
 
 from pyetcd._native import Meta
+from pyetcd.member.client_requests._clients import REPEATING, Client
 
 CALLS_MAX: Final = 10_000  # about 10 MB
 EQUAL_CALLS_MAX: Final = 100
@@ -27,8 +28,13 @@ class Attempts:
         self._first_at = self._last_at = float("-inf")
         self._expected: deque[float] = deque(maxlen=EQUAL_CALLS_MAX)  # when those that were let in time out
 
-    def admit_repeated(self, now: float, round_seconds: float) -> bool:
-        """Record an attempt, and return whether to let it in. It tries all members within `round_seconds`."""
+    def admit(self, client: Client, now: float, round_seconds: float) -> bool:
+        """Record an attempt, and return whether to let it in. A client that repeats its calls tries all
+        members within `round_seconds`."""
+        return self._admit_repeated(now, round_seconds) if client in REPEATING else self._admit_reread(now)
+
+    def _admit_repeated(self, now: float, round_seconds: float) -> bool:
+        """Let a call in once it has kept coming back, and when it returns after its timeout here."""
         if now > self._last_at + round_seconds:
             self._first_at = now
         self._last_at = now
@@ -40,8 +46,8 @@ class Attempts:
         self._expected.append(now + self._timeout_seconds)
         return True
 
-    def admit_reread(self, now: float) -> bool:
-        """Like `admit_repeated`, for a client that has few attempts. It loses only the first."""
+    def _admit_reread(self, now: float) -> bool:
+        """Let in all but the first attempt, because this client has only a few."""
         is_expected = any(at <= now <= at + READER_PAUSE_SECONDS for at in self._expected)
         self._expected.append(now + self._timeout_seconds if is_expected else now)
         return is_expected
