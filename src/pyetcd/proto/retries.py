@@ -17,10 +17,11 @@ the table of errors only after a call has failed.
 
 from __future__ import annotations
 
+from pyetcd.runtime.version import API_VERSION as API_VERSION
+
 ATTEMPTS_MAX = 100
 RETRY_SECONDS = 0.025
 DEFAULT_SEND_BYTES = 2 << 20
-API_VERSION = "3.7"
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 HEALTH = "/grpc.health.v1.Health/Check"  # probes a connection: any response will do, even Unimplemented
 LINEARIZABLE = "pyetcd.Linearizable"  # the health service that a stranded member does not serve
