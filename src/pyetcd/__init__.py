@@ -140,4 +140,4 @@ def __dir__() -> list[str]:
     return sorted(set(globals()).union(*_EXPORTS.values()))
 
 
-former_names._install(sys.modules[__name__])
+former_names.install(sys.modules[__name__])

@@ -55,7 +55,7 @@ def etcd_client(etcd: Server) -> Iterator[Client]:
     """A client of the member `etcd`."""
     client = etcd.client()
     yield client
-    etcd._close_client(client)
+    etcd.close_client(client)
 
 
 @pytest.fixture(scope=scope_of)

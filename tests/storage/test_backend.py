@@ -412,7 +412,7 @@ def test_a_small_commit_visits_the_executor_once_and_each_sync_is_a_step(tmp_pat
 
     class Watching(OsFiles):
         def fdatasync(self, fd: int) -> None:
-            awaited_steps.append(backend._awaited_step)
+            awaited_steps.append(backend.awaited_step)
 
     executor = mock.Mock(wraps=InPlace())
     backend = Backend.open(Watching(), str(tmp_path / "db"), executor)
@@ -420,7 +420,7 @@ def test_a_small_commit_visits_the_executor_once_and_each_sync_is_a_step(tmp_pat
     async def work() -> None:
         backend.put(b"meta", b"k", b"v")
         await backend.commit()
-        assert (executor.submit.call_count, backend._awaited_step) == (1, 0)
+        assert (executor.submit.call_count, backend.awaited_step) == (1, 0)
         assert len(set(awaited_steps) - {0}) == len(awaited_steps) == 3
         await backend.close()
 

@@ -106,7 +106,7 @@ def test_naming_a_received_database(tmp_path: Path, capfd: Captured) -> None:
     def receive(files: OsFiles) -> None:
         received = ReceivedDatabase(files, str(tmp_path), 7, 1)
         received.sync()
-        received._name()
+        received.rename()
 
     fails(receive, "fsync_dir")
     message = "failed to fsync snap directory after saving database snapshot"

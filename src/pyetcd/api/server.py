@@ -171,7 +171,7 @@ class ClientServer:
         readers = SlowReaders(member, outbox)
         watches = Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room, readers)
         leases = Leases(member, outbox, leadership)
-        self._open_calls = OpenCalls(member, self._server, watches, leases, places._connections)
+        self._open_calls = OpenCalls(member, self._server, watches, leases, places.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [
             KV(member, outbox),

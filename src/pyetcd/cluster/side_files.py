@@ -48,7 +48,7 @@ class GaveWay(Forgotten):
         super().__init__(
             f"this member has taken no write, and gives way to one that has data: {why}. {advice}"
         )
-        self._stored = f"{_GAVE_WAY}: {why}{_GAVE_WAY_ADVICE}{place.path}{_GAVE_WAY_END}"
+        self.stored_text = f"{_GAVE_WAY}: {why}{_GAVE_WAY_ADVICE}{place.path}{_GAVE_WAY_END}"
 
 
 class Mark(NamedTuple):
@@ -117,7 +117,7 @@ def condemn_database(files: Files, place: DataDir, why: str) -> None:
 
 def text_to_store(error: BaseException) -> str:
     """Return the `why` for a marker that records this error."""
-    return error._stored if isinstance(error, GaveWay) else str(error)
+    return error.stored_text if isinstance(error, GaveWay) else str(error)
 
 
 def why_forgotten(files: Files, place: DataDir) -> str | None:

@@ -26,7 +26,7 @@ class _Dumper(yaml.SafeDumper):
         return True
 
 
-def _style(text: str) -> str | None:
+def style_of(text: str) -> str | None:
     if any(rune in text for rune in BREAKS):
         return '"'
     if "\n" in text:
@@ -35,7 +35,7 @@ def _style(text: str) -> str | None:
 
 
 def _text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=_style(text))
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style_of(text))
 
 
 def _number(dumper: _Dumper, number: Number) -> yaml.ScalarNode:

@@ -91,7 +91,7 @@ def _parse_authorities(tls: Tls) -> list[x509.Certificate]:
     from cryptography import x509
 
     try:
-        return [x509.load_der_x509_certificate(each) for each in tls._authorities()]
+        return [x509.load_der_x509_certificate(each) for each in tls.authorities()]
     except ValueError:
         return []
 

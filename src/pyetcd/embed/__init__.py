@@ -168,9 +168,9 @@ def _start(members: Sequence[Member], timeout_seconds: float) -> ExitStack:
     deadline = time.monotonic() + timeout_seconds
     with ExitStack() as running:
         for member in members:
-            member._launch()
+            member._launch()  # noqa: SLF001
             running.callback(member.stop)
-        while members := [member for member in members if not member._serves(_POLL_SECONDS)]:
+        while members := [member for member in members if not member._serves(_POLL_SECONDS)]:  # noqa: SLF001
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"the member does not serve after {timeout_seconds:g} s")
         return running.pop_all()

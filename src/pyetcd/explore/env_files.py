@@ -120,9 +120,9 @@ def _quoted(value: str) -> str:
     if not _UNLIKE_IN_SINGLE_QUOTES.search(value):
         return f"'{value}'"
     escaped = value.translate(_ESCAPES)
-    return '"' + (escaped.replace("\\$", "$") if _is_portable(value) else escaped) + '"'
+    return '"' + (escaped.replace("\\$", "$") if is_portable(value) else escaped) + '"'
 
 
-def _is_portable(value: str) -> bool:
+def is_portable(value: str) -> bool:
     """Return whether python-dotenv and Compose read the value's `line` as a shell does."""
     return not (_UNLIKE_IN_SINGLE_QUOTES.search(value) and _UNLIKE_IN_DOUBLE_QUOTES.search(value))

@@ -123,7 +123,7 @@ class _Writer:
         if self._format == "env" and not _SHELL_NAME.fullmatch(name):
             advice = "" if self._stripped else "; " + STRIP_ADVICE
             add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
-        if self._format == "env" and not env_files._is_portable(kv.value.decode(errors="replace")):
+        if self._format == "env" and not env_files.is_portable(kv.value.decode(errors="replace")):
             add("python-dotenv or Compose would misread the value of {}; a shell reads it right", name)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Literal
 
 from pyetcd._quorum import quorum_of
@@ -19,6 +20,7 @@ from pyetcd.proto.errors import DOES_NOT_VOTE
 
 CROWDED_SHARE = 0.8  # of the quota
 PROMPT_SECONDS = 2.0  # a member that confirms a linearizable read within this time is not behind
+HANG_SECONDS = 2.0  # the stall from which a disk is reported, or half of the member's limit if that is less
 _STRANDED_BECAUSE = {  # by the label `cause`
     "no-leader": "it knows no leader",
     "hung-log": "its disk hangs",
@@ -28,6 +30,13 @@ _STRANDED_BECAUSE = {  # by the label `cause`
 }
 
 Presence = Literal["up", "down", "unknown"]
+
+
+class Hang(Enum):
+    """The part of a member whose disk is taken to hang. A value is a sentence without its subject."""
+
+    LOG = "acknowledges no entries, because its disk hangs"
+    DATABASE = "cannot write its database, because its disk hangs"
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,20 +134,19 @@ class Seen:
         return self._hangs("log")
 
     @property
-    def _hang(self) -> str:
-        """Which of its disks hangs, as a sentence without its subject, or ""."""
+    def hang(self) -> Hang | None:
         if self.has_hung_log:
-            return "acknowledges no entries, because its disk hangs"
-        return "cannot write its database, because its disk hangs" if self._hangs("database") else ""
+            return Hang.LOG
+        return Hang.DATABASE if self._hangs("database") else None
 
     def _hangs(self, part: str) -> bool:
         limit = self.metrics.value("pyetcd_disk_stall_limit_seconds") or math.inf  # 0.5.0 has none
         seconds = self.metrics.value(f"pyetcd_{part}_stall_seconds") or 0.0
-        is_stalled = seconds >= min(PROMPT_SECONDS, limit / 2)
+        is_stalled = seconds >= min(HANG_SECONDS, limit / 2)
         return is_stalled or bool(self.metrics.whole("pyetcd_stranded", cause=f"hung-{part}"))
 
     @property
-    def _has_all_links(self) -> bool:
+    def has_all_links(self) -> bool:
         """Whether its metrics show a connection to each other member. It counts itself as a known peer."""
         known, active = (self.metrics.series(f"etcd_network_{each}_peers") for each in ("known", "active"))
         return sum(value for _, value in active) + 1 == sum(value for _, value in known)
@@ -291,8 +299,9 @@ class Observed:
         if seen.status:
             works = seen.knows_leader if seen.status.is_learner and not seen.is_replica else seen.serves
             # If too many disks hang, the checks of the commits and the disks report that instead.
-            writing = sum(not each._hang for each in self.voters)
-            is_left_behind = seen._hang and (seen.is_replica or writing >= quorum_of(len(self.voters)))
+            writing = sum(each.hang is None for each in self.voters)
+            is_spared = seen.is_replica or writing >= quorum_of(len(self.voters))
+            is_left_behind = seen.hang is not None and is_spared
             return works and not seen.abstains and not seen.stranding and not is_left_behind
         witnesses = [each for each in self.members if each.serves and each.metrics.families]
         return self.is_running(seen, [each for each in witnesses if each.role == "leader"] or witnesses)

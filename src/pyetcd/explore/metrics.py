@@ -191,7 +191,7 @@ def tls_context(tls: Tls | None) -> SSLContext:
     """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl
 
-    authorities = b"".join(tls._authorities()) if tls is not None and tls.ca else None
+    authorities = b"".join(tls.authorities()) if tls is not None and tls.ca else None
     if authorities == b"":  # ssl would trust the system's instead
         raise Unknown("the CA file has no certificate, or only some with OpenSSL's trust attributes")
     context = ssl.create_default_context(cadata=authorities)

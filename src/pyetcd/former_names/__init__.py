@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
 
-def _install(root: ModuleType) -> None:
+def install(root: ModuleType) -> None:
     """Serve the former names in the package `root`, before it has imported any other module."""
     root.__class__ = _Package
     _add_former_names(sys.modules[__name__])

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd import logs
-from pyetcd.member._stalls import IDLE, _Stalls
+from pyetcd.member._stalls import IDLE, Stalls
 from pyetcd.member.client_requests.reads import ImmediateReads
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
@@ -28,7 +28,7 @@ class StallGuard:
 
     def __init__(
         self,
-        stalls: _Stalls,
+        stalls: Stalls,
         node: Node,
         log_cache: MemoryStorage,
         backend: Backend,
@@ -53,13 +53,13 @@ class StallGuard:
     def tick(self) -> None:
         """Count the stalls of the database and of the commits. Halt or resume the member."""
         node, stalls = self._node, self._stalls
-        snapshot_step = self._installer._file_steps or self._incoming._awaited_step
-        stalls.database.tick(self._backend._awaited_step or snapshot_step)
+        snapshot_step = self._installer.file_steps or self._incoming.awaited_step
+        stalls.database.tick(self._backend.awaited_step or snapshot_step)
         stalls.commits.tick(node.committed_index + 1 if node.last_index > node.committed_index else IDLE)
         if not node.restoring_index:  # raft's index includes a snapshot that is still being saved
             self.synced_index = node.stable_index
-        node._drops_appends = self._lacks_room_for_entries()
-        is_halted = stalls.disk.is_over_limit or (stalls.disk.hangs and self._ahead._is_at_bound)
+        node.pause_appends(self._lacks_room_for_entries())
+        is_halted = stalls.disk.is_over_limit or (stalls.disk.hangs and self._ahead.is_at_bound)
         if is_halted != self.is_halted:
             self._set_halted(is_halted)
 
@@ -67,7 +67,7 @@ class StallGuard:
     def reported_index(self) -> int:
         """The commit index for Status. Operators choose a survivor by it, so it stays with a stalled log."""
         node = self._node
-        if self._stalls.log.is_noticeable or node.restoring_index:
+        if self._stalls.log.limits_status or node.restoring_index:
             return min(node.committed_index, self.synced_index)
         return node.committed_index
 
@@ -83,11 +83,12 @@ class StallGuard:
         them all, so the leader's window does not bound them."""
         if self._installer.in_progress and self._log_cache.size_bytes > self._backlog_bytes_max:
             return True
-        return self._stalls.database.hangs and self._backend._is_overfull
+        return self._stalls.database.hangs and self._backend.is_overfull
 
     def _set_halted(self, is_halted: bool) -> None:
-        self.is_halted = self._ahead._is_halted = is_halted
-        self._reads._hold(is_halted)
+        self.is_halted = is_halted
+        self._ahead.halt(is_halted)
+        self._reads.hold(is_halted)
         fields = {"local-member-id": f"{self._node.id:x}"}
         if is_halted:
             stall = logs.duration(self._stalls.disk.seconds)

@@ -1,14 +1,8 @@
 """Knows the *stall* of a member's log, database and commits: the time for which pending work has not
 advanced. An idle disk has none, and a slow one begins anew with each sync.
 
-Every part that reacts to a disk asks this one, so all thresholds are here:
-
-| a stall | from | what follows |
-| --- | --- | --- |
-| `is_noticeable` | 0.2 s | The member declines the leadership. Status shows only what its log has synced. |
-| `hangs` | an election timeout | It is logged. Neither a leader nor `member remove` counts on the member. |
-| `is_unhealthy` | half of the limit | `/readyz` and `/health` wait, until a later step is quicker. |
-| `is_over_limit` | `--disk-stall-limit` | The member stops running ahead, and linearizable reads wait. |
+Every part that reacts to a disk asks this one, so all of a member's thresholds are here. The manual's table
+of timers lists them, and `tests/member/test_stalls.py` compares the two.
 
 Time is counted in ticks, so that a paused machine does not mistake its disk for slow.
 """
@@ -22,7 +16,27 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.raft import Node
 
-NOTICEABLE_SECONDS: Final = 0.2
+# The member declines the leadership, and tells a slow leader that it cannot help to commit.
+UNFIT_SECONDS: Final = 0.2
+# Status shows only what the log has synced.
+UNSYNCED_STATUS_SECONDS: Final = 0.2
+
+# The disk is taken to hang. That is logged, and neither a leader nor `member remove` counts on the member.
+HANG_TIMEOUTS: Final = 1
+# A member that completes no read is stranded. Giving a leader up takes one or two election timeouts.
+STRANDED_TIMEOUTS: Final = 3
+# A leader hands over. That is less than a request's timeout, so requests still succeed.
+PATIENCE_TIMEOUTS: Final = 5
+# After a hang, a leader does not blame its followers for so long: their disks may be about to return too.
+SETTLING_TIMEOUTS: Final = 2
+# After a hang, a voter is not trusted to lead for so long: a very slow disk looks sound after each sync.
+DISTRUST_TIMEOUTS: Final = 3
+
+# Of `--disk-stall-limit`: `/readyz` and `/health` wait. At the whole limit, linearizable reads do too.
+UNHEALTHY_SHARE: Final = 0.5
+# Of this member's stall: a peer's disk is much like this one, so that no client is sent there.
+AS_BAD_SHARE: Final = 0.5
+
 IDLE: Final = 0
 
 _log = logs.get("member")
@@ -62,25 +76,33 @@ class Stall:
         return self.ticks * self._tick_ms / 1000
 
     @property
-    def is_noticeable(self) -> bool:
-        return self.seconds >= NOTICEABLE_SECONDS
+    def makes_unfit(self) -> bool:
+        return self.seconds >= UNFIT_SECONDS
+
+    @property
+    def limits_status(self) -> bool:
+        return self.seconds >= UNSYNCED_STATUS_SECONDS
 
     @property
     def hangs(self) -> bool:
-        return self.ticks >= self._node.election_ticks
+        return self.ticks >= HANG_TIMEOUTS * self._node.election_ticks
+
+    @property
+    def calls_for_handover(self) -> bool:
+        return self.ticks >= PATIENCE_TIMEOUTS * self._node.election_ticks or self.is_over_limit
 
     @property
     def is_unhealthy(self) -> bool:
         """Whether this stall or the one just before it is long. Otherwise a disk whose syncs outlast every
         request would pass for healthy after each of them."""
-        return max(self.seconds, self._former_seconds) >= self._limit_seconds / 2
+        return max(self.seconds, self._former_seconds) >= UNHEALTHY_SHARE * self._limit_seconds
 
     @property
     def is_over_limit(self) -> bool:
         return self.seconds >= self._limit_seconds
 
 
-class _Stalls:
+class Stalls:
     """All stalls of one member. `SlowDisks` ticks `log` and `proposals`, and `StallGuard` the others."""
 
     def __init__(self, node: Node, tick_ms: int = 100, limit_seconds: float = math.inf) -> None:
@@ -91,7 +113,7 @@ class _Stalls:
         )
         self.proposals = stall()  # that wait for room in the database's buffer
         self.commits = stall()  # of the entries that wait for a quorum
-        self.hang_seconds = node.election_ticks * tick_ms / 1000
+        self.hang_seconds = HANG_TIMEOUTS * node.election_ticks * tick_ms / 1000
         self._limit_seconds = limit_seconds
 
     @property
@@ -105,4 +127,5 @@ class _Stalls:
 
     def is_as_bad(self, peer_seconds: float) -> bool:
         """Return whether a peer's disk hangs much like this member's. One that is only slow does not."""
-        return peer_seconds >= max(self.hang_seconds, min(self.disk.seconds, self._limit_seconds) / 2)
+        own_seconds = min(self.disk.seconds, self._limit_seconds)
+        return peer_seconds >= max(self.hang_seconds, AS_BAD_SHARE * own_seconds)

@@ -27,13 +27,12 @@ from typing import Final, Protocol
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd.member._stall_guard import StallGuard
-from pyetcd.member._stalls import _Stalls
+from pyetcd.member._stalls import STRANDED_TIMEOUTS, Stalls
 from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.raft import NONE, ReadState
 
-STALLED_TIMEOUTS: Final = 3  # election timeouts; giving a leader up takes one or two
 PROBE: Final = b"probe"  # begins the context of our own requests for a read index
 
 _log = logs.get("member")
@@ -68,7 +67,7 @@ class Stranding:
         peers: Links,
         incoming: Incoming,
         next_id: Callable[[], int],
-        stalls: _Stalls,
+        stalls: Stalls,
         guard: StallGuard,
         peer_disks: PeerDisks,
         is_enabled: bool,
@@ -85,7 +84,7 @@ class Stranding:
         self._guard = guard
         self._peer_disks = peer_disks
         self._is_enabled = is_enabled
-        self._stalled_ticks = STALLED_TIMEOUTS * consensus.node.election_ticks
+        self._stalled_ticks = STRANDED_TIMEOUTS * consensus.node.election_ticks
         self._led_term = 0  # in which a leader was last known; 0 while the member is only starting
         self._leaderless_ticks = 0
         self._led_ticks = 0  # since the present leader became known
@@ -175,7 +174,7 @@ class Stranding:
         """Return whether a new leader, which answers no read before it has committed, may be waiting for
         disks that are as slow as this one."""
         node = self._node
-        is_writing = self._consensus.oldest_write != 0 or node._drops_appends
+        is_writing = self._consensus.oldest_write != 0 or node.are_appends_paused
         return (
             is_writing and not self._contact.is_lost and not node.has_entry(node.committed_index, node.term)
         )
@@ -218,23 +217,39 @@ class Stranding:
             _log.warn("this member is stranded; too few other members are left to serve its clients", about)
 
     def _find_cause(self) -> Cause | None:
+        """Return the cause of the first symptom that this member has, or None if it is not stranded."""
         node = self._node
-        halted_ticks = self._stalls.disk.ticks if self._guard.is_halted else 0
-        is_stalled = max(self._unanswered_ticks, self._unapplied_ticks, halted_ticks) >= self._stalled_ticks
-        if not is_stalled or not self._is_enabled or not self._led_term or is_sole_voter(node):
+        if not self._is_enabled or not self._led_term or is_sole_voter(node) or not self._is_stuck():
             return None
-        if node.lead == NONE or self._contact.silent_ticks >= node.election_ticks:
-            return Cause.NO_LEADER
-        if not self.reaches_leader:
-            # A leader without a quorum answers nothing either, but has stepped down a moment ago.
-            has_quorum = self._led_ticks >= node.election_ticks and not self._contact.is_lost
-            return Cause.UNANSWERED if has_quorum or self.cause is Cause.UNANSWERED else Cause.NO_LEADER
-        if self._stalls.log.hangs:
-            is_passed = max(self._read_index, node.committed_index) > self._guard.synced_index
-            return Cause.HUNG_LOG if is_passed and self._have_others_sound_disks() else None
-        if self._stalls.database.hangs:
-            return Cause.HUNG_DATABASE if self._have_others_sound_disks() else None
+        log_hangs, database_hangs = self._stalls.log.hangs, self._stalls.database.hangs
+        causes: tuple[tuple[bool, Cause | None], ...] = (
+            (node.lead == NONE or self._contact.silent_ticks >= node.election_ticks, Cause.NO_LEADER),
+            (not self.reaches_leader and self._has_leader_a_quorum(), Cause.UNANSWERED),
+            (not self.reaches_leader, Cause.NO_LEADER),
+            (log_hangs and self._is_passed() and self._have_others_sound_disks(), Cause.HUNG_LOG),
+            (log_hangs, None),  # the others do no better
+            (database_hangs and self._have_others_sound_disks(), Cause.HUNG_DATABASE),
+            (database_hangs, None),
+        )
+        for has_symptom, cause in causes:
+            if has_symptom:
+                return cause
         return Cause.NO_ENTRIES
+
+    def _is_stuck(self) -> bool:
+        """Return whether a read would have made no progress for three election timeouts."""
+        halted_ticks = self._stalls.disk.ticks if self._guard.is_halted else 0
+        return max(self._unanswered_ticks, self._unapplied_ticks, halted_ticks) >= self._stalled_ticks
+
+    def _has_leader_a_quorum(self) -> bool:
+        """Return whether the leader stays in office. One without a quorum answers nothing either, but has
+        stepped down a moment ago."""
+        is_established = self._led_ticks >= self._node.election_ticks and not self._contact.is_lost
+        return is_established or self.cause is Cause.UNANSWERED
+
+    def _is_passed(self) -> bool:
+        """Return whether the others have committed more than this member's log has synced."""
+        return max(self._read_index, self._node.committed_index) > self._guard.synced_index
 
     def _have_others_sound_disks(self) -> bool:
         """Return whether a quorum of the other voters is known neither to have ended, nor to stall too."""

@@ -70,10 +70,10 @@ class Member(ReactingParts):
     @property
     def log_stall_seconds(self) -> float:
         """For how long the pending writes to the log have not advanced."""
-        return self._stalls.log.seconds
+        return self.stalls.log.seconds
 
     @property
-    def _reported_index(self) -> int:
+    def reported_index(self) -> int:
         """The commit index, but no more than a stalled log has synced."""
         return self._stall_guard.reported_index
 

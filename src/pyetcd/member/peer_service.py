@@ -10,10 +10,10 @@ from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import (
-    _DATABASE_STALL,
-    _LOG_STALL,
-    _LOG_WAITS,
     DATABASE_BYTES,
+    DATABASE_STALL,
+    LOG_STALL,
+    LOG_WAITS,
     TOKEN_HASH,
     PeerHash,
     Survey,
@@ -56,8 +56,8 @@ class PeerService:
             *member.incarnation_guard.headers(),
             (TOKEN_HASH, token_hash(token)),
             (DATABASE_BYTES, str(member.backend.size_bytes)),
-            (_LOG_STALL, f"{member._stalls.log.seconds:.1f}"),
-            (_DATABASE_STALL, f"{member._stalls.database.seconds:.1f}"),
+            (LOG_STALL, f"{member.stalls.log.seconds:.1f}"),
+            (DATABASE_STALL, f"{member.stalls.database.seconds:.1f}"),
         )
 
     def versions(self) -> Versions:
@@ -102,7 +102,7 @@ class PeerService:
         is_changing = self._leases.unapplied.last_change(lease_id) > 0
         return is_changing or (self._member.is_certain and lessor.exists(lease_id))
 
-    def _renew_without_waiting(self, lease_id: int) -> int | None:
+    def renew_without_waiting(self, lease_id: int) -> int | None:
         # An earlier message of this turn may have ended the leadership, which the lessor learns only later.
         is_leader = self._member.consensus.node.is_leader
         return self._member.renewals.renew_without_waiting(lease_id) if is_leader else None
@@ -147,9 +147,9 @@ class PeerService:
         member = self._member
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
-        if member._stalls.log.is_noticeable:
-            return _LOG_WAITS
-        if member.backend.full or member._stalls.database.hangs:
+        if member.stalls.log.makes_unfit:
+            return LOG_WAITS
+        if member.backend.full or member.stalls.database.hangs:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)
         if sync_seconds >= _SLOW_SYNC_SECONDS:
@@ -165,7 +165,7 @@ class PeerService:
         return [id for id in member.cluster.members if member.transport.active_since(id) is not None]
 
     async def survey(self) -> Survey:
-        log_hangs = self._member._stalls.log.is_noticeable
+        log_hangs = self._member.stalls.log.makes_unfit
         # A read barrier would measure the sick leader.
         return await self._member.sick_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)
 

@@ -71,7 +71,7 @@ class Tls:
         self.key = key
         self.skip_verify = skip_verify
 
-    def _authorities(self) -> list[bytes]:
+    def authorities(self) -> list[bytes]:
         """Return the certificates of `ca` that a channel trusts, in DER."""
         return _authority_certificates(self.ca or b"")
 

@@ -31,7 +31,7 @@ class Announcement(FormerTuple):
     early_election_timeout_ms: int = 0  # its election timeout, if it takes part in early elections
     leader_priority: int = 0
     takes_receipts: bool = False  # see `raft/progress.py`
-    _takes_bound_reads: bool = False  # a MsgReadIndex may have its sender's term
+    takes_bound_reads: bool = False  # a MsgReadIndex may have its sender's term
 
     def headers(self) -> Headers:
         numbers = {
@@ -39,7 +39,7 @@ class Announcement(FormerTuple):
             EARLY_ELECTION: self.early_election_timeout_ms,
             LEADER_PRIORITY: self.leader_priority,
             RECEIPTS: int(self.takes_receipts),
-            BOUND_READS: int(self._takes_bound_reads),
+            BOUND_READS: int(self.takes_bound_reads),
         }
         return [(name, str(number)) for name, number in numbers.items() if number]
 
@@ -54,7 +54,7 @@ def parse_announcement(headers: Headers) -> Announcement:
         early_election_timeout_ms=_number(headers, EARLY_ELECTION),
         leader_priority=_number(headers, LEADER_PRIORITY),
         takes_receipts=_number(headers, RECEIPTS) == 1,
-        _takes_bound_reads=_number(headers, BOUND_READS) == 1,
+        takes_bound_reads=_number(headers, BOUND_READS) == 1,
     )
 
 

@@ -70,8 +70,8 @@ INCARNATION: Final = "X-Pyetcd-Incarnation"
 EMPTY: Final = "X-Pyetcd-Empty"  # the sender began empty, and has applied no client's write
 DATABASE_BYTES: Final = "X-Pyetcd-Database-Bytes"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
-_LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"
-_DATABASE_STALL: Final = "X-Pyetcd-Database-Stall-Seconds"
+LOG_STALL: Final = "X-Pyetcd-Log-Stall-Seconds"
+DATABASE_STALL: Final = "X-Pyetcd-Database-Stall-Seconds"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
 SHORT_ANSWER_BYTES_MAX: Final = 64 << 10
@@ -81,7 +81,7 @@ MISMATCH: Final = "cluster ID mismatch"
 LEASE_BEHIND: Final = "waiting for node to catch up its applied index has timed out"
 ID_NOT_FOUND: Final = "membership: ID not found"
 NOT_A_LEARNER: Final = "membership: can only promote a learner member"
-_LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey._log_hangs`
+LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey.log_hangs`
 
 _RANGE_ANSWER_BYTES_MAX: Final = 100 << 20
 _JSON: Final = ("Content-Type", "application/json")
@@ -223,7 +223,7 @@ class PeerHash(NamedTuple):
     hash_revision: int
 
 
-class _PeerStalls(NamedTuple):
+class PeerStalls(NamedTuple):
     """For how long a member's log and database have not advanced. What it does not tell is 0."""
 
     log_seconds: float
@@ -242,7 +242,7 @@ class Survey(FormerTuple):
 
     why_unfit: str  # to lead; empty if it is fit
     round_trips: Mapping[int, Sequence[float]]  # in seconds, by the other voters' IDs
-    _log_hangs: bool = False  # so it neither votes nor acknowledges
+    log_hangs: bool = False  # so it neither votes nor acknowledges
 
 
 class Calls:
@@ -563,19 +563,19 @@ class Calls:
             raise CallFailed(f"it makes no survey: {_shown(response.body).strip()}")
         found = _fields(_json(response.body, SHORT_ANSWER_BYTES_MAX))
         why_unfit = _text(found, "unfit")
-        log_hangs = found.get("log_hangs", why_unfit == _LOG_WAITS)
+        log_hangs = found.get("log_hangs", why_unfit == LOG_WAITS)
         if not isinstance(log_hangs, bool):
             raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
         return Survey(why_unfit, _round_trips(found.get("seconds")), log_hangs)
 
-    async def _stalls(self, member: Member, timeout_seconds: float) -> _PeerStalls:
+    async def stalls(self, member: Member, timeout_seconds: float) -> PeerStalls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""
 
         async def ask(url: Url) -> Response:
             return await self._ask(url, "GET", MEMBERS + "?stalls", timeout_seconds=timeout_seconds)
 
         response = await self._anywhere(member, MEMBERS, ask)
-        return _PeerStalls(_seconds(response, _LOG_STALL), _seconds(response, _DATABASE_STALL))
+        return PeerStalls(_seconds(response, LOG_STALL), _seconds(response, DATABASE_STALL))
 
     async def answers_probe(self, member: Member, timeout_seconds: float) -> bool:
         """Send etcd's probe to a member's best URL, and return whether it is answered."""

@@ -128,7 +128,7 @@ class Serving(Protocol):
         """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or else
         ASK_ALONE or ASK_PATIENTLY."""
 
-    def _renew_without_waiting(self, lease_id: int) -> int | None:
+    def renew_without_waiting(self, lease_id: int) -> int | None:
         """Renew a lease and return its TTL, or None. Unlike `renew_at_once`, it then begins nothing."""
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
@@ -202,7 +202,7 @@ class PeerHandlers:
             return await self.promote(request, meta)
         return _error(404, "404 page not found")
 
-    def _shortcut(self, request: HttpRequest) -> Response | None:
+    def shortcut(self, request: HttpRequest) -> Response | None:
         """Answer a renewal that succeeds without waiting, and leave anything else to `handle`.
 
         That saves a task, which is about a quarter of the loop's work for the renewal.
@@ -212,7 +212,7 @@ class PeerHandlers:
         asked = _lease_request(request, LeaseKeepAliveRequest)
         if isinstance(asked, tuple):
             return None
-        ttl = self._serving._renew_without_waiting(asked.ID)
+        ttl = self._serving.renew_without_waiting(asked.ID)
         return None if ttl is None else _renewed(asked.ID, ttl)
 
     async def members(self, request: HttpRequest, meta: Meta) -> Response:
@@ -262,7 +262,7 @@ class PeerHandlers:
             return _not_allowed("POST")
         survey = await self._serving.survey()
         seconds = {f"{id:x}": [round(each, 4) for each in times] for id, times in survey.round_trips.items()}
-        fields = {"unfit": survey.why_unfit, "seconds": seconds, "log_hangs": survey._log_hangs}
+        fields = {"unfit": survey.why_unfit, "seconds": seconds, "log_hangs": survey.log_hangs}
         return 200, (_JSON,), json.dumps(fields).encode()
 
     async def compare(self, request: HttpRequest, meta: Meta) -> Response:

@@ -69,7 +69,7 @@ class Peer:
     ) -> None:
         self.link = link
         self._on_refused = on_refused
-        self._binds_reads = announcement._takes_bound_reads
+        self._binds_reads = announcement.takes_bound_reads
         self._refusing: set[Url] = set()  # the URLs that have refused since any dial last ended otherwise
         self._reader = NOTHING  # what the process that reads `_messages` has announced
         _log.info("starting remote peer", {"remote-peer-id": hex_id(link.id)})
@@ -120,9 +120,9 @@ class Peer:
             return False
         return self._messages.attached
 
-    def _takes_bound_reads(self) -> bool:
+    def takes_bound_reads(self) -> bool:
         """Return whether a MsgReadIndex may have a term: both sides want that, and it will use the stream."""
-        return self._binds_reads and self._reader._takes_bound_reads and self._messages.attached
+        return self._binds_reads and self._reader.takes_bound_reads and self._messages.attached
 
     def attach(self, call: int, kind: StreamKind, announcement: Announcement = NOTHING) -> None:
         """Attach the peer's request for a stream. Its response headers have already been sent."""

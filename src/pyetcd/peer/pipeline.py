@@ -64,7 +64,7 @@ class Pipeline:
         link = self._link
         url = link.picker.pick()
         body = encode_message(message)
-        post = _Post(self, message, url, len(body))
+        post = _Post(self, link, message, url, len(body))
         self._posts.add(post)
         post.call = link.wire.dial(
             url,
@@ -103,17 +103,18 @@ class Pipeline:
 class _Post:
     """Handles the events of one request."""
 
-    __slots__ = ("_pipeline", "call", "message", "size", "url")
+    __slots__ = ("_link", "_pipeline", "call", "message", "size", "url")
 
-    def __init__(self, pipeline: Pipeline, message: Message, url: Url, size: int) -> None:
+    def __init__(self, pipeline: Pipeline, link: Link, message: Message, url: Url, size: int) -> None:
         self._pipeline = pipeline
+        self._link = link
         self.message = message
         self.url = url
         self.size = size
         self.call = 0
 
     def on_event(self, kind: int, payload: object) -> None:
-        link = self._pipeline._link
+        link = self._link
         error: PostFailed | None = None
         if kind == RESPONSE:
             url = self.url.text + _path_of(self.message)

@@ -156,7 +156,7 @@ class Transport:
         for message in messages:
             to = message.to
             peer = self._peers.get(to)
-            if message.type is MessageType.MsgReadIndex and (peer is None or not peer._takes_bound_reads()):
+            if message.type is MessageType.MsgReadIndex and (peer is None or not peer.takes_bound_reads()):
                 message.term = 0  # Go etcd would panic when it forwards the request
             if peer is not None:
                 peer.send(message)

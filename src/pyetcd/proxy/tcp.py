@@ -41,7 +41,7 @@ class Side(asyncio.Protocol):
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.other: Side | None = None
-        self._is_closed = False
+        self.is_closed = False
         self._early = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -69,22 +69,22 @@ class Side(asyncio.Protocol):
             self.data_received(early)
 
     def pause_writing(self) -> None:
-        if self.other is not None and self.other.transport is not None and not self.other._is_closed:
+        if self.other is not None and self.other.transport is not None and not self.other.is_closed:
             self.other.transport.pause_reading()
 
     def resume_writing(self) -> None:
-        if self.other is not None and self.other.transport is not None and not self.other._is_closed:
+        if self.other is not None and self.other.transport is not None and not self.other.is_closed:
             self.other.transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_closed = True
+        self.is_closed = True
         if self.other is not None:
             self.other.close()
 
     def close(self) -> None:
         """Close the socket after its buffered data has been sent."""
-        if self.transport is not None and not self._is_closed:
-            self._is_closed = True
+        if self.transport is not None and not self.is_closed:
+            self.is_closed = True
             self.transport.close()
 
 
@@ -102,7 +102,7 @@ class ClientSide(Side):
     def found(self, endpoint: Side) -> None:
         """Pair this socket with the endpoint's, and start relaying."""
         self.other, endpoint.other = endpoint, self
-        if self._is_closed or endpoint._is_closed:
+        if self.is_closed or endpoint.is_closed:
             self.close()
             endpoint.close()
         else:

@@ -51,8 +51,8 @@ class Node:
     storage."""
 
     def __init__(self, config: Config) -> None:
-        self._drops_appends = False  # set it while there is no room for entries; the leader repeats them
-        self._has_full_log = False  # likewise, while too many bytes wait for their sync
+        self.are_appends_paused = False  # see `pause_appends`
+        self._has_full_log = False
         self._raft = start.restart(config)
         self._async = config.async_storage
         self._applies_unstable = not config.async_storage
@@ -81,11 +81,20 @@ class Node:
         if not self._piles_up(message):
             step(self._raft, message)
 
+    def pause_appends(self, is_paused: bool) -> None:
+        """Drop the leader's appends while the application has no room for entries, or take them again."""
+        self.are_appends_paused = is_paused
+
+    def report_full_log(self, is_full: bool) -> None:
+        """Tell whether too many bytes wait for their sync. While they do, appends are dropped too."""
+        self._has_full_log = is_full
+
     def _piles_up(self, message: Message) -> bool:
         """Return whether this is an append that would wait behind a disk that hangs, or whose response
         would. The leader repeats one after each heartbeat."""
         is_hung = len(self._appending) >= UNSTABLE_READYS_MAX and not self._applies_unstable
-        return (is_hung or self._has_full_log or self._drops_appends) and message.type is MessageType.MsgApp
+        has_no_room = is_hung or self._has_full_log or self.are_appends_paused
+        return has_no_room and message.type is MessageType.MsgApp
 
     def propose(self, payloads: list[bytes]) -> None:
         """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.

@@ -327,7 +327,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         endpoints = PeerHandlers(service, service.about, member.self_check.check_soon)
         guard = partial(_peer_refusal, member)
         prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
-        peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard, endpoints._shortcut)
+        peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard, endpoints.shortcut)
         peer_port.listen(outside.entrances.peers)
         if initial is None and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port, rejoining)

@@ -12,7 +12,7 @@ A commit starts 100 ms after the first write, or after 10,000 writes or 16 MiB. 
 Rules that hold here:
 
 * Every public method is called on the loop. The executor only runs and counts `Database.write` and
-  `Database._durable_steps`.
+  `Database.durable_steps`.
 * No commit starts between `pause_commits` and `resume_commits`, so the writes in between share a transaction.
 * Back-pressure bounds the buffer: while it is `full`, callers await `drained()` before they take new work.
   While commits are paused the bound is `paused_bytes_max`, if that is larger, because nobody can wait then.
@@ -351,7 +351,7 @@ class Backend:
         return self._bytes >= COMMIT_BYTES
 
     @property
-    def _is_overfull(self) -> bool:
+    def is_overfull(self) -> bool:
         """Whether the buffer is `full`, and its rows also take FULL_BYTES of memory."""
         return self.full and self._bytes + _ROW_BYTES * self._writes >= FULL_BYTES
 
@@ -361,7 +361,7 @@ class Backend:
         return self._pauses > 0
 
     @property
-    def _awaited_step(self) -> int:
+    def awaited_step(self) -> int:
         """A number for what the buffered writes are waiting for, which changes as they advance, or 0.
 
         A wait for the log does not count. A pause of the commits does once it has filled the buffer.
@@ -507,7 +507,7 @@ class Backend:
             await log_synced()
             ready = loop.time()
             started += ready - built  # the log's disk is measured apart
-            await self._on_disk(*[partial(step, commit) for step in self._database._durable_steps()])
+            await self._on_disk(*[partial(step, commit) for step in self._database.durable_steps()])
             self._database.install(commit)
             ended = loop.time()
             if self.on_committed is not None:

@@ -77,7 +77,7 @@ class ReceivedDatabase:
         self._files.close(self._fd)
         self._fd = None
 
-    def _verify(self) -> None:
+    def verify(self) -> None:
         """Raise NotTheSnapshot unless the file is an intact database at the snapshot's index."""
         assert self._fd is None, "sync first"
         try:
@@ -93,7 +93,7 @@ class ReceivedDatabase:
         if index != self._index:
             raise NotTheSnapshot(f"the database is of index {index}, the snapshot of {self._index}")
 
-    def _name(self) -> None:
+    def rename(self) -> None:
         """Durably rename the verified file."""
         self._files.rename(self._unfinished, self.path)
         message = "failed to fsync snap directory after saving database snapshot"

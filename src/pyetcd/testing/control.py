@@ -56,7 +56,8 @@ class Control(OwnProcess):
     async def until_voting(self) -> int:
         """Wait until the member can take part in an election, and return the last index of its log."""
         member = self._member
-        while member.applied_index < member.committed_index or member._opened.amnesia.is_unknown:
+        amnesia = member._opened.amnesia  # noqa: SLF001
+        while member.applied_index < member.committed_index or amnesia.is_unknown:
             await asyncio.sleep(POLL_SECONDS)
         return member.consensus.node.last_index
 

@@ -9,6 +9,7 @@ from pyetcd import doctor, explore
 from pyetcd.client.results import KeyValue
 from pyetcd.doctor.checks.members import outage_of
 from pyetcd.doctor.observing import unhashed
+from pyetcd.explore.facts import Seen
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.overview import overview_of
 from pyetcd.ui.context import Context
@@ -47,10 +48,10 @@ def overview(context: Context) -> object:
     members = [
         fields(member)
         | {
-            "problem": (seen.stranding or seen._hang or None) if seen.status else cause_of(member.error),
+            "problem": _problem_of(seen) if seen.status else cause_of(member.error),
             "takes_part": observed.takes_part(seen),
             "is_replica": seen.is_replica,
-            "disk_hangs": bool(seen._hang),
+            "disk_hangs": seen.hang is not None,
         }
         for member, seen in zip(found.members, observed.members, strict=True)
     ]
@@ -62,6 +63,10 @@ def overview(context: Context) -> object:
         "serves": bool(observed.serving_endpoints),
         "has_archive": context.has_archive,
     }
+
+
+def _problem_of(seen: Seen) -> str | None:
+    return seen.stranding or (seen.hang.value if seen.hang else None)
 
 
 def move_leader(context: Context, *, member: Id) -> None:

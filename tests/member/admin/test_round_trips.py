@@ -53,7 +53,7 @@ def test_an_unfit_follower_is_a_witness_but_no_successor() -> None:
 
 def test_a_follower_that_reports_a_hanging_log_in_the_words_of_0_5_0_makes_no_quorum() -> None:
     surveys = of_three(STARVED, NEAR)
-    surveys[2] = surveys[2]._replace(why_unfit="any words", _log_hangs=True)
+    surveys[2] = surveys[2]._replace(why_unfit="any words", log_hangs=True)
     assert better(surveys) == []
 
 

@@ -36,14 +36,14 @@ async def granted(directory: Path) -> AsyncIterator[tuple[Member, Voters]]:
 
 
 def shortcut(member: Member, request: Request = RENEWAL) -> Response | None:
-    return PeerHandlers(PeerService(member))._shortcut(request)
+    return PeerHandlers(PeerService(member)).shortcut(request)
 
 
 def test_a_renewal_is_answered_in_the_turn_in_which_it_arrives(tmp_path: Path) -> None:
     async def work() -> None:
         async with granted(tmp_path) as (leader, _):
             handlers, wire, lessor = PeerHandlers(PeerService(leader)), mock.Mock(), leader.leases.lessor
-            port = PeerPort(wire, None, {}, {"/": handlers.handle}, shortcut=handlers._shortcut)
+            port = PeerPort(wire, None, {}, {"/": handlers.handle}, shortcut=handlers.shortcut)
             wire.on_request(1, RENEWAL, Meta())
             assert not port._tasks
             assert lessor.remaining_seconds(lessor.lookup(LEASE)) == pytest.approx(TTL_SECONDS, abs=0.01)

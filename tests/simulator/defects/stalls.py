@@ -20,12 +20,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: nobody watches the database",
-        ("member/_stall_guard.py", "self._backend._awaited_step", "IDLE"),
+        ("member/_stall_guard.py", "self._backend.awaited_step", "IDLE"),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
         "stalls: nobody watches the file of a snapshot that is being received",
-        ("member/_stall_guard.py", " or self._incoming._awaited_step", ""),
+        ("member/_stall_guard.py", " or self._incoming.awaited_step", ""),
         schedule="a_received_snapshot_that_cannot_be_synced_is_a_stall",
     ),
     defect(
@@ -35,17 +35,17 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a sole member with a dead disk serves reads",
-        ("member/client_requests/reads.py", " and not self._reads._are_held", ""),
+        ("member/client_requests/reads.py", " and not self._reads.are_held", ""),
         schedule="a_sole_member_with_a_dead_disk_times_out",
     ),
     defect(
         "stalls: Status shows entries that the log lacks",
-        ("api/services/maintenance.py", "member._reported_index", "member.committed_index"),
+        ("api/services/maintenance.py", "member.reported_index", "member.committed_index"),
         schedule="the_status_of_a_stalled_log_shows_what_it_has_synced",
     ),
     defect(
         "stalls: a leader that cannot commit stays",
-        ("member/replication/slow_disks.py", "elif stalls.commits.hangs and", "elif False and"),
+        ("member/replication/slow_disks.py", "commits.hangs and self._rivals", "False and self._rivals"),
         schedule="a_leader_that_reaches_too_few_disks_gives_way",
     ),
     defect(
@@ -55,12 +55,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", "if self._has_waited(stalls.log) and", "if"),
+        ("member/replication/slow_disks.py", "log.calls_for_handover and ", ""),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", "if self._has_waited(stalls.log) and", "if False and"),
+        ("member/replication/slow_disks.py", "log.calls_for_handover and", "False and"),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
     ),
     defect(
@@ -79,8 +79,8 @@ ONCE_THERE = (
         ),
         (
             "member/replication/slow_disks.py",
-            "if self._has_waited(stalls.log) and",
-            "if (self._has_waited(stalls.log) or stalls.applying.is_noticeable) and",
+            "log.calls_for_handover and",
+            "(log.calls_for_handover or self._stalls.applying.makes_unfit) and",
         ),
         schedule="changes_of_members_on_equally_slow_disks_cause_no_handover",
     ),
@@ -100,8 +100,8 @@ ONCE_THERE = (
         ),
         (
             "member/replication/slow_disks.py",
-            "if self._has_waited(stalls.log) and",
-            "if (self._has_waited(stalls.log) or stalls.log.ticks >= 5 * self._longest) and",
+            "log.calls_for_handover and",
+            "(log.calls_for_handover or log.ticks >= 5 * self._longest) and",
         ),
         schedule="five_equally_slow_disks_cause_no_handover",
     ),
@@ -109,8 +109,8 @@ ONCE_THERE = (
         "stalls: a buffer that keeps filling up counts as a hang",
         (
             "member/replication/slow_disks.py",
-            "elif self._has_waited(stalls.disk):",
-            "elif self._has_waited(stalls.disk) or self._has_waited(stalls.proposals):",
+            "disk.calls_for_handover,",
+            "disk.calls_for_handover or self._stalls.proposals.calls_for_handover,",
         ),
         schedule="a_buffer_that_keeps_filling_up_causes_no_handover",
     ),
@@ -121,7 +121,7 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: entries pile up before a hung database",
-        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend._is_overfull", "False"),
+        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend.is_overfull", "False"),
         schedule="a_hung_database_with_a_full_buffer_takes_no_more_entries",
     ),
     defect(
@@ -144,7 +144,7 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "stalls: a member that drops entries behind a snapshot is sent a second one",
-        ("member/replication/consensus.py", " or (self._busy and self.node._drops_appends)", ""),
+        ("member/replication/consensus.py", " or (self._busy and self.node.are_appends_paused)", ""),
         schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",
     ),
     defect(

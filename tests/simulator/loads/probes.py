@@ -34,7 +34,7 @@ class _Probe(NamedTuple):
 
 def _long_stall(member: Member) -> tuple[object, int] | None:
     """Return the disk and the step for which a member has waited for half of its limit, if it has."""
-    disk = member._stalls.disk
+    disk = member.stalls.disk
     return (disk, disk.step) if 2 * disk.seconds >= member.config.disk_stall_limit_seconds else None
 
 

@@ -415,7 +415,7 @@ async def a_hung_database_with_a_full_buffer_takes_no_more_entries(stage: Stage)
     while not follower.member.backend.full:
         await stage.put_many(leader, range(100))
     await asyncio.sleep(0.2)
-    assert not follower.member.consensus.node._drops_appends, "so few rows take little memory"
+    assert not follower.member.consensus.node.are_appends_paused, "so few rows take little memory"
     limits.apply(LIMITS | limits.tiny("storage.backend.FULL_BYTES"))
     await asyncio.sleep(0.2)
     last_index = follower.member.consensus.node.last_index

@@ -43,7 +43,7 @@ class LocalClient:
 
     def __init__(self, member: Member, hub: WatchHub, local: LocalCalls, meta: Meta | None = None) -> None:
         """`meta` belongs to the call on whose behalf the client acts."""
-        self._meta = meta
+        self.meta = meta
         self._member = member
         self._hub = hub
         self._local = local
@@ -55,7 +55,7 @@ class LocalClient:
     def _check_read(self, key: bytes, end: bytes) -> None:
         auth = self._member.auth
         if auth.enabled:
-            caller = None if self._meta is None else self._member.identity.caller(self._meta)
+            caller = None if self.meta is None else self._member.identity.caller(self.meta)
             auth.check_read(caller or NOBODY, key, end)
 
     def header(self, revision: int) -> bytes:
@@ -81,7 +81,7 @@ class LocalClient:
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
         late = None if unheard is None else lambda answer: unheard(_txn_response(answer))
         payload = request.SerializeToString()
-        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
+        return _txn_response(await member.writes.request(TXN, payload, request, cost, self.meta, late))
 
     async def release(self, key: bytes, created: int, written: int) -> None:
         """Release a place for which no applied entry shows a retry. See `abandoned_places`."""
@@ -93,14 +93,14 @@ class LocalClient:
         request = DeleteRangeRequest(key=key)
         checks.check_delete_range(request)
         payload = request.SerializeToString()
-        return (await self._member.writes.request(DELETE_RANGE, payload, request, meta=self._meta)).revision
+        return (await self._member.writes.request(DELETE_RANGE, payload, request, meta=self.meta)).revision
 
     async def grant(self, ttl: int) -> int:
         """Grant a lease of `ttl` seconds and return its ID."""
         request = LeaseGrantRequest(ID=self._member.new_lease_id(), TTL=ttl)
-        if self._meta is not None:
-            self._member.identity.require(self._meta)
-        await self._member.writes.request(GRANT, request.SerializeToString(), request, meta=self._meta)
+        if self.meta is not None:
+            self._member.identity.require(self.meta)
+        await self._member.writes.request(GRANT, request.SerializeToString(), request, meta=self.meta)
         return request.ID
 
     async def get(self, request: RangeRequest) -> RangeResponse:

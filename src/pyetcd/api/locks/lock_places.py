@@ -61,9 +61,9 @@ class Places:
         self._places: dict[bytes, _Place] = {}  # by key
         self._callers: set[_Wish] = set()
 
-    def _connections(self) -> set[int]:
+    def connections(self) -> set[int]:
         """Return the connections that have a call here."""
-        return {meta.connection for wish in self._callers if (meta := wish.client._meta) is not None}
+        return {meta.connection for wish in self._callers if (meta := wish.client.meta) is not None}
 
     async def turn(
         self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None

@@ -74,7 +74,7 @@ class Maintenance:
             version=SERVER_VERSION,
             dbSize=member.backend.size_bytes,
             leader=member.leader,
-            raftIndex=member._reported_index,
+            raftIndex=member.reported_index,
             raftTerm=member.term,
             raftAppliedIndex=member.applied_index,
             dbSizeInUse=member.backend.size_in_use_bytes,

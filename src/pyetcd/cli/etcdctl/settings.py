@@ -74,11 +74,11 @@ class Settings:
     ) -> Settings:
         """Return settings for a second cluster, with the timeouts and size limits of this command."""
         other = cls.__new__(cls)
-        other._take_numbers(call)
+        cls._take_numbers(other, call)
         other.endpoints, other.tls = [endpoint], tls
         other.username, other.password, other.token = username, password, ""
         other.format, other.hex = call.text("write-out"), call.on("hex")
-        other._check_sizes()
+        cls._check_sizes(other)
         return other
 
     def _take_numbers(self, call: Invocation) -> None:

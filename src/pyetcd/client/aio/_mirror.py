@@ -17,7 +17,7 @@ from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio._replica import AsyncChanges, Replica
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.balancer import ONE_ADDRESS_PATIENCE
-from pyetcd.client.aio.key_space import _PagedKeySpace
+from pyetcd.client.aio.key_space import PagedKeySpace
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_wait
 from pyetcd.client.log import logger
 from pyetcd.client.results import Change, KeyValue
@@ -35,7 +35,7 @@ class AsyncMirror(KeyMapping, Owned):
 
     def __init__(
         self,
-        client: _PagedKeySpace,
+        client: PagedKeySpace,
         prefix: Data,
         on_change: OnChange | None,
         page_size: int,

@@ -18,7 +18,7 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.aio._callbacks import Listener, OnState
 from pyetcd.client.aio._feed import Attempts, Feed
 from pyetcd.client.aio._replica import Replica
-from pyetcd.client.aio.key_space import _PagedKeySpace
+from pyetcd.client.aio.key_space import PagedKeySpace
 from pyetcd.client.aio.watch import WAIT_SECONDS
 from pyetcd.client.arguments import to_span
 from pyetcd.client.results import KeyValue, RangeResult
@@ -33,7 +33,7 @@ PAGE_GROWTH = 4  # of a load that a compaction has overtaken
 class MirrorUpdater:
     """Loads a prefix into `replica`, and applies its changes."""
 
-    def __init__(self, client: _PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
+    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
         self.replica = replica
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
         self._is_running = False

@@ -10,7 +10,7 @@ from typing import get_args
 from pyetcd.client import errors
 from pyetcd.client.admin_results import Access, Alarm, AlarmType, KvHash, Member, Permission, Status
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.connection import _NO_LOGIN, Connection
+from pyetcd.client.aio.connection import NO_LOGIN, Connection
 from pyetcd.client.arguments import Data, to_choice, to_integer, to_span
 from pyetcd.client.config import Config
 from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, failure
@@ -200,7 +200,7 @@ class AsyncAuth:
     async def token(self) -> str:
         """Return the token of the client's login, for a member's HTTP paths. It is empty without a login."""
         token = await self._connection.token(self._connection.deadline())
-        return "" if token == _NO_LOGIN else token
+        return "" if token == NO_LOGIN else token
 
     async def enabled(self) -> bool:
         """Return whether authentication is on. This needs no permission."""

@@ -33,7 +33,7 @@ class AsyncKeySpace(Protocol):
     async def list_and_watch(self, prefix: Data = "") -> tuple[list[KeyValue], AsyncWatch]: ...
 
 
-class _PagedKeySpace(AsyncKeySpace, Protocol):
+class PagedKeySpace(AsyncKeySpace, Protocol):
     def pages(
         self, prefix: Data, *, page_size: int, revision: int, timeout: float | None
     ) -> AsyncGenerator[RangeResult]: ...

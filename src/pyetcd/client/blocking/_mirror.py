@@ -19,7 +19,7 @@ from pyetcd.client.blocking._owned import Finally, Owned, drops_on_error
 from pyetcd.client.blocking._replica import Changes, Replica
 from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.balancer import ONE_ADDRESS_PATIENCE
-from pyetcd.client.blocking.key_space import _PagedKeySpace
+from pyetcd.client.blocking.key_space import PagedKeySpace
 from pyetcd.client.log import logger
 from pyetcd.client.results import Change, KeyValue
 from pyetcd.net.dialing import Deadline
@@ -36,7 +36,7 @@ class Mirror(KeyMapping, Owned):
 
     def __init__(
         self,
-        client: _PagedKeySpace,
+        client: PagedKeySpace,
         prefix: Data,
         on_change: OnChange | None,
         page_size: int,

@@ -20,7 +20,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._callbacks import Listener, OnState
 from pyetcd.client.blocking._feed import Attempts, Feed
 from pyetcd.client.blocking._replica import Replica
-from pyetcd.client.blocking.key_space import _PagedKeySpace
+from pyetcd.client.blocking.key_space import PagedKeySpace
 from pyetcd.client.blocking.watch import WAIT_SECONDS
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.net.dialing import Deadline
@@ -34,7 +34,7 @@ PAGE_GROWTH = 4  # of a load that a compaction has overtaken
 class MirrorUpdater:
     """Loads a prefix into `replica`, and applies its changes."""
 
-    def __init__(self, client: _PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
+    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
         self.replica = replica
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
         self._is_running = False

@@ -12,7 +12,7 @@ from pyetcd.client import errors
 from pyetcd.client.admin_results import Access, Alarm, AlarmType, KvHash, Member, Permission, Status
 from pyetcd.client.arguments import Data, to_choice, to_integer, to_span
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking.connection import _NO_LOGIN, Connection
+from pyetcd.client.blocking.connection import NO_LOGIN, Connection
 from pyetcd.client.config import Config
 from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, failure
 from pyetcd.client.snapshots import SnapshotDigest, SnapshotFile
@@ -201,7 +201,7 @@ class Auth:
     def token(self) -> str:
         """Return the token of the client's login, for a member's HTTP paths. It is empty without a login."""
         token = self._connection.token(self._connection.deadline())
-        return "" if token == _NO_LOGIN else token
+        return "" if token == NO_LOGIN else token
 
     def enabled(self) -> bool:
         """Return whether authentication is on. This needs no permission."""

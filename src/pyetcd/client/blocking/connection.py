@@ -54,7 +54,7 @@ ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a 
 _CLEANUP_SECONDS = 2.0  # how long all cleanups together wait for a cluster that does not answer
 _OUTAGE_SECONDS = 10.0  # how long after that the cluster still counts as down
 _IDLE_LOGIN_SECONDS = 3.0  # between logins for the sake of probes, in case the password has changed
-_NO_LOGIN = "none"  # a token that is never valid
+NO_LOGIN = "none"  # a token that is never valid
 _RAW_OLD_REVISION = "auth: revision in header is old"  # etcd 3.5.1 refuses a JWT so, with the code Unknown
 
 
@@ -335,8 +335,8 @@ class Connection:
         if not self.config.options.get("cert"):
             return ""
         rpc, request = Rpc(policy.HAS_QUORUM.path, repeatable=True), policy.HAS_QUORUM.request
-        reply = self.send(self.balancer.current, rpc, request, _NO_LOGIN, deadline)
-        return "" if reply[3] == INVALID_AUTH_TOKEN.message else _NO_LOGIN
+        reply = self.send(self.balancer.current, rpc, request, NO_LOGIN, deadline)
+        return "" if reply[3] == INVALID_AUTH_TOKEN.message else NO_LOGIN
 
     def _password(self) -> str:
         """Return the current password. A failure counts as an outage, which watches and leases outlast."""

@@ -34,7 +34,7 @@ class KeySpace(Protocol):
     def list_and_watch(self, prefix: Data = "") -> tuple[list[KeyValue], Watch]: ...
 
 
-class _PagedKeySpace(KeySpace, Protocol):
+class PagedKeySpace(KeySpace, Protocol):
     def pages(
         self, prefix: Data, *, page_size: int, revision: int, timeout: float | None
     ) -> Generator[RangeResult]: ...

@@ -47,7 +47,7 @@ def outage_of(observed: Observed) -> Outage | None:
     voters = observed.voters
     needed = quorum_of(len(voters))
     running = [seen for seen in voters if observed.is_running(seen) and not seen.abstains]
-    hung = [seen for seen in running if seen._hang]
+    hung = [seen for seen in running if seen.hang]
     has_enough = _knows_all_voters(observed) and len(running) >= needed
     has_leader = any(seen.status and seen.status.leader for seen in running)
     if has_enough and hung and (has_leader or len(running) - len(hung) < needed):
@@ -71,7 +71,7 @@ def _knows_all_voters(observed: Observed) -> bool:
 
     A login needs a commit, so the metrics may be all that is known.
     """
-    return observed.is_listed or any(seen._has_all_links for seen in observed.voters)
+    return observed.is_listed or any(seen.has_all_links for seen in observed.voters)
 
 
 def quorum(observed: Observed) -> Iterator[Finding]:
@@ -145,7 +145,7 @@ def _cure_for_outage(observed: Observed) -> tuple[str, ...]:
     if _are_only_replicas_in_reach(observed):
         return _REACH_VOTERS
     voters = observed.voters
-    hung = [seen for seen in voters if seen._hang]
+    hung = [seen for seen in voters if seen.hang]
     if _knows_all_voters(observed) and all(
         observed.is_running(seen) and not seen.abstains for seen in voters
     ):
@@ -154,9 +154,9 @@ def _cure_for_outage(observed: Observed) -> tuple[str, ...]:
 
 
 def _advice_for_running(seen: Seen) -> str:
-    if seen._hang:
+    if seen.hang:
         return f"# Mend the disk that hangs at {seen.name}."
-    if seen._has_all_links:
+    if seen.has_all_links:
         return (
             f"# {seen.name} runs, and is connected. Look for a starved CPU, a hanging disk or lost packets."
         )

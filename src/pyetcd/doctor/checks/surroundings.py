@@ -70,18 +70,16 @@ def disk(observed: Observed) -> Iterator[Finding]:
     """Report each member whose log syncs are slow, or whose disk hangs although `quorum` counts on it."""
     slow = {}
     for seen, _ in observed.responding:
-        if seen._hang and observed.takes_part(seen):
+        if seen.hang and observed.takes_part(seen):
             evidence, advice = (
-                f"{seen.name} {seen._hang}",
+                f"{seen.name} {seen.hang.value}",
                 "# Mend that disk. Stop no other member meanwhile.",
             )
             yield Finding("disk", "critical", f"The disk of {seen.name} hangs.", (evidence,), (advice,))
         description = _slow_syncs(seen)
         if description:
             slow[seen.member.id] = description
-    sound = [
-        seen for seen in observed.voters if seen.serves and not seen._hang and seen.member.id not in slow
-    ]
+    sound = [seen for seen in observed.voters if seen.serves and not seen.hang and seen.member.id not in slow]
     for seen, status in observed.responding:
         if seen.member.id not in slow:
             continue

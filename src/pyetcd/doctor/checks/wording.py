@@ -58,8 +58,8 @@ def absence(seen: Seen) -> str:
         return f"{seen.name} does not vote, because its log has lost entries; stop it, and replace it"
     if seen.stranding:
         return f"{seen.name} {seen.stranding}"
-    if seen._hang:
-        return f"{seen.name} {seen._hang}"
+    if seen.hang:
+        return f"{seen.name} {seen.hang.value}"
     if seen.status.is_learner and seen.knows_leader and not seen.is_replica:
         return f"{seen.name} is a learner"
     if not seen.status.leader:

@@ -39,8 +39,8 @@ pinned_bytes = property(_pinned_bytes)
 
 def _keep(received: ReceivedDatabase) -> None:
     """Verify every page and durably rename the file. If this raises NotTheSnapshot, call `drop`."""
-    received._verify()
-    received._name()
+    received.verify()
+    received.rename()
 
 
 def locate(replay: Replay[E], index: int) -> tuple[str, int]:

@@ -16,7 +16,7 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member._stall_guard import StallGuard
-from pyetcd.member._stalls import _Stalls
+from pyetcd.member._stalls import Stalls
 from pyetcd.member._stranding import Stranding
 from pyetcd.member.admin._key_pages import KeyPages
 from pyetcd.member.admin._leader_priority import LeaderPriority
@@ -91,7 +91,7 @@ def _announcement(config: ServerConfig) -> Announcement:
         takes_bound_proposals=is_seamless,
         early_election_timeout_ms=timeout_ms if is_seamless and config.pre_vote else 0,
         leader_priority=config.leader_priority,
-        _takes_bound_reads=config.feature("FastFollowerReads"),
+        takes_bound_reads=config.feature("FastFollowerReads"),
         takes_receipts=config.feature("ApplyAheadOfDisk"),
     )
 
@@ -307,7 +307,7 @@ class Parts:
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
             lost_writes=self.lost_writes,
-            disks=SlowDisks(opened.node, self.succession.choose, self._stalls, self._peer_disks),
+            disks=SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks),
             ahead=self._ahead,
             window_bytes_max=shares.window,
         )
@@ -330,7 +330,7 @@ class Parts:
 
     def _build_view_of_disks(self, config: ServerConfig, opened: Opened, shares: MemoryShares) -> None:
         """Build the parts that know the stalls of disks, and bound how far the member runs ahead of them."""
-        self._stalls: _Stalls = _Stalls(
+        self.stalls: Stalls = Stalls(
             opened.node, config.heartbeat_interval_ms, config.disk_stall_limit_seconds
         )
         self._ahead: Ahead = Ahead(
@@ -340,7 +340,7 @@ class Parts:
             takes_receipts=lambda id: self.transport.announcement(id).takes_receipts,
         )
         self._stall_guard = StallGuard(
-            stalls=self._stalls,
+            stalls=self.stalls,
             node=opened.node,
             log_cache=opened.storage,
             backend=self.backend,
@@ -352,7 +352,7 @@ class Parts:
         )
         self._peer_disks: PeerDisks = PeerDisks(
             node=opened.node,
-            stalls=self._stalls,
+            stalls=self.stalls,
             cluster=self.cluster,
             transport=self.transport,
             calls=self.calls,
@@ -385,7 +385,7 @@ class Parts:
             peers=self.transport,
             incoming=self.incoming,
             next_id=self._request_ids.next,
-            stalls=self._stalls,
+            stalls=self.stalls,
             guard=self._stall_guard,
             peer_disks=self._peer_disks,
             is_enabled=config.feature("TurnAwayWhenStranded"),

@@ -54,7 +54,7 @@ def better_leaders(
     witnesses = {id: each for id, each in surveys.items() if stalls(each.round_trips.get(leader, ()))}
     if len(witnesses) < quorum:
         return []
-    hanging = {id for id, each in surveys.items() if each._log_hangs}
+    hanging = {id for id, each in surveys.items() if each.log_hangs}
     ranked = []
     for id, survey in witnesses.items():
         others = {peer: times for peer, times in survey.round_trips.items() if times and peer != leader}

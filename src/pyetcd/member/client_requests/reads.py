@@ -100,7 +100,7 @@ class Reads:
         slow_requests: SlowRequests,
     ) -> None:
         self.are_current = False  # reads need not wait at all
-        self._are_held = False
+        self.are_held = False  # see `hold`
         self.slow = 0  # rounds that timed out, or were answered too late
         self.failed = 0
         self._clock = clock
@@ -212,9 +212,13 @@ class Reads:
             read.run()
         self.applied()
 
+    def hold(self, are_held: bool) -> None:
+        """Keep confirmed reads waiting, or let the next call of `applied` run them."""
+        self.are_held = are_held
+
     def applied(self) -> None:
         """Run the reads whose index has now been applied."""
-        while self._confirmed and self._confirmed[0].index <= self._applied() and not self._are_held:
+        while self._confirmed and self._confirmed[0].index <= self._applied() and not self.are_held:
             round = self._confirmed.popleft()
             for read in round.reads:
                 read.run()
@@ -349,9 +353,7 @@ class ImmediateReads:
         """Decide anew: the leader or the term has changed, or a membership change is proposed or applied."""
         node, state = self._node, self._state
         is_alone = is_sole_voter(node) and not node.config.learners
-        may_be = (
-            node.is_leader and state.position.term == node.term and is_alone and not self._reads._are_held
-        )
+        may_be = node.is_leader and state.position.term == node.term and is_alone and not self._reads.are_held
         needed = node.pending_change_index
         if not self._reads.are_current:
             needed = max(needed, node.committed_index)
@@ -363,9 +365,9 @@ class ImmediateReads:
         if self._current_once_applied:
             self.decide()
 
-    def _hold(self, are_held: bool) -> None:
+    def hold(self, are_held: bool) -> None:
         """Make all linearizable reads wait, or let them go on."""
-        self._reads._are_held = are_held
+        self._reads.hold(are_held)
         self.decide()
         self._reads.applied()
 

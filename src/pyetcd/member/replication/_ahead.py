@@ -23,7 +23,7 @@ class Ahead:
     ) -> None:
         self.is_allowed = False  # until the member has published itself
         self._is_halted = False
-        self._is_at_bound = False  # of the unsynced log, or of the database's buffer
+        self.is_at_bound = False  # of the unsynced log, or of the database's buffer
         self._node = node
         self._backend = backend
         self._unsynced_bytes_max = unsynced_bytes_max
@@ -35,9 +35,13 @@ class Ahead:
         node = self._node
         self._receipt_term = node.term if self._takes_receipts(node.lead) else 0
 
+    def halt(self, is_halted: bool) -> None:
+        """Stop running ahead from the next turn on, or allow it again."""
+        self._is_halted = is_halted
+
     def decide(self, unsynced_bytes: int, unfinished_writes: int) -> None:
         """Tell raft whether it may be ahead of the disk. Every turn calls this."""
         has_room = unsynced_bytes + WRITE_BYTES * unfinished_writes < self._unsynced_bytes_max
-        self._is_at_bound = not has_room or self._backend.full
-        is_ahead = self.is_allowed and not self._is_at_bound and not self._is_halted
+        self.is_at_bound = not has_room or self._backend.full
+        is_ahead = self.is_allowed and not self.is_at_bound and not self._is_halted
         self._node.run_ahead(is_ahead, self._receipt_term if is_ahead else 0)

@@ -11,19 +11,14 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine, Set
 from contextlib import suppress
-from typing import Final
 
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.member._stalls import _Stalls
-from pyetcd.peer.calls import CallFailed, Calls, _PeerStalls
+from pyetcd.member._stalls import DISTRUST_TIMEOUTS, Stalls
+from pyetcd.peer.calls import CallFailed, Calls, PeerStalls
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import Node
-
-# Election timeouts for which a voter is not trusted after a hang. A very slow disk looks sound whenever it
-# has just finished a sync.
-DISTRUST_TIMEOUTS: Final = 3
 
 
 class PeerDisks:
@@ -32,7 +27,7 @@ class PeerDisks:
     def __init__(
         self,
         node: Node,
-        stalls: _Stalls,
+        stalls: Stalls,
         cluster: Membership,
         transport: Transport,
         calls: Calls,
@@ -48,7 +43,7 @@ class PeerDisks:
         self._clock = clock
         self._next_round_at = -math.inf
         self._has_asked = False
-        self._reports: dict[int, _PeerStalls] = {}  # of the voters that have answered the last round
+        self._reports: dict[int, PeerStalls] = {}  # of the voters that have answered the last round
         self._links: dict[int, Set[int]] = {}  # whom each of them reaches, if it tells
         self._hung_at: dict[int, float] = {}  # when each voter last reported a hang of either disk
 
@@ -121,12 +116,12 @@ class PeerDisks:
         finally:
             self._next_round_at = self._clock() + self._stalls.hang_seconds / 2
 
-    async def _ask_for_stalls(self) -> dict[int, _PeerStalls]:
-        reports: dict[int, _PeerStalls] = {}
+    async def _ask_for_stalls(self) -> dict[int, PeerStalls]:
+        reports: dict[int, PeerStalls] = {}
 
         async def ask(voter: Member) -> None:
             with suppress(CallFailed):
-                reports[voter.id] = await self._calls._stalls(voter, self._stalls.hang_seconds)
+                reports[voter.id] = await self._calls.stalls(voter, self._stalls.hang_seconds)
 
         await asyncio.gather(*map(ask, self._connected_voters()))
         return reports

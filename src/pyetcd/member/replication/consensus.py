@@ -320,7 +320,7 @@ class Consensus:
             has_proposed = self._propose_batch()
             applied_before = self.applied_index
             self._take_readys()
-            self.node._has_full_log = self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX
+            self.node.report_full_log(self._unsynced_bytes() >= _UNSYNCED_BYTES_MAX)
             self._campaign_if_alone()
             if has_proposed:
                 self._record_batch()
@@ -442,11 +442,11 @@ class Consensus:
         self._write_held()
 
     def _awaited_write(self) -> int:
-        """Return a number that grows with each sync of the log if an append or a marker waits, or 0."""
+        """Return the number of the log's sync for which an append or a marker waits, or 0 if none waits."""
         last_append = self._appending[-1].sequence if self._appending else 0
         last = max(last_append, self._markers[-1].sequence if self._markers else 0)
-        done = self._wal.completed() if last else 0
-        return done + 1 + self._wal._cut_syncs if done < last else 0
+        is_pending = last > 0 and self._wal.completed() < last
+        return self._wal.syncs_done() + 1 if is_pending else 0
 
     def resume(self) -> None:
         """Continue applying, now that the entry or snapshot that took several turns is done."""
@@ -555,7 +555,7 @@ class Consensus:
 
     def _could_not_install_snapshot(self) -> bool:
         """Return whether one is not durable yet, or applying is stuck and no more entries fit behind it."""
-        return self.node.restoring_index > 0 or (self._busy and self.node._drops_appends)
+        return self.node.restoring_index > 0 or (self._busy and self.node.are_appends_paused)
 
     def _append(self, ready: Ready, sync: bool) -> None:
         self._storage.append(ready.entries)

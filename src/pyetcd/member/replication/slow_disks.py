@@ -16,14 +16,14 @@ limit, it steps down as in etcd, because programs wait for `no leader` to give u
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Protocol
+from functools import partial
+from typing import Protocol
 
 from pyetcd import logs
-from pyetcd.member._stalls import Stall, _Stalls
+from pyetcd.member._stalls import PATIENCE_TIMEOUTS as PATIENCE_TIMEOUTS
+from pyetcd.member._stalls import SETTLING_TIMEOUTS, Stalls
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.raft import NONE, Node
-
-PATIENCE_TIMEOUTS: Final = 5  # election timeouts; less than a request's timeout, so requests still succeed
 
 _log = logs.get("member")
 
@@ -43,12 +43,12 @@ class SlowDisks:
         self,
         node: Node,
         choose: Choose = without_priorities,
-        stalls: _Stalls | None = None,
+        stalls: Stalls | None = None,
         rivals: _Rivals | None = None,
     ) -> None:
         self._node = node
         self._choose = choose
-        self._stalls = stalls or _Stalls(node)
+        self._stalls = stalls or Stalls(node)
         self._rivals = rivals
         self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
@@ -67,33 +67,48 @@ class SlowDisks:
             self._resign_if_due()
 
     def _resign_if_due(self) -> None:
-        stalls = self._stalls
-        if self._has_waited(stalls.log) and stalls.log.hangs and self._is_left_behind():
-            reason = "the log is waiting for its disk, and the other members are ahead"
-            self._resign(reason, self._best_transferee(lambda id: True))
-        elif self._has_waited(stalls.disk):
-            reason = f"the {'log' if stalls.log.hangs else 'database'} is waiting for its disk"
-            self._resign(reason, self._best_transferee(self._could_lead))
-        elif self._is_stopped_by_followers():
-            fields = {"local-member-id": f"{self._node.id:x}"}
-            _log.warn("too many followers' logs are waiting for their disks; stepping down", fields)
-            self._node.step_down()
-        elif stalls.commits.hangs and self._rivals is not None:
-            reason = "it reaches too few working disks to commit"
-            self._resign(reason, self._best_transferee(self._rivals.could_commit))
-        else:
-            self._handed_over_in = 0
-
-    def _has_waited(self, stall: Stall) -> bool:
-        return stall.ticks >= PATIENCE_TIMEOUTS * self._node.election_ticks or stall.is_over_limit
+        """Follow the first rule whose condition holds."""
+        log, disk, commits = self._stalls.log, self._stalls.disk, self._stalls.commits
+        waits = f"the {'log' if log.hangs else 'database'} is waiting for its disk"
+        rules: tuple[tuple[bool, Callable[[], None]], ...] = (
+            (
+                log.calls_for_handover and log.hangs and self._is_left_behind(),
+                partial(self._give_way_to, _anybody, f"{waits}, and the other members are ahead"),
+            ),
+            (
+                disk.calls_for_handover,
+                partial(self._give_way_to, self._could_lead, waits),
+            ),
+            (
+                commits.is_over_limit and self._is_stopped_by_followers(),
+                self._step_down_for_followers,
+            ),
+            (
+                commits.hangs and self._rivals is not None,
+                partial(self._give_way_to, self._could_commit, "it reaches too few working disks to commit"),
+            ),
+        )
+        for holds, follow in rules:
+            if holds:
+                follow()
+                return
+        self._handed_over_in = 0
 
     def _is_stopped_by_followers(self) -> bool:
-        """Whether only their logs keep it from committing. Disks that hung together may return together."""
-        is_due = self._stalls.commits.is_over_limit and self._sound_ticks >= 2 * self._node.election_ticks
-        return is_due and self._rivals is not None and self._rivals.leave_no_quorum()
+        """Whether only their logs keep it from committing."""
+        has_settled = self._sound_ticks >= SETTLING_TIMEOUTS * self._node.election_ticks
+        return has_settled and self._rivals is not None and self._rivals.leave_no_quorum()
+
+    def _step_down_for_followers(self) -> None:
+        fields = {"local-member-id": f"{self._node.id:x}"}
+        _log.warn("too many followers' logs are waiting for their disks; stepping down", fields)
+        self._node.step_down()
 
     def _could_lead(self, id: int) -> bool:
         return self._rivals is None or self._rivals.could_lead(id)
+
+    def _could_commit(self, id: int) -> bool:
+        return self._rivals is not None and self._rivals.could_commit(id)
 
     def _is_left_behind(self) -> bool:
         """Whether the others, by a quorum of their own, have committed more than is on disk here."""
@@ -109,9 +124,10 @@ class SlowDisks:
         ]
         return self._choose([id for _is_active, _match, id in sorted(candidates, reverse=True)])
 
-    def _resign(self, reason: str, transferee: int) -> None:
-        """Transfer the leadership, or step down if a transfer has already been tried."""
-        node = self._node
+    def _give_way_to(self, is_able: Callable[[int], bool], reason: str) -> None:
+        """Transfer the leadership to an able voter, or step down if a transfer has already been tried.
+        Stay if there is none."""
+        node, transferee = self._node, self._best_transferee(is_able)
         if transferee == NONE:
             return
         fields = {"local-member-id": f"{node.id:x}", "reason": reason}
@@ -122,3 +138,7 @@ class SlowDisks:
             self._handed_over_in = node.term
             _log.warn("handing leadership over", {**fields, "transferee-member-id": f"{transferee:x}"})
             node.transfer_leader(transferee)
+
+
+def _anybody(id: int) -> bool:
+    return True

@@ -68,7 +68,7 @@ class Incoming:
         return _Sink(create, self._operations, self)
 
     @property
-    def _awaited_step(self) -> int:
+    def awaited_step(self) -> int:
         """The number of the file operation that is waiting for the disk, or 0."""
         return self._operations.awaited_step
 
@@ -144,8 +144,8 @@ class _Sink:
         try:
             await self._operations.run(lambda: self._file().sync())
             incoming.sync_seconds.append(self._loop.time() - sync_began)
-            await self._operations.run(lambda: self._file()._verify(), is_long=True)
-            await self._operations.run(lambda: self._file()._name())
+            await self._operations.run(lambda: self._file().verify(), is_long=True)
+            await self._operations.run(lambda: self._file().rename())
         finally:
             incoming.finishing -= 1
         incoming.save_seconds.append(self._loop.time() - self._began)
@@ -199,7 +199,7 @@ class Installer:
         self._on_failure = on_failure
         self.paging: Paging | None = None  # if set, page reads do not block the loop
         self.in_progress = 0
-        self._file_steps = 0  # under way; a sound disk ends each within a few syncs
+        self.file_steps = 0  # under way; a sound disk ends each within a few syncs
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
         """Write the snapshot's `.snap` file in the background, and then call `saved`."""
@@ -216,11 +216,11 @@ class Installer:
         saved()
 
     async def _on_disk(self, step: Callable[[], object]) -> None:
-        self._file_steps += 1
+        self.file_steps += 1
         try:
             await in_thread(self._executor, step)
         finally:
-            self._file_steps -= 1
+            self.file_steps -= 1
 
     def install(self, snapshot: Snapshot) -> None:
         """Switch the member to the snapshot's database, in the background."""

@@ -17,7 +17,7 @@ CHANGES_MAX: Final = 200  # a larger revision is not searched
 
 def resumes_exactly(watcher: Watcher, history: History, skips_repeats: bool) -> bool:
     """`skips_repeats` says that the client itself drops the events that it has passed."""
-    told, last_event = watcher._told_revision, watcher.last_revision()
+    told, last_event = watcher.told_revision, watcher.last_revision()
     if last_event > told:
         return last_event + 1 >= history.compact_revision
     if not told:

@@ -80,7 +80,6 @@ class Watcher:
     """
 
     __slots__ = (
-        "_told_revision",
         "compacted",
         "group",
         "heard",
@@ -92,6 +91,7 @@ class Watcher:
         "shape",
         "start_revision",
         "stream",
+        "told_revision",
         "waits_since",
     )
 
@@ -106,7 +106,7 @@ class Watcher:
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.heard_revision = 0  # of that event
-        self._told_revision = 0  # of its creation if it began then, or of its stream's last notice
+        self.told_revision = 0  # of its creation if it began then, or of its stream's last notice
         self.joined = 0  # the last flush before it joined its group
         self.waits_since = 0  # the flush that first stalled it at `next_revision`
 

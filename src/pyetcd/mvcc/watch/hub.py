@@ -236,7 +236,7 @@ class WatchHub:
         self._control(stream, current, field_varint(2, watch_id) + _CREATED)
         if start_revision == 0:
             watcher.next_revision = current + 1
-            watcher._told_revision = current
+            watcher.told_revision = current
         elif start_revision < watcher.compacted:
             self._compacted(watcher)
             return

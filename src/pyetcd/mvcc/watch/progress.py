@@ -98,7 +98,7 @@ class ProgressNotices:
         if all(_has_all(watcher, revision) for watcher in watchers):
             self._sender.control(stream.call, revision, _ALL)
             for watcher in watchers:
-                watcher._told_revision = revision
+                watcher.told_revision = revision
 
     def confirm_each(self, stream: WatchStream, skips_repeats: bool = False) -> bool:
         """Return whether the client would resume each watcher exactly. If so, send a notice to those that

@@ -244,10 +244,10 @@ class Database:
         Any thread may call this. After an OSError the commit does not count, and the file still holds the
         previous state.
         """
-        for step in self._durable_steps():
+        for step in self.durable_steps():
             step(commit)
 
-    def _durable_steps(self) -> list[Callable[[Commit], None]]:
+    def durable_steps(self) -> list[Callable[[Commit], None]]:
         """Return the parts of `make_durable`, in order. Each syncs once, so a slow disk shows progress."""
         return [self._write_rest, self._sync_pages, self._write_meta]
 

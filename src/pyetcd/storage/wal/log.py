@@ -359,6 +359,10 @@ class Wal:
         self._prepare_next()
         return done
 
+    def syncs_done(self) -> int:
+        """Return a number that grows whenever a sync ends, also within a switch of segments."""
+        return self.completed() + self._cut_syncs
+
     def _append(self, parts: list[bytes], size: int, sync: bool) -> int:
         offset = self._offset
         end = self._offset = offset + size

@@ -133,7 +133,7 @@ class ClusterView:
                 lines.append((style, GAP.join([_aligned(cells, known), _escaped(why)])))
             else:
                 style = STRONG if each.role == "leader" else PLAIN
-                lines.append((BAD if each._hang else style, _aligned(cells, widths)))
+                lines.append((BAD if each.hang else style, _aligned(cells, widths)))
         return lines
 
     def _cells(self, each: Seen) -> Cells:
@@ -144,7 +144,7 @@ class ClusterView:
             return who
         own = [left for of, left in _certificates_left(each).items() if of.endswith("-file")]
         return who | {
-            "ROLE": f"{each.role}, disk hangs" if each._hang else each.role,
+            "ROLE": f"{each.role}, disk hangs" if each.hang else each.role,
             "READ": _milliseconds(each.last.read_seconds),
             "PUTS/S": _rate(each.rate(PUTS)),
             "READS/S": _rate(each.reads_per_second),
