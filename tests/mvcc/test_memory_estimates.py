@@ -22,6 +22,7 @@ from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 ACCURACY = 0.2  # as docs/troubleshooting.md states it
 KEYS = 2000
+LEASE = 0x694D_7A3B_1C2E_0001
 
 
 @pytest.fixture
@@ -31,13 +32,13 @@ def traced() -> Iterator[Callable[[], int]]:
     tracemalloc.stop()
 
 
-def put_all(store: Store, prefix: bytes = b"/registry/pods/default/") -> None:
+def put_all(store: Store, prefix: bytes = b"/registry/pods/default/", lease: int = 0) -> None:
     for number in range(KEYS):
-        store.put_simple(b"%b%06d" % (prefix, number), b"value")
+        store.put_simple(b"%b%06d" % (prefix, number), b"value", lease)
 
 
 def started(backend: MemoryBackend, background: Background) -> Store:
-    return Store(backend, Book(), background, finish(restore(backend)), CompactionConfig(1000, 0.0))
+    return Store(backend, Book(LEASE), background, finish(restore(backend)), CompactionConfig(1000, 0.0))
 
 
 async def shaped(shape: str) -> Store:
@@ -46,6 +47,9 @@ async def shaped(shape: str) -> Store:
     put_all(store)
     if shape == "long keys among short ones":
         put_all(store, b"/long/" * 100)
+    elif shape == "most keys with a lease":
+        for prefix in (b"/registry/events/one/", b"/registry/events/two/"):
+            put_all(store, prefix, LEASE)
     elif shape == "one key with all the history":
         for _ in range(10 * KEYS):
             store.put_simple(b"hot", b"")
@@ -68,6 +72,7 @@ async def shaped(shape: str) -> Store:
     [
         "put once",
         "long keys among short ones",
+        "most keys with a lease",
         "updated",
         "one key with all the history",
         "deleted",
@@ -78,6 +83,7 @@ async def shaped(shape: str) -> Store:
 def test_the_index_is_as_large_as_what_is_freed_with_it(shape: str, traced: Callable[[], int]) -> None:
     store = asyncio.run(shaped(shape))
     store._reader.cache.clear()
+    store._leases.keys.clear()
     backend = store._backend
     assert store.index.records == len(backend.scan(b"key", b""))
     estimate = index_bytes(store.index)

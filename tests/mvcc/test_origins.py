@@ -16,7 +16,7 @@ from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
-LEASE = 7
+LEASES = (7, (1 << 63) - 1, -5)  # a client may choose any ID
 
 
 class CountingBackend(MemoryBackend):
@@ -44,7 +44,7 @@ def check(store: Store, revision: int = 0) -> None:
     assert everything(store, True, revision) == whole
 
 
-def test_only_keys_with_a_lease_need_their_records() -> None:
+def test_no_current_key_needs_its_record() -> None:
     def reads(store: Store) -> int:
         check(store)
         store._reader.cache = RecordCache()
@@ -56,30 +56,32 @@ def test_only_keys_with_a_lease_need_their_records() -> None:
         store = started(backend, book)
         for key in (b"once", b"twice", b"twice", b"reborn"):
             store.put_simple(key, b"value")
-        store.put_simple(b"leased", b"value", LEASE)
+        store.put_simple(b"leased", b"value", LEASES[0])
+        for lease in (*LEASES, 0):
+            store.put_simple(b"released", b"value", lease)
         store.delete_range(DeleteRangeRequest(key=b"reborn"))
         store.put_simple(b"reborn", b"value")
-        assert reads(store) == reads(started(backend, book)) == 1
+        assert reads(store) == reads(started(backend, book)) == 0
         store.compact(store.revision)
         await store.compacted()
         for each in (store, started(backend, book)):
-            assert reads(each) == 1
-            assert sorted(each._reader.index.origins.listed) == [b"leased", b"twice"]
+            assert reads(each) == 0
+            assert sorted(each._reader.index.origins.listed) == [b"leased", b"released", b"twice"]
         await store.close()
 
-    backend, book = CountingBackend(), Book(LEASE)
+    backend, book = CountingBackend(), Book(*LEASES)
     asyncio.run(run())
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_answer_is_right_in_the_middle_of_compactions_and_after_starts(seed: int) -> None:
     async def run() -> None:
-        chance, backend, book = random.Random(seed), MemoryBackend(), Book(LEASE)
+        chance, backend, book = random.Random(seed), MemoryBackend(), Book(*LEASES)
         store = started(backend, book)
         for _ in range(400):
             key, step = b"%d" % chance.randrange(12), chance.random()
             if step < 0.3:
-                store.put_simple(key, b"value", chance.choice((0, 0, LEASE)))
+                store.put_simple(key, b"value", chance.choice((0, 0, 0, *LEASES)))
             elif step < 0.42:
                 store.delete_range(DeleteRangeRequest(key=key))
             elif step < 0.5 and store.revision > max(store.compact_revision, 1):

@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.index import KeyIndex
+from pyetcd.mvcc.origins import VERSION_MAX
 from pyetcd.mvcc.past import WIDTH
 from pyetcd.raft.storage import MemoryStorage
 
@@ -69,10 +70,11 @@ def index_bytes(index: KeyIndex) -> int:
     key_bytes = BYTES_BYTES + _mean(map(len, keys.spread(SAMPLED_KEYS)))
     tables = sum(map(getsizeof, (*index.live.parts, *index.history.parts, *index.origins.listed.parts)))
     pointers = len(index.keys) + len(index.dead) + 2 * index.births_and_deaths.count
-    # An unknown origin is a shared number. A key's first update brings a second copy of it, which `history`
-    # and `origins` share.
-    known = listed * _mean(map(bool, _ends(index.origins.listed.parts)))
-    objects = (live + max(with_history, known)) * key_bytes + (live + known) * INT_BYTES
+    # A key's first update brings a second copy of it, which `history` and `origins` share.
+    origins = list(_ends(index.origins.listed.parts))
+    updated = listed * _mean(origin & VERSION_MAX > 1 for origin in origins)
+    numbers = live * INT_BYTES + listed * _mean(map(getsizeof, origins))
+    objects = (live + max(with_history, updated)) * key_bytes + numbers
     others = pointers * POINTER_BYTES + index.large.count * LARGE_RECORD_BYTES
     return round(tables + objects + _past_bytes(index, index.records - live) + others)
 

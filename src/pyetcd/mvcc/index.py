@@ -74,7 +74,7 @@ class KeyIndex:
             self.dead.remove(key)
             self.origins.listed.pop(key)
         if lease:
-            self.origins.listed[key] = UNKNOWN
+            self.origins.create_leased(key, revision, lease)
         self.keys.add(key)
         self.births_and_deaths.add(revision, key)
 

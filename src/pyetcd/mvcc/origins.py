@@ -1,9 +1,9 @@
 """Lets a keys-only read answer for most keys without their records.
 
 Such an answer has a key's create revision, version and lease. Many keys were put once and have no lease, so
-their revision number says it all, and they cost no memory here. `Origins` lists the others, at 70 bytes each.
-A start fills it in, and an update counts the version up. A key that has lost its lease stays unknown until a
-compaction reads its record.
+their revision number says it all, and they cost no memory here. `Origins` lists the others, at about 80 bytes
+each. A start fills it in, and an update counts the version up. A key whose record has unusual numbers is
+unknown, until a compaction finds a usual one.
 
 This saves two thirds of the CPU of a keys-only read of 100,000 keys. If the database exceeds the memory, it
 also saves a read from the disk for each key.
@@ -14,17 +14,19 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.containers.shards import Shards
-from pyetcd.mvcc.record import key_end
+from pyetcd.mvcc.record import key_end, tail
 from pyetcd.mvcc.revision import SHIFT
 from pyetcd.proto.splice import Malformed, varint, view
 
 UNKNOWN: Final = 0  # only the record can tell
 VERSION_BITS: Final = 28
 VERSION_MAX: Final = (1 << VERSION_BITS) - 1
+_LEASE_SHIFT: Final = 64 + VERSION_BITS
 
 
 class Origins:
-    """The create revision and version of live keys, as one number. A dead key's entry means nothing."""
+    """The lease, create revision and version of live keys, as one number, from its high bits to its low
+    ones. A dead key's entry means nothing."""
 
     __slots__ = ("listed",)
 
@@ -40,14 +42,18 @@ class Origins:
         else:
             self.listed[key] = origin
 
+    def create_leased(self, key: bytes, revision: int, lease: int) -> None:
+        """Take in the put of a new key that has a lease."""
+        self.listed[key] = _with_lease(revision >> SHIFT << VERSION_BITS | 1, lease)
+
     def update(self, part: int, key: bytes, old: int, lease: int) -> None:
         """Take in a put over the revision `old`. `part` is the key's shard."""
         listed = self.listed.parts[part]
         origin = listed.get(key)
         if origin is None:
             origin = old >> SHIFT << VERSION_BITS | 1
-        is_known = not lease and origin != UNKNOWN and origin & VERSION_MAX != VERSION_MAX
-        listed[key] = origin + 1 if is_known else UNKNOWN
+        is_known = origin != UNKNOWN and origin & VERSION_MAX != VERSION_MAX
+        listed[key] = _with_lease(origin + 1, lease) if is_known else UNKNOWN
 
     def without_value(self, key: bytes, revision: int) -> bytes | None:
         """Encode a key's latest record without its value, or return None if it must be read."""
@@ -56,8 +62,15 @@ class Origins:
             return b"\x0a%b%b\x10%b\x18%b\x20\x01" % (varint(len(key)), key, main, main)
         if origin == UNKNOWN:
             return None
-        created, version = varint(origin >> VERSION_BITS), varint(origin & VERSION_MAX)
-        return b"\x0a%b%b\x10%b\x18%b\x20%b" % (varint(len(key)), key, created, main, version)
+        created, version = varint(_with_lease(origin, 0) >> VERSION_BITS), varint(origin & VERSION_MAX)
+        lease = tail(b"", origin >> _LEASE_SHIFT)
+        return b"\x0a%b%b\x10%b\x18%b\x20%b%b" % (varint(len(key)), key, created, main, version, lease)
+
+
+def _with_lease(origin: int, lease: int) -> int:
+    """Replace the lease in an origin. A negative ID makes the origin negative."""
+    old = origin >> _LEASE_SHIFT
+    return origin if lease == old else origin + (lease - old << _LEASE_SHIFT)
 
 
 def _origin(main: int, record: bytes) -> int:
@@ -66,9 +79,9 @@ def _origin(main: int, record: bytes) -> int:
     except Malformed:  # a read of the record reports it
         return UNKNOWN
     created, version = seen.create_revision, seen.version
-    if seen.lease or seen.mod_revision != main or created <= 0 or not 0 < version <= VERSION_MAX:
+    if seen.mod_revision != main or created <= 0 or not 0 < version <= VERSION_MAX:
         return UNKNOWN
-    return created << VERSION_BITS | version
+    return _with_lease(created << VERSION_BITS | version, seen.lease)
 
 
 def is_first(key: bytes, revision: int, record: bytes) -> bool:
