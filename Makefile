@@ -216,7 +216,9 @@ man: current  ## write the man pages into dist/man
 proto: current  ## regenerate the protobuf modules from the .proto files
 	$(PY) scripts/generate_proto.py
 
-docs: $(STAMP)  ## build the documentation site into build/site
+docs: PY := $(if $(wildcard $(STAMP)),$(PY),build/docs-venv/bin/python)
+docs:  ## build the documentation site into build/site; compiles nothing
+	@[ -e $(STAMP) ] || scripts/setup --docs
 	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --strict
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 

@@ -6,14 +6,15 @@ A page in `docs/` that mkdocs.yml does not list appears under "More", so adding 
 from __future__ import annotations
 
 import sys
+from importlib.util import find_spec
 from pathlib import Path
+from unittest.mock import MagicMock
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from reference import pages
+SCRIPTS = Path(__file__).parent
+sys.path[:0] = [str(SCRIPTS), str(SCRIPTS.parent / "src")]
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
@@ -35,7 +36,19 @@ def _paths(nav: object) -> list[str]:
     return [path for part in nav for path in _paths(part)] if isinstance(nav, list) else []
 
 
+def reference_pages() -> dict[str, str]:
+    """Return the generated pages, also in a clone that has not built the crate.
+
+    The modules that they describe import the crate, but no page shows anything of it.
+    """
+    if find_spec("pyetcd._native") is None:
+        sys.modules["pyetcd._native"] = MagicMock()
+    from reference import pages
+
+    return pages()
+
+
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    for path, text in pages().items():
+    for path, text in reference_pages().items():
         files.append(File.generated(config, path, content=text))
     return files
