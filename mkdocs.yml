@@ -51,7 +51,9 @@ nav:
   - How it works: design.md
   - Installing: install.md
   - Tour: tour.md
-  - Migrating: migrating.md
+  - Migrating:
+      - From Go etcd, and back: migrating.md
+      - From Bitnami's chart: bitnami.md
   - Operations:
       - operations/index.md
       - Set up:
