@@ -82,7 +82,6 @@ nav:
       - Handle failures:
           - When a member fails: operations/failures.md
           - A disk hangs: operations/hung-disk.md
-          - How failures differ from etcd: operations/differences.md
   - Checklist for clients: clients.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md
@@ -112,7 +111,7 @@ nav:
       - Everything supported: reference/support.md
       - Limits: limits.md
       - Flow control: flow-control.md
-      - Failures and timers: reference/failures.md
+      - Failures, timers, differences: reference/failures.md
       - Rules of recovery: reference/recovery.md
       - Glossary: glossary.md
   - Performance: performance.md

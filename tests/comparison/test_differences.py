@@ -28,7 +28,7 @@ def page(name: str) -> str:
 
 
 def test_the_manual_shows_the_list() -> None:
-    assert read_table(page("operations/differences.md"), "The list") == {
+    assert read_table(page("reference/failures.md"), "Differences from etcd") == {
         row.what: {
             "reason": row.reason,
             "with the gates off": "remains" if row.remains_without_gates else "gone",
