@@ -13,8 +13,13 @@ from unittest.mock import MagicMock
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
-SCRIPTS = Path(__file__).parent
-sys.path[:0] = [str(SCRIPTS), str(SCRIPTS.parent / "src")]
+sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).parents[1] / "src")]
+# The modules that the reference describes import the crate, but no page shows anything of it. So a clone need
+# not build it for the site.
+if find_spec("pyetcd._native") is None:
+    sys.modules["pyetcd._native"] = MagicMock()
+
+from reference import pages
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
@@ -36,19 +41,7 @@ def _paths(nav: object) -> list[str]:
     return [path for part in nav for path in _paths(part)] if isinstance(nav, list) else []
 
 
-def reference_pages() -> dict[str, str]:
-    """Return the generated pages, also in a clone that has not built the crate.
-
-    The modules that they describe import the crate, but no page shows anything of it.
-    """
-    if find_spec("pyetcd._native") is None:
-        sys.modules["pyetcd._native"] = MagicMock()
-    from reference import pages
-
-    return pages()
-
-
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    for path, text in reference_pages().items():
+    for path, text in pages().items():
         files.append(File.generated(config, path, content=text))
     return files

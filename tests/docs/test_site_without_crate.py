@@ -19,7 +19,7 @@ GENERATE = """
 import json, sys
 sys.path.insert(0, "scripts")
 import site_hooks
-pages = site_hooks.reference_pages()
+pages = site_hooks.pages()
 files = {name: str(getattr(module, "__file__", "")) for name, module in list(sys.modules.items())}
 json.dump([pages, files], sys.stdout)
 """
