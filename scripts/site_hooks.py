@@ -19,7 +19,7 @@ sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).parents[1] / "src
 if find_spec("pyetcd._native") is None:
     sys.modules["pyetcd._native"] = MagicMock()
 
-from reference import pages
+from reference import pages  # noqa: E402
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
