@@ -6,14 +6,20 @@ A page in `docs/` that mkdocs.yml does not list appears under "More", so adding 
 from __future__ import annotations
 
 import sys
+from importlib.util import find_spec
 from pathlib import Path
+from unittest.mock import MagicMock
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
-sys.path.insert(0, str(Path(__file__).parent))
+sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).parents[1] / "src")]
+# The modules that the reference describes import the crate, but no page shows anything of it. So a clone need
+# not build it for the site.
+if find_spec("pyetcd._native") is None:
+    sys.modules["pyetcd._native"] = MagicMock()
 
-from reference import pages
+from reference import pages  # noqa: E402
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
