@@ -2,7 +2,7 @@
 advanced. An idle disk has none, and a slow one begins anew with each sync.
 
 Every part that reacts to a disk asks this one, so all of a member's thresholds are here. The manual's table
-of timers lists them, and `tests/member/test_stalls.py` compares the two.
+of timers lists them, and `tests/docs/test_timers.py` compares the two.
 
 Time is counted in ticks, so that a paused machine does not mistake its disk for slow.
 """

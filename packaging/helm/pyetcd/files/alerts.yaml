@@ -59,7 +59,7 @@ EtcdLoopStalls:
   expr: histogram_quantile(0.99, rate(pyetcd_loop_lag_seconds_bucket{}[5m])) > 0.1
   for: 10m
   severity: warning
-  summary: The event loop stalls, which delays every request.
+  summary: The event loop is held up, which delays every request.
 EtcdCommitsStalled:
   expr: pyetcd_commit_stall_seconds{} > 5
   for: 1m
@@ -69,12 +69,12 @@ EtcdLogStalled:
   expr: pyetcd_log_stall_seconds{} > 5
   for: 1m
   severity: critical
-  summary: The disk of the member's log hangs. The member does not count towards the quorum.
+  summary: The disk of the member's log is very slow or hangs. The member does not count towards the quorum.
 EtcdDatabaseStalled:
   expr: pyetcd_database_stall_seconds{} > 5
   for: 1m
   severity: critical
-  summary: The disk of the member's database hangs. Mend the disk, or stop the member.
+  summary: The disk of the member's database is very slow or hangs. Mend the disk, or stop the member.
 EtcdMemberStranded:
   expr: pyetcd_stranded{} == 1
   for: 1m
