@@ -14,7 +14,7 @@ from tests.chart.holder import RESTRICTED, Holder
 from tests.chart.stage import PASSWORD, ROOT, Site
 
 THEIR_CHART = Path(__file__).with_name("like_bitnami")
-MANUAL = Path(__file__).parents[2] / "docs/migrating.md"
+MANUAL = Path(__file__).parents[2] / "docs/bitnami.md"
 NAME = "store-etcd"
 FIRST = f"{NAME}-0"
 
