@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from pyetcd.logs import lines
+
 settings.register_profile(
     "pyetcd", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
@@ -45,6 +47,12 @@ def _short_collections():
     """A full collection would visit all that pytest and earlier files hold, and pause a test meanwhile."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _unsampled_log():
+    """The log drops a message that is frequent within a second, also if an earlier test has logged it."""
+    lines._output._seen.clear()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
