@@ -73,6 +73,34 @@ def test_no_current_key_needs_its_record() -> None:
     asyncio.run(run())
 
 
+@pytest.mark.parametrize(
+    ("options", "reads"),
+    [
+        ({"min_mod_revision": 15}, 0),
+        ({"max_create_revision": 6}, 0),
+        ({"sort_order": RangeRequest.DESCEND}, 0),
+        ({"sort_target": RangeRequest.CREATE, "sort_order": RangeRequest.ASCEND, "limit": 1}, 1),
+        ({"sort_target": RangeRequest.VERSION, "sort_order": RangeRequest.DESCEND, "limit": 2}, 2),
+    ],
+)
+def test_filters_and_sorts_read_at_most_the_records_of_the_response(options: dict, reads: int) -> None:
+    def answer(keys_only: bool) -> RangeResponse:
+        work = store.range(RangeRequest(key=b"\0", range_end=b"\0", keys_only=keys_only, **options))
+        return RangeResponse.FromString(b"".join((work if isinstance(work, Answer) else finish(work)).body))
+
+    backend = CountingBackend()
+    store = started(backend, Book(*LEASES))
+    for number in (*range(10), *range(0, 10, 2), 4):
+        store.put_simple(b"%d" % number, b"value", LEASES[number % 3])
+    whole = answer(False)
+    for kv in whole.kvs:
+        kv.value = b""
+    store._reader.cache, backend.reads = RecordCache(), 0
+    assert whole.kvs
+    assert answer(True) == whole
+    assert backend.reads == reads
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_the_answer_is_right_in_the_middle_of_compactions_and_after_starts(seed: int) -> None:
     async def run() -> None:

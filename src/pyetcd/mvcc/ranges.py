@@ -144,6 +144,12 @@ class Ranges:
                 yield
             parts += self._kept(request, self._reader.records(some))
 
+    def _add_keys(self, request: RangeRequest, rows: list[Row], parts: Parts) -> Job[None]:
+        """Like `_add_all`, for a keys-only read whose rows are sorted by key. It needs no records."""
+        keys = [key for key, _ in rows if isinstance(key, bytes)]
+        records = yield from self._reader.without_values(keys, [revision for _, revision in rows])
+        parts += self._kept(request, records)
+
     def _kept(self, request: RangeRequest, records: list[bytes]) -> Parts:
         parts = kvs(request, records)
         self._reader.keep(parts)
@@ -231,10 +237,17 @@ class Ranges:
         rows: TopRows[Row] | SortedRows[Row]
         rows = TopRows(limit, descending) if 0 < limit <= TOP_ROWS else SortedRows(descending)
         wanted = limit + 1 if cut_early else MAX_ROWS
-        reads_records = filtered or request.sort_target not in (KEY, MOD)
+        needs_fields = filtered or request.sort_target not in (KEY, MOD)
+        reads_records = needs_fields and (not request.keys_only or request.sort_target == VALUE)
         for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=reads_records):
             if keys:
-                found = self._sort_rows(request, keys, revisions, filtered)
+                records: list[bytes] = []
+                if reads_records:
+                    records = reader.records(revisions)
+                elif needs_fields:
+                    records = yield from reader.without_values(keys, revisions)
+                found = _sort_rows(request, keys, revisions, records)
+                records = []  # a job that waits must not hold them
                 if isinstance(rows, SortedRows) or rows.added < limit:
                     reader.kept_bytes += _size_of(found, request.sort_target)
                 rows.add(found)
@@ -244,12 +257,16 @@ class Ranges:
         parts: Parts = []
         chosen: list[int] = []
         while left:
-            revisions = [revision for _, revision in rows.take(min(left, SLICE_KEYS))]
+            taken = rows.take(min(left, SLICE_KEYS))
+            revisions = [revision for _, revision in taken]
             left -= len(revisions)
-            if left_out is None or request.keys_only:
+            if request.keys_only and request.sort_target == KEY:
+                yield from self._add_keys(request, taken, parts)
+            elif left_out is None or request.keys_only:
                 yield from self._add_all(request, revisions, parts)
             else:
                 chosen += revisions
+            taken = []  # their sort keys may be values
             yield
         while isinstance(rows, SortedRows) and rows.drop():
             yield
@@ -261,25 +278,25 @@ class Ranges:
             parts.append(b"\x20" + varint(total))
         return parts
 
-    def _sort_rows(
-        self, request: RangeRequest, keys: list[bytes], revisions: list[int], filtered: bool
-    ) -> list[Row]:
-        """Return (sort key, revision number) for each key that passes the filters.
 
-        Records are read only if the filters or the sort target need them.
-        """
-        target = request.sort_target
-        if not filtered:
-            if target == KEY:
-                return list(zip(keys, revisions, strict=True))
-            if target == MOD:
-                return [(main_of(revision), revision) for revision in revisions]
-        rows: list[Row] = []
-        for key, revision, record in zip(keys, revisions, self._reader.records(revisions), strict=True):
-            if filtered and not _passes(request, record):
-                continue
-            rows.append((sort_key(target, key, revision, record), revision))
-        return rows
+def _sort_rows(
+    request: RangeRequest, keys: list[bytes], revisions: list[int], records: list[bytes]
+) -> list[Row]:
+    """Return (sort key, revision number) for each key that passes the filters.
+
+    `records` is empty if neither a filter nor the sort target needs them.
+    """
+    target, filtered = request.sort_target, has_filters(request)
+    if not records:
+        if target == KEY:
+            return list(zip(keys, revisions, strict=True))
+        return [(main_of(revision), revision) for revision in revisions]
+    rows: list[Row] = []
+    for key, revision, record in zip(keys, revisions, records, strict=True):
+        if filtered and not _passes(request, record):
+            continue
+        rows.append((sort_key(target, key, revision, record), revision))
+    return rows
 
 
 def _size_of(rows: list[Row], target: int) -> int:
