@@ -55,7 +55,7 @@ def etcd_client(etcd: Server) -> Iterator[Client]:
     """A client of the member `etcd`."""
     client = etcd.client()
     yield client
-    etcd.close_client(client)
+    etcd._close_client(client)  # noqa: SLF001
 
 
 @pytest.fixture(scope=scope_of)

@@ -26,7 +26,7 @@ class Cluster(list[Server]):
         self._members: Final = tuple(self)  # a test may change the list
         self._clients: Final = ExitStack()
         for member in self:
-            member.join(self._members)
+            member._join(self._members)
 
     @property
     def endpoints(self) -> list[str]:
@@ -42,7 +42,7 @@ class Cluster(list[Server]):
         return client
 
     def _close_client(self, client: Client) -> None:
-        client.close(timeout=None if any(member.has_quorum for member in self._members) else 0)
+        client.close(timeout=None if any(member._has_quorum for member in self._members) else 0)
 
     def async_client(self, **options: Unpack[Options]) -> AsyncClient:
         """Return a new asyncio client of all members, for `async with`."""
@@ -85,7 +85,7 @@ class Cluster(list[Server]):
 
     def leader(self, timeout_seconds: float = LEADER_SECONDS) -> Server:
         """Wait until a quorum confirms a leader, and return it. Raise TimeoutError."""
-        return self._members[0].leader(timeout_seconds)
+        return self._members[0]._leader(timeout_seconds)
 
     def followers(self) -> list[Server]:
         """Wait for a leader, and return the other running members."""
@@ -100,12 +100,12 @@ class Cluster(list[Server]):
         if not side or not all(member in self._members for member in side):
             raise ValueError(f"partition takes members of this cluster, such as cluster[0]; got {side}")
         for member in self._members:
-            member.cut_off_from([other for other in self._members if (other in side) != (member in side)])
+            member._cut_off_from([other for other in self._members if (other in side) != (member in side)])
 
     def heal(self) -> None:
         """End all partitions."""
         for member in self._members:
-            member.reconnect()
+            member._reconnect()
 
     def advance(self, seconds: float) -> None:
         """See `Server.advance`."""

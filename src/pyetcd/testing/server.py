@@ -81,28 +81,28 @@ class Server(Addressed):
     def client(self, **options: Unpack[Options]) -> Client:
         """Return a new client of this member. `close` closes it."""
         client = super().client(**options)
-        self._clients.callback(self.close_client, client)
+        self._clients.callback(self._close_client, client)
         return client
 
-    def close_client(self, client: Client) -> None:
+    def _close_client(self, client: Client) -> None:
         """Close a client of this member. Without a quorum, do not wait to revoke its leases."""
-        client.close(timeout=None if self.has_quorum else 0)
+        client.close(timeout=None if self._has_quorum else 0)
 
     @property
-    def has_quorum(self) -> bool:
+    def _has_quorum(self) -> bool:
         reached = [each for each in self._members if each.running and each.peer_url not in self._cut_off]
         return self.running and len(reached) >= quorum_of(len(self._members))
 
-    def join(self, members: Sequence[Server]) -> None:
-        """Make this one of the members of a new cluster, before its first start. `Cluster` calls this."""
+    def _join(self, members: Sequence[Server]) -> None:
+        """Make this one of the members of a new cluster, before its first start."""
         self._members = members
 
-    def cut_off_from(self, others: Sequence[Server]) -> None:
+    def _cut_off_from(self, others: Sequence[Server]) -> None:
         """Lose the network to these members too. `Cluster.partition` does so on both sides."""
         self._cut_off = [*self._cut_off, *(other.peer_url for other in others)]
         self._ask("cut_off", self._cut_off)
 
-    def reconnect(self) -> None:
+    def _reconnect(self) -> None:
         """End this member's side of all partitions. `Cluster.heal` does so on all members."""
         self._cut_off = ()
         self._ask("cut_off", ())
@@ -200,7 +200,7 @@ class Server(Addressed):
 
         if not seconds >= 0:
             raise ValueError(f"time cannot advance by {seconds} seconds")
-        expired = cast("list[int] | None", self.leader()._ask("advance", float(seconds)))
+        expired = cast("list[int] | None", self._leader()._ask("advance", float(seconds)))
         if expired is None:
             raise RuntimeError("the leader stopped or changed while time advanced")
         leases.report_expiry(expired)
@@ -210,14 +210,14 @@ class Server(Addressed):
         """Discard the history before `revision`, by default the current one, and return that revision."""
         from pyetcd.client.errors import Compacted
 
-        with self.leader().client(**options) as client:
+        with self._leader().client(**options) as client:
             if revision is None:
                 revision = client.maintenance.status().revision
             with suppress(Compacted):
                 client.compact(revision, physical=True)
         return revision
 
-    def leader(self, timeout_seconds: float = LEADER_SECONDS) -> Server:
+    def _leader(self, timeout_seconds: float = LEADER_SECONDS) -> Server:
         """Wait until a quorum of its cluster confirms a leader, and return that. Raise TimeoutError."""
         deadline = time.monotonic() + timeout_seconds
         while running := [member for member in self._members if member.running]:
