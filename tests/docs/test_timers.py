@@ -23,6 +23,7 @@ UNITS = {"SECONDS": 1, "TIMEOUTS": ELECTION_SECONDS, "SHARE": LIMIT_SECONDS}
 # For each threshold of a member, some words of each row that it governs.
 WORDS = {
     "UNFIT_SECONDS": ["declines the leadership"],
+    "UNFIT_SYNC_SECONDS": ["declines to lead"],
     "UNSYNCED_STATUS_SECONDS": ["`endpoint status`"],
     "HANG_TIMEOUTS": ["logs that it is waiting for its disk"],
     "STRANDED_TIMEOUTS": ["A member is [stranded]"],

@@ -18,6 +18,8 @@ from pyetcd.raft import Node
 
 # The member declines the leadership, and tells a slow leader that it cannot help to commit.
 UNFIT_SECONDS: Final = 0.2
+# It also declines at this median of its recent syncs, from which the autopilot may move the leadership away.
+UNFIT_SYNC_SECONDS: Final = 0.1
 # Status shows only what the log has synced.
 UNSYNCED_STATUS_SECONDS: Final = 0.2
 
@@ -114,6 +116,7 @@ class Stalls:
         self.proposals = stall()  # that wait for room in the database's buffer
         self.commits = stall()  # of the entries that wait for a quorum
         self.hang_seconds = HANG_TIMEOUTS * node.election_ticks * tick_ms / 1000
+        self.distrust_seconds = DISTRUST_TIMEOUTS * node.election_ticks * tick_ms / 1000
         self._limit_seconds = limit_seconds
 
     @property

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
+from pyetcd.member._stalls import UNFIT_SYNC_SECONDS
 from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
@@ -29,7 +30,6 @@ from pyetcd.proto.rpc_pb2 import CORRUPT
 from pyetcd.runtime._outcome import Outcome
 from pyetcd.runtime.version import SERVER_VERSION
 
-_SLOW_SYNC_SECONDS = 0.1  # from here on, the autopilot may move the leadership away again
 _RECENT_SECONDS = 30.0
 
 
@@ -152,7 +152,7 @@ class PeerService:
         if member.backend.full or member.stalls.database.hangs:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)
-        if sync_seconds >= _SLOW_SYNC_SECONDS:
+        if sync_seconds >= UNFIT_SYNC_SECONDS:
             return f"writes to its log take {1000 * sync_seconds:.0f} ms"
         try:
             await catch_up()  # the asker gives up if much is left to apply

@@ -67,7 +67,7 @@ IMAGINED = (
     ),
     defect(
         "priority brings the leadership back to a slow disk",
-        ("member/peer_service.py", "if sync_seconds >= _SLOW_SYNC_SECONDS:", "if False:"),
+        ("member/peer_service.py", "if sync_seconds >= UNFIT_SYNC_SECONDS:", "if False:"),
         schedule="a_slow_disk_outranks_priority",
     ),
 )

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.member._stalls import DISTRUST_TIMEOUTS, Stalls
+from pyetcd.member._stalls import Stalls
 from pyetcd.peer.calls import CallFailed, Calls, PeerStalls
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import Node
@@ -98,7 +98,7 @@ class PeerDisks:
     def _has_quorum_without(self, id: int, useless: Set[int]) -> bool:
         """Return whether a voter is sound and connected, and reaches a quorum apart from the `useless`."""
         sound_seconds = self._clock() - self._hung_at.get(id, -math.inf)
-        is_trusted = self._has_asked and sound_seconds >= DISTRUST_TIMEOUTS * self._stalls.hang_seconds
+        is_trusted = self._has_asked and sound_seconds >= self._stalls.distrust_seconds
         if not is_trusted or self._transport.active_since(id) is None:
             return False
         voters = set(self._node.config.voters.ids())
