@@ -1,5 +1,5 @@
-"""`python -m bench.large_writes`: large writes over JSON, between regions, and while a follower is down;
-pyetcd beside real etcd.
+"""`python -m bench.large_writes`: large writes over JSON, between regions, while a follower is down, and over
+values that are not in memory; pyetcd beside real etcd. The last needs root and cgroup v1.
 """
 
 from __future__ import annotations
@@ -8,19 +8,27 @@ import json
 import time
 from base64 import b64encode
 from collections.abc import Callable
+from pathlib import Path
+from tempfile import gettempdir
 from urllib.request import ProxyHandler, build_opener
 
 from bench.cluster import Cluster
+from bench.databases import write_objects
+from bench.disk_limit import cloud_volume
 from bench.latency import CASES, distant_cluster
 from bench.load import run
+from bench.memory_limit import evict, limited
 from bench.pages import line, parser_of, programs_of, side_by_side, table, write_page
 from bench.programs import Programs
 from bench.recovery import RECEIVED
 from bench.rounds import progress, running
+from pyetcd import connect
+from pyetcd.client.txn import put, when
 
 OPERATIONS, TRANSACTIONS = 5000, 20
 VALUE_BYTES = 1_000_000
 BURST, MISSED = 32, 100  # puts
+STORED, REPLACED, MEMORY_BYTES = 1000, 100, 256 << 20
 IDLE_SECONDS = 2.0  # before a burst
 
 
@@ -58,10 +66,32 @@ def missed_writes(kind: str, programs: Programs) -> int:
         return int(follower.metric(RECEIVED))
 
 
+def cold_overwrite(kind: str, programs: Programs) -> float:
+    """Return the milliseconds of a transaction that replaces large values which are only on the disk."""
+    cluster = Cluster(kind, programs, 1)
+    [member] = cluster.members
+    with (
+        limited(MEMORY_BYTES) as memory_limit,
+        cloud_volume(Path(gettempdir())) as disk_limit,
+        running({kind: cluster}),
+    ):
+        member.stop()
+        write_objects(member.database, STORED, VALUE_BYTES)
+        evict(member.database)
+        member.launcher = [*memory_limit, *disk_limit]
+        cluster.start()
+        with connect(member.endpoint) as client:
+            keys = (b"/registry/pods/namespace-%02d/pod-%08d" % (pod % 50, pod) for pod in range(REPLACED))
+            began = time.monotonic()
+            client.txn(when().then(*(put(key, b"small") for key in keys)), timeout=60)
+            return (time.monotonic() - began) * 1000
+
+
 MEASURES: dict[str, Callable[[str, Programs], float]] = {
     f"a JSON transaction of {OPERATIONS:,} puts, ms of CPU": json_transaction,
     f"a burst of {BURST} puts between regions, ms": burst,
     f"snapshots for a follower that has missed {MISSED} puts": missed_writes,
+    f"a transaction that replaces {REPLACED} values on the disk, ms": cold_overwrite,
 }
 
 
@@ -78,10 +108,12 @@ def main() -> int:
         rows.append([title, *side_by_side(rounds)])
         progress(line(rows[-1]))
     method = (
-        f"The transaction has small keys and values, and goes to a single member. All other puts have "
-        f"{VALUE_BYTES:,} bytes, and go to the leader of three members. Between regions, the round trip and "
-        f"a sync take {str(CASES['regions']).replace(',', ' and')}. Each figure is the median of "
-        f"{options.rounds} alternating rounds on new members, with their range in parentheses."
+        "The JSON transaction has small keys and values, and goes to a single member. All other values have "
+        f"{VALUE_BYTES:,} bytes. The puts go to the leader of three members. Between regions, the round trip "
+        f"and a sync take {str(CASES['regions']).replace(',', ' and')}. The values on the disk are the first "
+        f"of {STORED:,} at a single member, which has {MEMORY_BYTES >> 20} MiB of memory and a cloud volume. "
+        f"Each figure is the median of {options.rounds} alternating rounds on new members, with their range "
+        "in parentheses."
     )
     figures = table(["measure"], ["Go", "pyetcd", "ratio"], rows)
     print(write_page(options.out, programs, "Large writes", method, figures))
