@@ -15,13 +15,16 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.proto.auth_pb2 import User
+from pyetcd.proto.auth_pb2 import Permission, User
 from pyetcd.proto.rpc_pb2 import (
     AuthDisableRequest,
     AuthEnableRequest,
     AuthenticateRequest,
     AuthenticateResponse,
     AuthRoleAddRequest,
+    AuthRoleDeleteRequest,
+    AuthRoleGetRequest,
+    AuthRoleGrantPermissionRequest,
     AuthStatusRequest,
     AuthStatusResponse,
     AuthUserAddRequest,
@@ -34,7 +37,7 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
 from tests.interop.auth_twins import MORE_PATHS, AuthTwins, MainGoEtcd
-from tests.interop.random_auth import ODD_PASSWORDS, PASSWORDS, USERS, AuthRequests
+from tests.interop.random_auth import ODD_PASSWORDS, ODD_ROLES, PASSWORDS, ROLES, USERS, AuthRequests
 from tests.interop.servers import Etcd, Server
 from tests.interop.twins import outcome_of, unary_call
 
@@ -61,6 +64,8 @@ class Pool:
         pair.title = title
         pair.said = []
         pair.tokens.clear()
+        for role in (*ROLES, *ODD_ROLES):  # a sequence must know all grants, to avoid those that replace one
+            pair.ask_as(None, AuthRoleDeleteRequest(role=role))
         for request in (
             AuthUserDeleteRequest(name="root"),
             AuthUserAddRequest(name="root", password="a"),
@@ -111,6 +116,16 @@ def test_a_random_sequence_about_users_is_answered_alike(
         else:
             twins.ask_as(chance.choice((*USERS, "stranger", None)), requests.of_user())
     twins.ask_as(None, AuthStatusRequest())
+
+
+@pytest.mark.parametrize("keys", [1, 2, 5, 12, 30])
+def test_permissions_that_begin_at_one_key_keep_the_same_order(pool: Pool, keys: int) -> None:
+    chance, twins = random.Random(FIRST_SEED), pool.begin(f"permissions at {keys} keys")
+    twins.ask_as(None, AuthRoleAddRequest(name="r"))
+    for number in range(55):
+        given = Permission(key=b"%02d" % chance.randrange(keys), range_end=b"end %d" % number)
+        twins.ask_as(None, AuthRoleGrantPermissionRequest(name="r", perm=given))
+        assert len(twins.ask_as(None, AuthRoleGetRequest(role="r")).perm) == number + 1
 
 
 def test_the_same_changes_leave_the_same_users_and_roles_in_both_databases(pool: Pool) -> None:
