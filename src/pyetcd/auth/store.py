@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.auth._permission_order import with_permission
 from pyetcd.auth.access import ROOT, Access
 from pyetcd.auth.accounts import Accounts, AuthBackend, check_name
 from pyetcd.auth.caller import Caller
@@ -357,8 +358,7 @@ class AuthStore:
             permissions[at].permType = given.permType
         else:
             added = Permission(permType=given.permType, key=given.key, range_end=given.range_end)
-            permissions = sorted([*permissions, added], key=_key)
-            role = Role(name=role.name, keyPermission=permissions)
+            role = Role(name=role.name, keyPermission=with_permission(permissions, added))
         self._accounts.put_role(role)
         self._changed()
         _log.info(
