@@ -22,7 +22,8 @@ from tests.support.pages import HUNG_DISK, SETUP
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-SHOWN = [page for page in PAGES if steps(page.read_text()) and page not in (SETUP, HUNG_DISK)]
+ON_MACHINES = (SETUP, SETUP.with_name("second-day.md"), HUNG_DISK)  # see tests/packaging/proof_manual.py
+SHOWN = [page for page in PAGES if steps(page.read_text()) and page not in ON_MACHINES]
 TOUR = {"README.md", "docs/tour.md"}
 OPERATIONS = ROOT / "docs" / "operations"
 INCIDENTS = {OPERATIONS / path.name: path for path in Path(__file__).with_name("incidents").glob("*.md")}
@@ -30,8 +31,9 @@ EXAMPLE_CLUSTER = steps((OPERATIONS / "index.md").read_text())
 LINK_TO_EXAMPLE = "index.md#the-example-cluster"
 # A busy test machine must not cause elections in the middle of a procedure.
 STEADY_LEADER = Step(0, "export ETCD_ELECTION_TIMEOUT=3000")
-# Only `console` blocks are run, so commands in these languages would go untested.
-NOT_RUN = ("sh", "bash", "shell", "zsh", "shell-session")
+# Only `console` blocks are run, so commands in these languages would go untested. On machines, `bash`
+# blocks are run too.
+NOT_RUN = {"sh", "bash", "shell", "zsh", "shell-session"}
 
 
 def name_of(page: Path) -> str:
@@ -82,7 +84,7 @@ def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) 
 def test_pages_show_commands_only_where_they_are_run() -> None:
     for page in PAGES:
         text = page.read_text()
-        for language in NOT_RUN:
+        for language in NOT_RUN - {"bash"} if page in ON_MACHINES else NOT_RUN:
             assert not blocks(text, language), f"{name_of(page)} has a block of {language}; console is run"
         for language in ("", "text"):
             for line, shown in blocks(text, language):
