@@ -35,7 +35,7 @@ for name in $members root; do
     openssl x509 -req -in request -CA ca.crt -CAkey ca.key -copy_extensions copy -days -1 -out $name.crt
 done
 for name in $members; do configure $name; done"""
-WARNINGS = """journalctl --unit etcd --output cat | grep -v '"level":"info"' | tail -n 30"""
+WARNINGS = """journalctl --unit etcd --output cat | grep -v '"level":"info"' | tail -n 999"""
 REFUSED = "… was left alone, because the cluster is not healthy"
 
 
