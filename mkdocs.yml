@@ -67,11 +67,11 @@ nav:
           - The doctor: operations/doctor.md
           - Inspecting a cluster: operations/data.md
       - Maintain:
+          - Maintaining three machines: operations/second-day.md
           - Clusters: operations/clusters.md
           - The autopilot: operations/autopilot.md
           - Space: operations/space.md
           - Working with keys: operations/keys.md
-          - Versions: operations/versions.md
       - Serve more clients:
           - Replicas: operations/replicas.md
           - Proxies: operations/proxies.md

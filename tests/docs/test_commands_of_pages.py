@@ -17,12 +17,11 @@ import pytest
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
 from tests.support.missing import need_program
-from tests.support.pages import HUNG_DISK, SETUP
+from tests.support.pages import ON_MACHINES
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-ON_MACHINES = (SETUP, SETUP.with_name("second-day.md"), HUNG_DISK)  # see tests/packaging/proof_manual.py
 SHOWN = [page for page in PAGES if steps(page.read_text()) and page not in ON_MACHINES]
 TOUR = {"README.md", "docs/tour.md"}
 OPERATIONS = ROOT / "docs" / "operations"

@@ -15,10 +15,9 @@ import pytest
 from release import project, tarball
 
 from tests.packaging.reader import Reader, section
-from tests.support.pages import HUNG_DISK, SETUP
+from tests.support.pages import HUNG_DISK, SECOND_DAY, SETUP
 from tests.support.volumes import mounted
 
-SECOND_DAY = SETUP.with_name("second-day.md")
 VOTERS = ONE, TWO, THREE = "10.0.0.11", "10.0.0.12", "10.0.0.13"
 SPARE, REPLICA = "10.0.0.14", "10.0.0.15"
 NEW_VOTERS = ("10.0.0.21", "10.0.0.22", "10.0.0.23")
