@@ -30,7 +30,7 @@ from bench.process import peak_memory, read_bytes
 from bench.programs import Programs
 from bench.recovery import RECEIVED
 from bench.rounds import progress
-from bench.servers import ServerFailed
+from bench.servers import PYETCD, ServerFailed
 from bench.tls_cluster import TlsCluster, TlsMember, certificates
 from pyetcd import Client, EtcdError, connect
 from tests.support.ports import free_port
@@ -267,13 +267,13 @@ def main() -> int:
     options = _options()
     programs = programs_of(options)
     rows: list[list[str]] = []
-    failures: list[str] = []
+    failures: dict[str, str] = {}  # by server
 
     def write() -> str:
         members = "One member" if options.members == 1 else f"{options.members} members"
         figures = table(["server", "step"], HEADS, rows)
         title = f"{members} with a database of {options.megabytes:,} MiB"
-        return write_page(options.out, programs, title, _method(options), figures, *failures, LEGEND)
+        return write_page(options.out, programs, title, _method(options), figures, *failures.values(), LEGEND)
 
     for kind in options.servers:
         with certificates() as tls, ExitStack() as stack:
@@ -289,9 +289,9 @@ def main() -> int:
                 seconds = time.monotonic() - began
                 is_late = seconds > options.step_seconds
                 outcome = f"did not end within {options.step_seconds:g} s" if is_late else "failed"
-                failures.append(f"With {kind}, the step `{steps.current}` {outcome}. No later step was run.")
+                failures[kind] = f"With {kind}, the step `{steps.current}` {outcome}. No later step was run."
     print(write())
-    return 1 if failures else 0
+    return 1 if PYETCD in failures else 0  # what Go etcd cannot do is a result
 
 
 def _options() -> argparse.Namespace:
