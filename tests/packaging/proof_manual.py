@@ -6,6 +6,7 @@ faults. Each procedure runs twice, and also after an interruption or a slip.
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -19,7 +20,7 @@ from tests.support.pages import HUNG_DISK, SECOND_DAY, SETUP
 from tests.support.volumes import mounted
 
 VOTERS = ONE, TWO, THREE = "10.0.0.11", "10.0.0.12", "10.0.0.13"
-SPARE, REPLICA = "10.0.0.14", "10.0.0.15"
+SPARE, REPLICA, NEW_REPLICA = "10.0.0.14", "10.0.0.15", "10.0.0.25"
 NEW_VOTERS = ("10.0.0.21", "10.0.0.22", "10.0.0.23")
 DATA = "/var/lib/etcd"
 STOPPING = "## 2. Stop it"
@@ -314,6 +315,11 @@ def test_a_reader_restores_the_cluster_on_new_machines_and_on_the_same(owner: Re
     of_each(owner, f"grep -q mistake {DATA}/before-*/wal/*.wal")
 
     of_each(owner, "systemctl stop etcd")
+    owner.lose(REPLICA)
+    owner.provide(NEW_REPLICA)
+    [move_replica] = re.findall(r"`(sed .*replica1.*)`", text)
+    owner.type(f"{move_replica}; source cluster.env")
     owner.follow(changed(numbered(text, 3), "restore $snapshot &&", "restore $first 3000000000 &&"))
     assert owner.ask(values) == "hello saved"
+    assert owner.ask(f"ETCDCTL_ENDPOINTS=https://{NEW_REPLICA}:2379 {values}") == "hello saved"
     assert header(owner, "Revision") >= 3 * 10**9
