@@ -205,7 +205,8 @@ async def changes_of_members_on_equally_slow_disks_cause_no_handover(stage: Stag
 
 
 async def five_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
-    await endure(Spell(ALL, (1.2, 1.25), 25.0), stage)
+    """The spell is long, so that the syncs drift apart, and commits come more often than any one sync."""
+    await endure(Spell(ALL, (1.2, 1.25), 90.0), stage)
 
 
 async def a_buffer_that_keeps_filling_up_causes_no_handover(stage: Stage) -> None:
