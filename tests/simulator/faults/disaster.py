@@ -43,6 +43,7 @@ from tests.simulator.world.cluster import START_SECONDS, Cluster
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
 
+REST_SECONDS = 31.0  # the autopilot's longest, after a replacement that the last fault has made time out
 KV = "/etcdserverpb.KV/"
 LEDGER, LEDGER_END = b"ledger/", b"ledger0"
 COMPACTIONS = (("periodic", "0"), ("periodic", "2s"), ("revision", "20"), ("size", "200000"))
@@ -89,7 +90,7 @@ class Disaster:
     async def force(self) -> None:
         cluster = self._cluster
         if cluster.is_piloted and self._random.random() < 0.7:
-            await self._until(cluster.is_complete, "the autopilot does not complete the cluster")
+            await self._until_complete()
         survivor = await self._survivor()
         revision = survivor.member.store.revision if survivor.member is not None else 0
         stranding = None
@@ -188,7 +189,7 @@ class Disaster:
         """Save a snapshot, damage a member until that is noticed, and restore the snapshot."""
         saved = await self._insist(self._snapshot, "saving a snapshot")
         if self._cluster.is_piloted:
-            await self._until(self._cluster.is_complete, "the autopilot does not complete the cluster")
+            await self._until_complete()
         elif self._random.random() < 0.5:
             await self._damage_a_shadow()
         await Damage(self._around, self._cluster).until_noticed()
@@ -296,9 +297,14 @@ class Disaster:
         )
         return answer.header.revision
 
-    async def _until(self, holds: Callable[[], bool], otherwise: str) -> None:
+    async def _until_complete(self) -> None:
+        await self._until(
+            self._cluster.is_complete, "the autopilot does not complete the cluster", REST_SECONDS
+        )
+
+    async def _until(self, holds: Callable[[], bool], otherwise: str, pause_seconds: float = 0.0) -> None:
         world = self._around.world
-        end = world.now + 2 * START_SECONDS
+        end = world.now + pause_seconds + 2 * START_SECONDS
         while not holds():
             if world.now > end:
                 failures = {each.name: repr(each.failure) for each in self._cluster.machines if each.failure}
