@@ -118,9 +118,10 @@ def test_a_random_sequence_about_users_is_answered_alike(
     twins.ask_as(None, AuthStatusRequest())
 
 
-@pytest.mark.parametrize("keys", [1, 2, 5, 12, 30])
-def test_permissions_that_begin_at_one_key_keep_the_same_order(pool: Pool, keys: int) -> None:
-    chance, twins = random.Random(FIRST_SEED), pool.begin(f"permissions at {keys} keys")
+@pytest.mark.parametrize("keys", [1, 2, 3, 5, 8, 12, 30])
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEQUENCES))
+def test_permissions_that_begin_at_one_key_keep_the_same_order(pool: Pool, keys: int, seed: int) -> None:
+    chance, twins = random.Random(seed), pool.begin(f"permissions at {keys} keys, seed {seed}")
     twins.ask_as(None, AuthRoleAddRequest(name="r"))
     for number in range(55):
         given = Permission(key=b"%02d" % chance.randrange(keys), range_end=b"end %d" % number)

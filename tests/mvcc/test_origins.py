@@ -81,9 +81,10 @@ def test_no_current_key_needs_its_record() -> None:
         ({"sort_order": RangeRequest.DESCEND}, 0),
         ({"sort_target": RangeRequest.CREATE, "sort_order": RangeRequest.ASCEND, "limit": 1}, 1),
         ({"sort_target": RangeRequest.VERSION, "sort_order": RangeRequest.DESCEND, "limit": 2}, 2),
+        ({"sort_target": RangeRequest.VALUE, "sort_order": RangeRequest.ASCEND, "limit": 2}, 10 + 2),
     ],
 )
-def test_filters_and_sorts_read_at_most_the_records_of_the_response(options: dict, reads: int) -> None:
+def test_only_a_sort_by_value_reads_more_records_than_it_returns(options: dict, reads: int) -> None:
     def answer(keys_only: bool) -> RangeResponse:
         work = store.range(RangeRequest(key=b"\0", range_end=b"\0", keys_only=keys_only, **options))
         return RangeResponse.FromString(b"".join((work if isinstance(work, Answer) else finish(work)).body))
@@ -91,7 +92,7 @@ def test_filters_and_sorts_read_at_most_the_records_of_the_response(options: dic
     backend = CountingBackend()
     store = started(backend, Book(*LEASES))
     for number in (*range(10), *range(0, 10, 2), 4):
-        store.put_simple(b"%d" % number, b"value", LEASES[number % 3])
+        store.put_simple(b"%d" % number, b"%d" % (9 - number), LEASES[number % 3])
     whole = answer(False)
     for kv in whole.kvs:
         kv.value = b""
