@@ -74,11 +74,11 @@ class Settings:
     ) -> Settings:
         """Return settings for a second cluster, with the timeouts and size limits of this command."""
         other = cls.__new__(cls)
-        cls._take_numbers(other, call)
+        other._take_numbers(call)  # noqa: SLF001
         other.endpoints, other.tls = [endpoint], tls
         other.username, other.password, other.token = username, password, ""
         other.format, other.hex = call.text("write-out"), call.on("hex")
-        cls._check_sizes(other)
+        other._check_sizes()  # noqa: SLF001
         return other
 
     def _take_numbers(self, call: Invocation) -> None:
