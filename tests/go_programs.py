@@ -32,6 +32,7 @@ PROGRAMS = {
     "crowd": ("tests/interop/go", "./crowd"),
     "h2spec": ("tests/interop/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"),
     "gox509": ("tests/interop/go", "./gox509"),
+    "gosort": ("tests/interop/gosort", "."),
     "gotls": ("tests/surroundings/gotls", "."),
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),

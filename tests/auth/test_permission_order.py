@@ -1,4 +1,4 @@
-"""A role's permissions stay sorted. `tests/interop/test_same_auth.py` compares the order of equal keys."""
+"""A role's permissions stay sorted. `tests/interop` compares the order of equal keys with Go's."""
 
 from __future__ import annotations
 

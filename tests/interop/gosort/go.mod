@@ -1,0 +1,3 @@
+module pyetcd.dev/gosort
+
+go 1.26.0
