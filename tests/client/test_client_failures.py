@@ -172,6 +172,7 @@ def test_writes_and_watches_leave_a_partitioned_member_before_it_notices(kind, c
     flags = {"heartbeat_interval": 50, "election_timeout": 5000, "unsafe_no_fsync": "true"}
     with Cluster(tmp_path, [kind] * 3, proxied=True, **flags) as cluster:
         cut_off, urls = cluster.follower(), [member.client_url for member in cluster.members]
+        cut_off.output.wait("fast-forwarding election ticks")  # after the cut, that would make it notice
         busy, idle, watcher = (connect(urls, failover_timeout=0.6) for _ in range(3))
         for client in (busy, idle, watcher):
             prefer(client, cut_off.client_url)
