@@ -412,13 +412,14 @@ def _lanes() -> int:
 
 def _limits(config: ServerConfig, connections: int) -> Limits:
     streams, shares = config.max_concurrent_streams, MemoryShares(config.effective_memory_budget_bytes)
+    interval, timeout = config.grpc_keepalive_interval_seconds, config.grpc_keepalive_timeout_seconds
     return Limits(
         recv_message_bytes=config.max_receive_bytes,
         http_body_bytes=max(HTTP_BODY_BYTES, 2 * config.max_receive_bytes),
         concurrent_streams=0 if streams == MAX_UINT32 else streams,
-        keepalive_interval=config.grpc_keepalive_interval_seconds,
-        keepalive_timeout=config.grpc_keepalive_timeout_seconds,
-        keepalive_min_time=config.grpc_keepalive_min_time_seconds,
+        keepalive_interval=interval if interval > 0 and timeout > 0 else 0,  # as in etcd, pings need both
+        keepalive_timeout=max(timeout, 0),
+        keepalive_min_time=max(config.grpc_keepalive_min_time_seconds, 0),
         stream_backlog_bytes=STREAM_BACKLOG_BYTES,
         header_bytes=HEADER_BYTES,
         connections=connections,

@@ -45,7 +45,8 @@ class RequestStats:
     @property
     def slow_seconds(self) -> float:
         """The duration above which the wire should report a call."""
-        return EVERY_CALL_SECONDS if _log.enabled(logs.DEBUG) else self._warn_seconds
+        logs_all = _log.enabled(logs.DEBUG) or self._warn_seconds < 0
+        return EVERY_CALL_SECONDS if logs_all else self._warn_seconds
 
     def note(self, event: Event, body: Body | None, seconds: float, code: int, message: str) -> None:
         """Log a finished call. `body` is its response, or None if it failed."""

@@ -1,0 +1,33 @@
+"""A duration of zero or less means in these flags what it means to etcd."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.interop.servers import Etcd
+from tests.native.wire_harness import ACK, PING, Raw, frame
+from tests.support.waiting import until
+
+
+@pytest.mark.parametrize("flag", ["min_time", "interval", "timeout"])
+def test_a_negative_keepalive_does_not_stop_the_start(tmp_path, flag):
+    with closing(Etcd(tmp_path, **{f"grpc_keepalive_{flag}": "-1s"})) as server:
+        assert server.put(b"key", b"value") == 2
+
+
+def test_without_a_timeout_no_client_is_pinged(tmp_path):
+    with (
+        closing(Etcd(tmp_path / "a", grpc_keepalive_interval="1ms", grpc_keepalive_timeout="0s")) as quiet,
+        closing(Raw(quiet.port)) as client,
+        closing(Etcd(tmp_path / "b", grpc_keepalive_interval="1s")) as pinging,
+        closing(Raw(pinging.port)) as later_client,
+    ):
+        later_client.until(PING)
+        client.send(frame(PING, 0, 0, bytes(8)))
+        assert client.until(PING).flags == ACK
+
+
+def test_every_request_outlasts_a_negative_threshold(tmp_path):
+    with closing(Etcd(tmp_path, warning_unary_request_duration="-1s")) as server:
+        server.put(b"key", b"value")
+        until(lambda: '"request stats"' in server.printed.text())
