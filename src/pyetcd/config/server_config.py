@@ -31,6 +31,7 @@ DEFAULT_AUDIT_ROTATION: Final = (
     '{"maxsize": 100, "maxage": 0, "maxbackups": 10, "localtime": false, "compress": false}'
 )
 MAX_UINT32: Final = 2**32 - 1
+_UNLIMITED_BYTES: Final = 2**60  # no machine has as much, and small multiples still fit the crate's 64 bits
 
 NO_URLS: Final[tuple[Url, ...]] = ()
 DEFAULT_FEATURES: Final = FeatureGates()
@@ -315,13 +316,13 @@ class ServerConfig:
     @property
     def max_receive_bytes(self) -> int:
         """Largest gRPC message taken from a client."""
-        return self.max_request_bytes + GRPC_OVERHEAD_BYTES
+        return min(self.max_request_bytes + GRPC_OVERHEAD_BYTES, _UNLIMITED_BYTES)
 
     @property
     def effective_memory_budget_bytes(self) -> int:
         """Memory for work in progress, of which requests get half. `assemble.with_defaults` lowers
         the default to fit the cgroup's limit."""
-        return self.memory_budget_bytes or DEFAULT_MEMORY_BUDGET_BYTES
+        return min(self.memory_budget_bytes or DEFAULT_MEMORY_BUDGET_BYTES, _UNLIMITED_BYTES)
 
     @property
     def effective_snapshot_count(self) -> int:
