@@ -1,9 +1,12 @@
-"""A duration of zero or less means in these flags what it means to etcd."""
+"""A duration of zero or less neither stops a member nor keeps it busy."""
 
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.chores import hash_checks
 from tests.interop.servers import Etcd
 from tests.native.wire_harness import ACK, PING, Raw, frame
 from tests.support.waiting import until
@@ -31,3 +34,11 @@ def test_every_request_outlasts_a_negative_threshold(tmp_path):
     with closing(Etcd(tmp_path, warning_unary_request_duration="-1s")) as server:
         server.put(b"key", b"value")
         until(lambda: '"request stats"' in server.printed.text())
+
+
+@pytest.mark.parametrize(("seconds", "compares"), [(1.0, True), (0.0, False), (-1.0, False)])
+def test_hashes_are_compared_only_at_a_positive_interval(seconds, compares):
+    config = ServerConfig(corrupt_check_time_seconds=seconds)
+    checker = Mock()
+    list(hash_checks(config, checker, checker))
+    assert checker.check_for_ever.called == compares

@@ -31,9 +31,9 @@ def hash_checks(
     if config.shadow:  # it reports differences, and acts on none
         return
     gates = config.feature("InitialCorruptCheck"), config.feature("CompactHashCheck")
-    if any(gates) or config.corrupt_check_time_seconds:
+    if any(gates) or config.corrupt_check_time_seconds > 0:
         yield unasked.check_late()
-    if config.corrupt_check_time_seconds:
+    if config.corrupt_check_time_seconds > 0:
         checker = asked if config.asks_for_periodic_check else unasked
         yield checker.check_for_ever(config.corrupt_check_time_seconds)
     if config.feature("CompactHashCheck"):
