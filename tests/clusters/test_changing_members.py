@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
+from functools import partial
 
 import grpc
 import pytest
 
-from tests.clusters.cluster import Cluster
+from tests.clusters.cluster import Cluster, until
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
@@ -130,10 +131,6 @@ def test_changes_that_make_no_sense_are_refused_in_etcds_words(mixture: str, sta
         ),
         (lambda: client.member_remove(4711), "etcdserver: member not found"),
         (lambda: client.member_update(4711, "http://127.0.0.1:1"), "etcdserver: member not found"),
-        (
-            lambda: client.member_promote(known),
-            "etcdserver: can only promote a learner member",
-        ),
         (lambda: client.move_leader(4711), "etcdserver: bad leader transferee"),
         (lambda: client.move_leader(cluster.id_of(learner)), "etcdserver: bad leader transferee"),
         (
@@ -141,10 +138,18 @@ def test_changes_that_make_no_sense_are_refused_in_etcds_words(mixture: str, sta
             "etcdserver: not leader",
         ),
     ]
-    for change, words in refusals:
+
+    def refusal_of(change: Callable[[], object]) -> str:
         with pytest.raises(grpc.RpcError) as refusal:
             change()
-        assert refusal.value.details() == words
+        return refusal.value.details()
+
+    for change, words in refusals:
+        assert refusal_of(change) == words
+    # As in etcd, the member's lag is checked first, and so short a log allows only one entry of it.
+    promote = partial(client.member_promote, known)
+    refusal = "etcdserver: can only promote a learner member"
+    until(lambda: refusal_of(promote) == refusal, "the refusal to promote a voter")
 
 
 def test_a_learner_serves_only_what_etcd_lets_it_serve(mixture: str, start: Start) -> None:

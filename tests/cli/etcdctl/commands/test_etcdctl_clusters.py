@@ -135,6 +135,7 @@ def test_what_the_cluster_refuses(stage: Stage) -> None:
         (["member", "promote", stage.id(follower)], "etcdserver: can only promote a learner member"),
         (["move-leader", "5"], "etcdserver: bad leader transferee"),
     ]:
+        stage.settled()  # the promotion of a member that lags is refused in other words
         assert error(stage.both.same(*command, everybody)) == (1, text)
 
 
