@@ -23,12 +23,31 @@ class AppliedEntries:
 
     All were requested by `unix_ms`. Neither they nor later entries were acknowledged before `earliest_ms`,
     which is `doubt_ms` earlier. The state at a time between the two is unknown.
+
+    `has_former_order` says that the grants among them were applied by 0.6.0 or earlier, which sorted a role's
+    permissions differently.
     """
 
-    __slots__ = ("data", "earliest_ms", "entry", "lengths", "previous", "revision", "unix_ms")
+    __slots__ = (
+        "data",
+        "earliest_ms",
+        "entry",
+        "has_former_order",
+        "lengths",
+        "previous",
+        "revision",
+        "unix_ms",
+    )
 
     def __init__(
-        self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes, doubt_ms: int = 0
+        self,
+        entry: int,
+        revision: int,
+        unix_ms: int,
+        lengths: bytes,
+        data: bytes,
+        doubt_ms: int = 0,
+        has_former_order: bool = False,
     ) -> None:
         self.entry = entry
         self.revision = revision
@@ -36,6 +55,7 @@ class AppliedEntries:
         self.lengths = lengths
         self.data = data
         self.earliest_ms = unix_ms - doubt_ms
+        self.has_former_order = has_former_order
         self.previous = entry - len(lengths) // LENGTH_BYTES  # the index of the entry before the first
 
     @property

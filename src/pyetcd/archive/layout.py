@@ -5,7 +5,7 @@ and every moment names an entry with a request.
 
 Readers ignore header fields that they do not know. Earlier releases do not, so a new field would keep the
 members that are not upgraded yet from archiving. So a batch's `earliest_ms` is stored before it, as a batch
-with the index 0 and no entries, which they pass over.
+with the index 0 and no entries, which they pass over. In place of a revision, it can have `_GO_ORDER`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.errors import Missing, Unreadable
-from pyetcd.archive.logins import without_logins
+from pyetcd.archive.logins import has_grants, without_logins
 from pyetcd.archive.objects import Objects
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation
 
@@ -32,6 +32,7 @@ _OBJECT_NAME: Final = re.compile(
 )
 _ORIGIN: Final = re.compile(r"([^\W_]+)(?:_(\d+)_([0-9a-f]+)_([0-9a-f]+))?\w*-(\d+)(?:/(.*))?")
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
+_GO_ORDER: Final = 1  # the next batch has grants, and its writer has sorted the permissions as Go etcd does
 
 
 class Origin(NamedTuple):
@@ -141,8 +142,9 @@ class Timeline:
         """Store a segment without its logins. Raise Taken if its number is in use."""
         parts: list[bytes] = []
         for each in map(without_logins, batches):
-            if each.doubt_ms:
-                parts.append(_BATCH.pack(0, 0, each.earliest_ms, 0, 0))
+            order = _GO_ORDER if has_grants(each) else 0
+            if each.doubt_ms or order:
+                parts.append(_BATCH.pack(0, order, each.earliest_ms, 0, 0))
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
             parts += (head + each.lengths, each.data)
         header = json.dumps(segment._asdict()).encode()
@@ -220,23 +222,30 @@ def _parse_batches(body: bytes) -> list[AppliedEntries]:
     batches = []
     offset = 0
     earliest_ms: int | None = None
+    order = 0
     while offset < len(body):
         entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, offset)
         lengths_start = offset + _BATCH.size
         data_start = lengths_start + lengths_bytes
         offset = data_start + data_bytes
-        if entry == 0:  # it only carries a time for the next batch
-            earliest_ms = unix_ms
+        if entry == 0:  # it only describes the next batch
+            earliest_ms, order = unix_ms, revision
             continue
         lengths = body[lengths_start:data_start]
         data = body[data_start:offset]
         doubt_ms = 0 if earliest_ms is None else unix_ms - earliest_ms
         batches.append(
             AppliedEntries(
-                entry=entry, revision=revision, unix_ms=unix_ms, lengths=lengths, data=data, doubt_ms=doubt_ms
+                entry=entry,
+                revision=revision,
+                unix_ms=unix_ms,
+                lengths=lengths,
+                data=data,
+                doubt_ms=doubt_ms,
+                has_former_order=order != _GO_ORDER,
             )
         )
-        earliest_ms = None
+        earliest_ms, order = None, 0
     return batches
 
 

@@ -1,4 +1,4 @@
-"""Keeps logins out of the archive, and recognises other entries that change nothing for clients.
+"""Keeps logins out of the archive, and recognises other kinds of entries.
 
 A login's entry holds the secret of a simple token, with which a reader of the archive could act as that user
 on the running cluster. The entry changes nothing in the database, so it is stored as empty.
@@ -11,10 +11,14 @@ from typing import Final
 
 from pyetcd.archive.batches import AppliedEntries, batch_of
 from pyetcd.proto.raft_internal_pb2 import InternalAuthenticateRequest, InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import AuthRoleGrantPermissionRequest
 from pyetcd.proto.splice import Malformed, fields
 
 _TAG: Final = InternalRaftRequest(authenticate=InternalAuthenticateRequest()).SerializeToString()[:-1]
 _LOGIN: Final = InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER
+_EMPTY_GRANT: Final = InternalRaftRequest(auth_role_grant_permission=AuthRoleGrantPermissionRequest())
+_GRANT_TAG: Final = _EMPTY_GRANT.SerializeToString()[:-1]
+_GRANT: Final = InternalRaftRequest.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER
 _STARTUP_KINDS: Final = {
     InternalRaftRequest.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER,
     InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER,
@@ -41,6 +45,13 @@ def without_logins(batch: AppliedEntries) -> AppliedEntries:
 def has_writes(batch: AppliedEntries) -> bool:
     """Return whether a batch has more than logins and the entries with which members start."""
     return any(_kinds(each) - _STARTUP_KINDS - {_LOGIN} for each in batch.entries_after(0))
+
+
+def has_grants(batch: AppliedEntries) -> bool:
+    """Return whether a batch grants a permission to a role."""
+    if _GRANT_TAG not in batch.data:
+        return False
+    return any(_GRANT_TAG in each and _GRANT in _kinds(each) for each in batch.entries_after(0))
 
 
 def _kinds(entry: bytes) -> set[int]:

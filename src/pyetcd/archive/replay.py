@@ -141,6 +141,7 @@ class ArchiveReplay:
         target = self.target
         first = self.reached.entry + 1
         may_end = batch.end.revision > target.revision
+        self._state.auth.use_former_order(batch.has_former_order)
         for index, data in enumerate(batch.entries_after(first - 1), first):
             if index > target.entry:
                 await self._commit()

@@ -26,6 +26,11 @@ def with_permission(permissions: Sequence[Permission], added: Permission) -> lis
     return _arranged(items, None, len(items).bit_length())
 
 
+def with_permission_as_formerly(permissions: Sequence[Permission], added: Permission) -> list[Permission]:
+    """Return sorted `permissions` with one more, in the order of pyetcd 0.6.0 and earlier."""
+    return _stably_sorted([*permissions, added])
+
+
 def _stably_sorted(items: list[Permission]) -> list[Permission]:
     return sorted(items, key=lambda item: item.key)
 

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.auth._permission_order import with_permission
+from pyetcd.auth._permission_order import with_permission, with_permission_as_formerly
 from pyetcd.auth.access import ROOT, Access
 from pyetcd.auth.accounts import Accounts, AuthBackend, check_name
 from pyetcd.auth.caller import Caller
@@ -71,6 +71,7 @@ class AuthStore:
         self._accounts = Accounts(backend)
         self._hash_now = hash_now
         self._access: dict[str, Access] = {}
+        self._with_permission = with_permission
         self.load()
 
     def load(self) -> None:
@@ -345,6 +346,10 @@ class AuthStore:
     def role_list(self) -> AuthRoleListResponse:
         return AuthRoleListResponse(roles=[_text(role.name) for role in self._accounts.roles()])
 
+    def use_former_order(self, former: bool) -> None:
+        """Sort permissions as 0.6.0 did, or as Go etcd does. Only an archive's replay may choose."""
+        self._with_permission = with_permission_as_formerly if former else with_permission
+
     def role_grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
         if not request.HasField("perm"):
             raise errors.PERMISSION_NOT_GIVEN
@@ -358,7 +363,7 @@ class AuthStore:
             permissions[at].permType = given.permType
         else:
             added = Permission(permType=given.permType, key=given.key, range_end=given.range_end)
-            role = Role(name=role.name, keyPermission=with_permission(permissions, added))
+            role = Role(name=role.name, keyPermission=self._with_permission(permissions, added))
         self._accounts.put_role(role)
         self._changed()
         _log.info(
