@@ -1,4 +1,7 @@
-"""A replay sorts a role's permissions as the release did that has archived their grants."""
+"""A replay sorts a role's permissions as the release did that has archived their grants.
+
+If it comes to another revision than the member nevertheless, it is refused.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ import pytest
 from pyetcd.archive import layout
 from pyetcd.archive.batches import batch_of
 from pyetcd.archive.catalog import read_catalogs
+from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.proto.auth_pb2 import Permission, Role
@@ -70,3 +74,13 @@ def test_the_mark_changes_no_time_and_only_grants_get_it(tmp_path):
     [without], [marked] = (made.timeline.segment(number)[1] for number in (2, 3))
     assert (without.has_former_order, marked.has_former_order) == (True, False)
     assert marked.doubt_ms == 0
+
+
+@pytest.mark.parametrize("wish", [Wish(), Wish(2), Wish(2, undoes_removals=True)])
+def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
+    place = open_objects(str(tmp_path))
+    made = Made(place)
+    made.segment([put(b"accepted")])
+    archive(made, [put(b"refused")])
+    with pytest.raises(ArchiveError, match="has revision 3, but the member had 2"):
+        rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)

@@ -156,6 +156,8 @@ class ArchiveReplay:
                 took_effect = self._apply(index, data)
                 if took_effect and kind in _REMOVALS:
                     self.undone = (_REMOVALS[kind], batch.end.unix_ms)
+            if self.store.revision > batch.end.revision:  # the member had refused a write
+                break  # to the check of the revision
             if self.undone or self.store.revision > target.revision:
                 self._backend.pause_commits()
                 return False
