@@ -24,8 +24,8 @@ class AppliedEntries:
     All were requested by `unix_ms`. Neither they nor later entries were acknowledged before `earliest_ms`,
     which is `doubt_ms` earlier. The state at a time between the two is unknown.
 
-    `has_former_order` says that the grants among them were applied by 0.6.0 or earlier, which sorted a role's
-    permissions differently.
+    `has_former_order` says that the grants among them were archived by 0.6.0 or earlier, which sorted a
+    role's permissions differently.
     """
 
     __slots__ = (

@@ -32,7 +32,7 @@ _OBJECT_NAME: Final = re.compile(
 )
 _ORIGIN: Final = re.compile(r"([^\W_]+)(?:_(\d+)_([0-9a-f]+)_([0-9a-f]+))?\w*-(\d+)(?:/(.*))?")
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
-_GO_ORDER: Final = 1  # the next batch has grants, and its writer has sorted the permissions as Go etcd does
+_GO_ORDER: Final = 1  # the next batch has grants, and its writer sorts permissions as Go etcd does
 
 
 class Origin(NamedTuple):
