@@ -152,7 +152,9 @@ class ArchiveReplay:
                 kind = kind_of(data)
             if kind in _REMOVALS or (is_at_revision and may_end):
                 await self._commit()  # only applying shows whether this entry goes too far
-            if data and kind != InternalRaftRequest.COMPACTION_FIELD_NUMBER:
+            # This transaction has written nothing, perhaps only because of a compaction that is skipped.
+            is_void = kind == InternalRaftRequest.TXN_FIELD_NUMBER and not may_end
+            if data and kind != InternalRaftRequest.COMPACTION_FIELD_NUMBER and not is_void:
                 took_effect = self._apply(index, data)
                 if took_effect and kind in _REMOVALS:
                     self.undone = (_REMOVALS[kind], batch.end.unix_ms)

@@ -1,7 +1,4 @@
-"""A replay sorts a role's permissions as the release did that has archived their grants.
-
-If it comes to another revision than the member nevertheless, it is refused.
-"""
+"""A replay gives each entry the result that it had on the member, or fails."""
 
 from __future__ import annotations
 
@@ -84,3 +81,19 @@ def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
     archive(made, [put(b"refused")])
     with pytest.raises(ArchiveError, match="has revision 3, but the member had 2"):
         rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
+
+
+def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(tmp_path):
+    place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
+    made = Made(place)
+    made.segment([put(b"a"), put(b"b")])
+    steps = [{"request_range": {"key": b"a", "revision": 2}}, {"request_put": {"key": b"refused"}}]
+    requests = InternalRaftRequest(compaction={"revision": 3}), InternalRaftRequest(txn={"success": steps})
+    archive(made, [*(each.SerializeToString() for each in requests), ROLE])
+    made.segment([put(b"c")])
+    rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
+    backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
+    records, role = backend.scan(schema.KEY, b""), backend.get(schema.AUTH_ROLES, b"role")
+    backend.discard()
+    assert len(records) == 2
+    assert role is not None
