@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
@@ -30,11 +31,15 @@ class Work:
             events += 1
 
         profiler, objects = sys.getprofile(), sys.getallocatedblocks()
+        collects = gc.isenabled()
+        gc.disable()  # the finalizers of other tests' garbage would count too
         sys.setprofile(count)
         try:
             yield
         finally:
             sys.setprofile(profiler)
+            if collects:
+                gc.enable()
             self.steps += 1
             self.calls = max(self.calls, events // 2)  # a call and its return
             self.objects = max(self.objects, abs(sys.getallocatedblocks() - objects))
