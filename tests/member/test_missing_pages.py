@@ -8,10 +8,14 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeVar
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.message import Message
 
+from pyetcd._native import Meta
+from pyetcd.api.dispatch import Outbox
+from pyetcd.api.services.kv import Read
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.change import Change
@@ -125,6 +129,22 @@ async def read(member: Member, request: RangeRequest | TxnRequest) -> Answer:
 
 async def write(member: Member, request: Message) -> Answer:
     return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)
+
+
+def test_the_answers_of_gets_that_waited_for_the_disk_count_towards_their_turn(filled: Path) -> None:
+    async def run() -> None:
+        async with cold(filled) as (member, disk, _):
+            outbox, meta = Outbox(Mock(), Mock()), Meta(peer="10.0.0.1:1", authority="", headers=[])
+            for call in range(20):
+                Read(member, outbox, call, RangeRequest(key=key(50)), meta).start(serializable=True)
+            assert not outbox.replies
+            spent = member.responses.spent_bytes
+            while len(outbox.replies) < 20:
+                disk.run_held()
+                await asyncio.sleep(0)
+            assert member.responses.spent_bytes - spent >= 20 * len(value(50))
+
+    asyncio.run(run())
 
 
 def test_while_a_read_waits_for_the_disk_others_are_answered(filled: Path) -> None:

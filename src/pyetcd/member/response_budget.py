@@ -36,7 +36,7 @@ class ResponseBudget:
         self.size_bytes = shares.responses
         self.read_ahead_bytes = shares.read_ahead
         self.kept_bytes = 0
-        self.spent_bytes = 0  # by all reads that ran at once
+        self.spent_bytes = 0  # by all reads that ran at once, and the answers of jobs
         self._loop = loop
         self._kept: dict[int, int] = {}  # by connection
         self._overdrawn: tuple[Meta, int] | None = None  # by whom last, and what it had unsent before
@@ -93,7 +93,7 @@ class ResponseBudget:
         return self.spent_bytes - self._spent_before < TURN_BYTES
 
     def spend(self, cost_bytes: int) -> None:
-        """Count the work of a read that ran at once."""
+        """Count the work of a read that ran at once, or the answer of a job."""
         before = self.spent_bytes - self._spent_before
         self.spent_bytes += cost_bytes
         if before < TURN_BYTES <= before + cost_bytes:

@@ -175,6 +175,8 @@ class Read:
         return self._caller is not None and self._caller.revision not in (0, self._member.auth.revision)
 
     def _after_job(self, answer: Answer) -> None:
+        # The wire counts replies only after the turn, so many jobs would otherwise find the same room.
+        self._member.responses.spend(sum(map(len, answer.body)))
         if self._is_outdated():  # permissions have changed while the job ran
             self._fail(errors.AUTH_OLD_REVISION())
         else:
