@@ -19,7 +19,7 @@ from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from pyetcd._native import Calls, Channel, Guarded, Wake
-from pyetcd.client import _green, forks
+from pyetcd.client import _green, _thread_starts, forks
 from pyetcd.client._lineage import leave_mark
 from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.policy import Reply, failure
@@ -376,7 +376,7 @@ def spawn(work: Callable[[], None], name: str) -> None:
     elif threading.get_ident() == threading.main_thread().ident:
         _start_beyond_signals(_Thread(work, name))
     else:
-        _Thread(work, name).start()
+        _thread_starts.start(_Thread(work, name))
 
 
 def spawn_lasting(
