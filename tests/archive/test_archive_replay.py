@@ -33,10 +33,12 @@ GRANTS = [
 ]
 
 
-def archive(made: Made, entries: list[bytes], doubt_ms: int = 0) -> None:
-    """Write a segment of entries that make no revision."""
+def archive(made: Made, entries: list[bytes], doubt_ms: int = 0, revisions: int = 0) -> None:
+    """Write a segment of one batch, whose entries have made so many `revisions` on the member."""
     start = made.end
-    made.end = start._replace(entry=start.entry + len(entries), unix_ms=start.unix_ms + 1000)
+    made.end = start._replace(
+        entry=start.entry + len(entries), revision=start.revision + revisions, unix_ms=start.unix_ms + 1000
+    )
     header = made.timeline.header(made.number)._replace(number=made.number + 1, start=start, end=made.end)
     made.timeline.write_segment(header, [batch_of(*made.end, entries, doubt_ms)])
     made.number += 1
@@ -83,17 +85,55 @@ def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
         rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
 
 
-def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(tmp_path):
+def compaction(revision: int) -> bytes:
+    return InternalRaftRequest(compaction={"revision": revision}).SerializeToString()
+
+
+def put_after_reading(key: bytes, revision: int) -> bytes:
+    steps = [{"request_range": {"key": b"a", "revision": revision}}, {"request_put": {"key": key}}]
+    return InternalRaftRequest(txn={"success": steps}).SerializeToString()
+
+
+@pytest.mark.parametrize("shares_batch_with_a_write", [False, True])
+def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(
+    tmp_path, shares_batch_with_a_write
+):
     place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
     made = Made(place)
     made.segment([put(b"a"), put(b"b")])
-    steps = [{"request_range": {"key": b"a", "revision": 2}}, {"request_put": {"key": b"refused"}}]
-    requests = InternalRaftRequest(compaction={"revision": 3}), InternalRaftRequest(txn={"success": steps})
-    archive(made, [*(each.SerializeToString() for each in requests), ROLE])
-    made.segment([put(b"c")])
+    entries = [compaction(3), put_after_reading(b"refused", 2), ROLE]
+    if shares_batch_with_a_write:
+        archive(made, [*entries, put(b"c")], revisions=1)
+    else:
+        archive(made, entries)
+        made.segment([put(b"c")])
     rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
     backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
     records, role = backend.scan(schema.KEY, b""), backend.get(schema.AUTH_ROLES, b"role")
+    scheduled = backend.get(schema.META, schema.SCHEDULED_COMPACT)
     backend.discard()
     assert len(records) == 2
     assert role is not None
+    assert scheduled is None
+
+
+@pytest.mark.parametrize("compacted", [2, 99])
+def test_a_transaction_that_a_skipped_compaction_had_allowed_still_ends_the_replay(tmp_path, compacted):
+    place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
+    made = Made(place)
+    made.segment([put(b"a"), put(b"b")])
+    archive(made, [compaction(compacted), put_after_reading(b"c", 2), ROLE], revisions=1)
+    rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
+    backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
+    role = backend.get(schema.AUTH_ROLES, b"role")
+    backend.discard()
+    assert role is None
+
+
+def test_a_refused_write_does_not_take_the_place_of_a_transaction_in_its_batch(tmp_path):
+    place = open_objects(str(tmp_path))
+    made = Made(place)
+    made.segment([put(b"a")])
+    archive(made, [put(b"refused"), put_after_reading(b"applied", 0)], revisions=1)
+    with pytest.raises(ArchiveError, match="has revision 4, but the member had 3"):
+        rebuild(read_catalogs(place), Wish(3, undoes_removals=True), str(tmp_path / "db"), lambda _: None)

@@ -31,7 +31,7 @@ from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, dec
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
+from pyetcd.proto.rpc_pb2 import CompactionRequest, RangeRequest, RangeResponse
 from pyetcd.raft import Config, Entry, MemoryStorage, Node
 from pyetcd.storage.backend import Backend, BackendFailed
 from pyetcd.storage.bolt import DatabaseError
@@ -152,9 +152,9 @@ class ArchiveReplay:
                 kind = kind_of(data)
             if kind in _REMOVALS or (is_at_revision and may_end):
                 await self._commit()  # only applying shows whether this entry goes too far
-            # This transaction has written nothing, perhaps only because of a compaction that is skipped.
-            is_void = kind == InternalRaftRequest.TXN_FIELD_NUMBER and not may_end
-            if data and kind != InternalRaftRequest.COMPACTION_FIELD_NUMBER and not is_void:
+            if kind == InternalRaftRequest.COMPACTION_FIELD_NUMBER:
+                self._skip_compaction(data)
+            elif data:
                 took_effect = self._apply(index, data)
                 if took_effect and kind in _REMOVALS:
                     self.undone = (_REMOVALS[kind], batch.end.unix_ms)
@@ -170,6 +170,13 @@ class ArchiveReplay:
         if self._wish.applied:
             self._wish.applied(self._backend, batch.end)
         return True
+
+    def _skip_compaction(self, data: bytes) -> None:
+        """Keep the history, but let the transactions fail that this compaction has failed on the member."""
+        request = decode(data).request
+        assert isinstance(request, CompactionRequest), "the caller has checked the kind"
+        if not self._state.alarms.corrupt:  # else the member has refused the compaction
+            self.store.refuse_reads_before(request.revision)
 
     def _apply(self, index: int, data: bytes) -> bool:
         """Apply one entry, and return whether it took effect."""
