@@ -29,6 +29,13 @@ def last_handler():
 runtime.spawn(monitor, "monitor")
 """
 
+A_THREAD_OF_A_LATER_HANDLER = """
+def last_handler():
+    has_run = threading.Event()
+    runtime.spawn(lambda: runtime.spawn(has_run.set, "pump"), "monitor")
+    print(has_run.wait(60))
+"""
+
 A_START_UNDER_WAY = """
 has_begun = threading.Event()
 
@@ -56,8 +63,12 @@ def test_a_background_thread_starts_no_other_during_the_pause():
     assert output_of(f"patience = 0.5\n{A_START_AFTER_THE_EXIT}", pause=600) == "False\n"
 
 
-def test_a_later_exit_handler_gets_its_thread_after_the_pause():
+def test_a_delayed_thread_starts_after_the_pause():
     assert output_of(f"patience = 60\n{A_START_AFTER_THE_EXIT}", pause=0.2) == "True\n"
+
+
+def test_a_thread_that_a_later_exit_handler_starts_is_not_delayed():
+    assert output_of(A_THREAD_OF_A_LATER_HANDLER, pause=600) == "True\n"
 
 
 def test_the_exit_waits_for_a_start_that_is_under_way():
