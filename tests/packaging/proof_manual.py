@@ -306,6 +306,9 @@ def test_a_reader_restores_the_cluster_on_new_machines_and_on_the_same(owner: Re
     assert owner.ask(values) == "hello saved since"
 
     owner.ask("backup; etcdctl put /app/mistake mistake")
+    for address in owner.machines:  # the write needed only a quorum, and the replica may still be starting
+        read = f"ETCDCTL_ENDPOINTS=https://{address}:2379 etcdctl get /app/mistake --print-value-only"
+        owner.type(f"until {read}; do sleep 1; done", "…", "mistake")
     second_id = header(owner, "ClusterID")
     of_each(owner, "systemctl stop etcd")
     owner.follow(text)
