@@ -117,7 +117,7 @@ def test_a_reader_sets_a_cluster_up_twice_and_replaces_a_member_whose_disk_hangs
         assert (reader.ask(kept), starts(reader)) == before
         assert reader.machines[ONE].sh("grep STATE /etc/etcd/etcd.env").endswith("=existing")
         assert reader.ask("systemctl --user is-active backup-$token.timer") == "active"
-        reader.ask("touch backups/1999{100..299}.db; backup")
+        reader.ask("touch backups/1999{100..299}.db; sleep 1; backup")  # one second has only one name
         saved = sorted((reader.home / "backups").iterdir())
         assert (len(saved), saved[0].stat().st_size) == (168, 0)
         assert all(file.stat().st_size for file in saved[-3:])
