@@ -12,6 +12,7 @@ from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.proto.auth_pb2 import Permission, Role
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import CORRUPT, AlarmRequest
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -94,14 +95,15 @@ def put_after_reading(key: bytes, revision: int) -> bytes:
     return InternalRaftRequest(txn={"success": steps}).SerializeToString()
 
 
+@pytest.mark.parametrize("compacted", [[3], [3, 2]])
 @pytest.mark.parametrize("shares_batch_with_a_write", [False, True])
 def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(
-    tmp_path, shares_batch_with_a_write
+    tmp_path, shares_batch_with_a_write, compacted
 ):
     place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
     made = Made(place)
     made.segment([put(b"a"), put(b"b")])
-    entries = [compaction(3), put_after_reading(b"refused", 2), ROLE]
+    entries = [*map(compaction, compacted), put_after_reading(b"refused", 2), ROLE]
     if shares_batch_with_a_write:
         archive(made, [*entries, put(b"c")], revisions=1)
     else:
@@ -117,12 +119,26 @@ def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(
     assert scheduled is None
 
 
-@pytest.mark.parametrize("compacted", [2, 99])
-def test_a_transaction_that_a_skipped_compaction_had_allowed_still_ends_the_replay(tmp_path, compacted):
+def corruption_alarm(action: int) -> bytes:
+    return InternalRaftRequest(
+        alarm=AlarmRequest(action=action, memberID=1, alarm=CORRUPT)
+    ).SerializeToString()
+
+
+@pytest.mark.parametrize(
+    "before",
+    [
+        [compaction(2)],
+        [compaction(99)],
+        [corruption_alarm(AlarmRequest.ACTIVATE), compaction(3), corruption_alarm(AlarmRequest.DEACTIVATE)],
+    ],
+    ids=["at the read's revision", "in the future", "during an alarm"],
+)
+def test_a_transaction_that_a_skipped_compaction_had_allowed_still_ends_the_replay(tmp_path, before):
     place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
     made = Made(place)
     made.segment([put(b"a"), put(b"b")])
-    archive(made, [compaction(compacted), put_after_reading(b"c", 2), ROLE], revisions=1)
+    archive(made, [*before, put_after_reading(b"c", 2), ROLE], revisions=1)
     rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
     backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
     role = backend.get(schema.AUTH_ROLES, b"role")
