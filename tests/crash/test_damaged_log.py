@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.former_names.retired.storage import locate
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -21,6 +20,7 @@ from pyetcd.storage.wal.tail import SECTOR_BYTES
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
 from tests.support.direct_storage import close_now
+from tests.support.log_records import locate
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def log_of(member: Crashable) -> Replay[LogEntry]:
 
 def entry_at(member: Crashable, index: int) -> tuple[Path, int]:
     """File and offset of an entry."""
-    path, offset = locate(log_of(member), index)
+    path, offset = locate(OsFiles(), str(member.data / "member/wal"), index)
     return Path(path), offset
 
 
@@ -211,4 +211,6 @@ def test_a_log_older_than_its_database_is_refused(placed: Crashable, seed: Seed)
     placed.stop()
     shutil.rmtree(placed.data / "member/wal")
     copy(seed.late / "member/wal", placed.data / "member/wal")
-    placed.refuses(str(segments(placed)[-1]), "the log ends with entry", "the database has applied entry")
+    placed.refuses(
+        str(placed.data / "member/wal"), "the log ends with entry", "the database has applied entry"
+    )

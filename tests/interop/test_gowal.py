@@ -17,7 +17,7 @@ from pyetcd.cluster.versions import Version
 from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.wal import HardState, LogEntry, Marker, Wal, WalCorrupt
+from pyetcd.storage.wal import HardState, LogEntry, Wal, WalCorrupt
 from tests.support.direct_storage import DirectAppender
 
 CONF_STATE = ConfState(voters=[7]).SerializeToString()
@@ -30,10 +30,10 @@ def run(gowal: Path, *args: object, stdin: str = "") -> str:
     return done.stdout
 
 
-def open_log(directory: Path, marker: Marker | None = None) -> tuple[Wal, list[LogEntry], HardState | None]:
+def open_log(directory: Path) -> tuple[Wal, list[LogEntry], HardState | None]:
     files = OsFiles()
     wal, replay = Wal.open(
-        files, str(directory), DirectAppender(OsFiles()), marker, entry=LogEntry, segment_bytes=65536
+        files, str(directory), DirectAppender(OsFiles()), entry=LogEntry, segment_bytes=65536
     )
     return wal, replay.entries, replay.hard_state
 
@@ -76,15 +76,15 @@ def test_etcd_reads_our_log_and_goes_on_where_we_stopped(gowal: Path, tmp_path: 
 
 def test_we_read_etcds_log_and_etcd_reads_what_we_append(gowal: Path, tmp_path: Path) -> None:
     run(gowal, "write", tmp_path / "wal", 900, 500)
-    wal, entries, state = open_log(tmp_path / "wal", Marker(0, 0))
+    wal, entries, state = open_log(tmp_path / "wal")
     assert state == HardState(3, 0x8E9E05C52164694D, 899)
-    assert [e.index for e in entries] == list(range(1, 901))
+    assert [e.index for e in entries] == list(range(450, 901))
     assert all(e.data == bytes([e.index % 256]) * (e.index * 7 % 501) for e in entries)
     more = [LogEntry(4, i, 0, b"ours") for i in range(901, 905)]
     wal.save(HardState(4, 7, 904), more, True)
     wal.close()
     found = json.loads(run(gowal, "read", tmp_path / "wal", 449, 3))
-    assert found["Entries"] == as_go([*entries[449:], *more])
+    assert found["Entries"] == as_go([*entries, *more])
     wal, entries, _ = open_log(tmp_path / "wal")
     wal.close()
     assert entries[0].index == 450
@@ -96,14 +96,15 @@ def test_a_log_we_repaired_is_one_etcd_reads(gowal: Path, tmp_path: Path) -> Non
     data = segment.read_bytes()
     end = len(data.rstrip(b"\0"))
     segment.write_bytes(data[: end - 100] + bytes(len(data) - end + 100))  # into the last entry
-    wal, entries, _ = open_log(tmp_path / "wal", Marker(0, 0))
-    assert entries == saved[: len(entries)]
-    assert 38 <= len(entries) < 40
-    wal.save(HardState(5, 7, len(entries)), [LogEntry(5, len(entries) + 1, 0, b"again")], True)
+    wal, entries, _ = open_log(tmp_path / "wal")
+    last = entries[-1].index
+    assert entries == saved[19:last]
+    assert 38 <= last < 40
+    wal.save(HardState(5, 7, last), [LogEntry(5, last + 1, 0, b"again")], True)
     wal.close()
     found = json.loads(run(gowal, "read", tmp_path / "wal", 0, 0))
     assert [e["Term"] for e in found["Entries"]][-1] == 5
-    assert len(found["Entries"]) == len(entries) + 1
+    assert len(found["Entries"]) == last + 1
 
 
 def test_where_etcd_refuses_a_log_so_do_we(gowal: Path, tmp_path: Path) -> None:

@@ -179,10 +179,9 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/bootstrap/old_members.py", OLD, "if is_old(cluster.version):"),
     Unreachable("member/bootstrap/old_members.py", OLD, text="found = differences(cluster, true)"),
     *_never_true("member/admin/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
-    *_never_true("member/bootstrap/opening.py", GO, "if position.index > replay.last_index:"),
+    *_never_true("member/bootstrap/opening.py", GO, "if invariants.shortfall(replay, applied):"),
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
-    *_never_true("member/bootstrap/forcing.py", RELEASED, "for entry in unapplied:"),
     *_never_true("member/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(
         "member/client_requests/writes.py",

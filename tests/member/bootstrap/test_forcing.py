@@ -15,6 +15,7 @@ from pyetcd.cluster.datadir import Forgotten, note
 from pyetcd.cluster.members import Member
 from pyetcd.member.bootstrap.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
 from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState
 from pyetcd.raft.codec import conf_change_of
@@ -434,7 +435,7 @@ def described(entries: list[Entry]) -> list[tuple[int, int, bytes]]:
 
 def test_others_are_removed_in_order() -> None:
     members = [Member(30), Member(10), Member(20)]
-    found = entries_for_one(members, [], 20, 5, 7)
+    found = entries_for_one(Roster(members, ()), 20, 5, 7)
     assert described(found) == [(changes.REMOVE, 10, b""), (changes.REMOVE, 30, b"")]
     assert [(each.term, each.index, each.type) for each in found] == [(5, 8, 1), (5, 9, 1)]
 
@@ -449,22 +450,25 @@ def test_unapplied_membership_changes_count() -> None:
         entry(6, b"\xff"),
         Entry(1, 7, EntryType.EntryNormal, b"\x08\x01"),
     ]
-    found = described(entries_for_one([Member(1)], unapplied, 1, 1, 7))
+    roster = Roster([Member(1)], ())
+    for each in unapplied:
+        roster.take(change_in(each), 1)
+    found = described(entries_for_one(roster, 1, 1, 7))
     assert [(kind, id) for kind, id, _ in found] == [(changes.REMOVE, 2), (changes.REMOVE, 3)]
 
 
 def test_a_member_that_is_not_there_is_added_first() -> None:
-    added, removed = described(entries_for_one([Member(2)], [], 1, 1, 7))
+    added, removed = described(entries_for_one(Roster([Member(2)], ()), 1, 1, 7))
     assert added == (changes.ADD, 1, b'{"id":1,"peerURLs":["http://localhost:2380"]}')
     assert removed == (changes.REMOVE, 2, b"")
 
 
 def test_a_promoted_learner_is_not_promoted_again() -> None:
-    learner = Member(1, is_learner=True)
-    promoted = [entry(1, changes.promote(1, 1))]
-    assert entries_for_one([learner], promoted, 1, 1, 1) == []
-    (only,) = described(entries_for_one([learner], [], 1, 1, 1))
+    roster = Roster([Member(1, is_learner=True)], ())
+    (only,) = described(entries_for_one(roster, 1, 1, 1))
     assert only == (changes.ADD, 1, b'{"id":1,"peerURLs":null,"isPromote":true}')
+    roster.take(change_in(entry(1, changes.promote(1, 1))), 1)
+    assert entries_for_one(roster, 1, 1, 1) == []
 
 
 def test_entries_up_to_the_commit_index_are_kept() -> None:

@@ -64,7 +64,7 @@ ONCE_THERE = (
         (
             "member/bootstrap/opening.py",
             "self.storage.append(replay.entries)",
-            "self.storage.append([entry for entry in replay.entries if entry.index <= commit])",
+            "self.storage.append([entry for entry in replay.entries if entry.index <= hard.commit])",
         ),
         schedule="a_start_keeps_entries_beyond_its_commit_index",
     ),
@@ -119,7 +119,7 @@ IMAGINED = (
         "a forced start overlooks the changes of members that it has not applied",
         (
             "member/bootstrap/forcing.py",
-            "if applied < entry.index <= commit:",
+            "if applied.entry < entry.index <= commit:",
             "if commit < entry.index <= commit:",
         ),
         schedule="a_forced_start_removes_a_member_that_only_its_log_knows",

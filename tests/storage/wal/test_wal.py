@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.former_names.retired.storage import locate
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.storage import wal as walroom
 from pyetcd.storage.files import Files, OsFiles
@@ -54,11 +53,9 @@ def create(directory: str, segment_bytes: int = SMALL) -> Wal:
     return Wal.create(files, directory, METADATA, DirectAppender(files), segment_bytes=segment_bytes)
 
 
-def reopen(directory: str, marker: Marker | None = None, **more: int) -> tuple[Wal, Replay[LogEntry]]:
+def reopen(directory: str) -> tuple[Wal, Replay[LogEntry]]:
     files = OsFiles()
-    return Wal.open(
-        files, directory, DirectAppender(files), marker, entry=LogEntry, segment_bytes=SMALL, **more
-    )
+    return Wal.open(files, directory, DirectAppender(files), entry=LogEntry, segment_bytes=SMALL)
 
 
 def test_a_new_log_holds_its_metadata_and_the_empty_marker(directory: str) -> None:
@@ -181,20 +178,6 @@ def test_frames_are_those_protobuf_makes() -> None:
             assert record.SerializeToString() == frame[8 : 8 + length]
 
 
-def test_the_place_of_an_entry_is_known(directory: str) -> None:
-    wal = create(directory)
-    wal.save(None, [entry(1, i, b"x" * 3000) for i in range(1, 4)], True)
-    wal.save(None, [entry(1, i, b"x" * 3000) for i in range(4, 6)], True)
-    wal.close()
-    wal, replay = reopen(directory)
-    wal.close()
-    for index in range(1, 6):
-        path, offset = locate(replay, index)
-        with open(path, "rb") as file:
-            file.seek(offset)
-            assert b"\x18" + bytes([index]) in file.read(40)
-
-
 def test_a_later_entry_of_the_same_index_replaces_what_was_there_and_behind(directory: str) -> None:
     wal = create(directory)
     wal.save(None, [entry(1, i, b"old") for i in range(1, 6)], True)
@@ -202,7 +185,6 @@ def test_a_later_entry_of_the_same_index_replaces_what_was_there_and_behind(dire
     wal.close()
     wal, replay = reopen(directory)
     assert plain(replay.entries) == [(1, 1, 0, b"old"), (1, 2, 0, b"old"), (2, 3, 0, b"new")]
-    assert locate(replay, 3)[1] > locate(replay, 2)[1] + 100
     wal.save(None, [entry(2, 4, b"more")], True)
     wal.close()
     wal, replay = reopen(directory)
@@ -275,21 +257,6 @@ def test_only_the_segments_behind_the_newest_committed_marker_are_read(directory
     wal.close()
     assert replay.marker == Marker(50, 1, CONF_STATE)
     assert [e.index for e in replay.entries] == list(range(51, 101))
-
-
-def test_a_marker_can_be_asked_for(directory: str) -> None:
-    wal = create(directory)
-    wal.save(HardState(1, 5, 4), [entry(1, i) for i in range(1, 6)], True)
-    wal.save_snapshot(2, 1, CONF_STATE)
-    wal.save_snapshot(4, 1, CONF_STATE)
-    wal.close()
-    wal, replay = reopen(directory, Marker(2, 1))
-    wal.close()
-    assert (replay.marker.index, [e.index for e in replay.entries]) == (2, [3, 4, 5])
-    with pytest.raises(WalCorrupt, match="snapshot mismatch"):
-        reopen(directory, Marker(2, 9))
-    with pytest.raises(WalError, match="snapshot not found"):
-        reopen(directory, Marker(3, 1))
 
 
 def test_release_and_purge_keep_what_a_start_needs(directory: str) -> None:
@@ -440,15 +407,6 @@ def test_what_the_opener_does_not_accept_is_left_as_it_is(directory: str) -> Non
     reopen(directory)[0].close()
     assert shown == [[1, 2, 3], [1, 2, 3]]
     assert segment.read_bytes() != image[: end - 20]
-
-
-def test_a_log_that_ends_before_what_the_database_has_applied_is_refused(directory: str) -> None:
-    wal = create(directory)
-    wal.save(HardState(1, 5, 1), [entry(1, 1), entry(1, 2)], True)
-    wal.close()
-    reopen(directory, durable=2)[0].close()
-    with pytest.raises(WalCorrupt, match="ends with entry 2, yet the database has applied entry 3"):
-        reopen(directory, durable=3)
 
 
 def test_a_commit_beyond_the_last_entry_is_refused(directory: str) -> None:

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from pyetcd.former_names.retired.storage import locate
-from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
+from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt
 from pyetcd.storage.wal.tail import _lengths_agree
 from tests.storage.wal_disk import SECTOR, MemoryFiles
 from tests.support.direct_storage import DirectAppender
+from tests.support.log_records import locate
 
 PATH = "/wal/0000000000000000-0000000000000000.wal"
 SIZE = 16384
@@ -48,8 +48,7 @@ def make(payloads: list[bytes], states: bool = True, closed: bool = False) -> Ma
         wal.completed()
     if closed:
         wal.close()
-    replay = read_only(files, "/wal", entry=LogEntry)
-    starts = [locate(replay, index)[1] for index in range(1, len(payloads) + 1)]
+    starts = [locate(files, "/wal", index)[1] for index in range(1, len(payloads) + 1)]
     image = files.read(PATH)
     return Made(image, starts, len(image.rstrip(b"\0")) + 7 & -8)
 

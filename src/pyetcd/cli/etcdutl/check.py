@@ -17,15 +17,16 @@ from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.checks.buckets import DatabaseContents, check_buckets
 from pyetcd.cli.etcdutl.checks.findings import DAMAGE, Finding, Report
 from pyetcd.cli.etcdutl.checks.history import check_history
-from pyetcd.cli.etcdutl.checks.log import LogState, check_entries, check_log, check_snap_files
+from pyetcd.cli.etcdutl.checks.log import LogState, check_log, check_snap_files
 from pyetcd.cli.etcdutl.checks.pages import RESTORE, check_pages, open_pages
-from pyetcd.cli.etcdutl.checks.together import check_together
+from pyetcd.cli.etcdutl.checks.together import check_invariants, check_together
 from pyetcd.cli.etcdutl.output import chosen_format
 from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cluster._standing.table import TABLE
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.side_files import bar_mark, doubt_mark
+from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.storage._replacing import way_back
 from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
@@ -91,9 +92,10 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     if contents is not None and log is not None:
         check_together(report, files, place, contents, log)
     elif log is not None and not has_database:
-        check_entries(report, place.wal, log, 0)
-        if log.marker.index:
-            problem = f"the log begins after index {log.marker.index}, and the database is gone"
+        marker = log.replay.marker
+        check_invariants(report, place, log, Applied(marker.index, marker.term))
+        if marker.index:
+            problem = f"the log begins after index {marker.index}, and the database is gone"
             report.damage(place.path, problem, way_back(files, place.database) or RESTORE)
     report.close()
     return report

@@ -11,6 +11,7 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.member.bootstrap.forcing import is_removed, kept
+from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.member.bootstrap.old_members import LogTail
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, InvalidMessage
@@ -66,7 +67,7 @@ def check_owner(place: DataDir, cluster: Membership, history: LogTail) -> None:
         )
 
 
-def check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
+def check_forcible(cluster: Membership, replay: Replay[Entry], applied: Applied) -> None:
     """Raise CannotOpen if this member is removed, or an entry that a forced start keeps removes it."""
     id = cluster.local_id
     if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):

@@ -28,6 +28,7 @@ from pyetcd.cluster import changes, side_files
 from pyetcd.cluster.datadir import DataDir, received_databases
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
+from pyetcd.member.bootstrap.invariants import Applied, repaired_state, shortfall
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import Entry, EntryType
 from pyetcd.storage.files import Files
@@ -48,15 +49,15 @@ class Kept(NamedTuple):
     roster: Roster
 
 
-def kept(replay: Replay[Entry], cluster: Membership, applied: int) -> Kept:
-    """Work out what a forced start keeps of a log whose database holds `cluster` as of index `applied`."""
-    commit = applied
-    if replay.hard_state is not None:
-        commit = max(commit, replay.hard_state.commit)
+def kept(replay: Replay[Entry], cluster: Membership, applied: Applied) -> Kept:
+    """Work out what a forced start keeps of a log whose database holds `cluster` as of `applied`."""
     roster = Roster(cluster.list(), cluster.removed)
+    if shortfall(replay, applied):
+        return Kept(applied.entry, (), roster)
+    commit = repaired_state(replay, applied).commit
     accepted = []
     for entry in replay.entries:
-        if applied < entry.index <= commit:
+        if applied.entry < entry.index <= commit:
             has_effect = roster.take(change_in(entry), cluster.max_learners)
             if has_effect:
                 accepted.append(entry)
@@ -74,15 +75,13 @@ def _last_index_before_change(replay: Replay[Entry], after: int) -> int:
 
 
 def force(
-    files: Files, place: DataDir, wal: Wal, replay: Replay[Entry], cluster: Membership, applied: int
+    files: Files, place: DataDir, wal: Wal, replay: Replay[Entry], cluster: Membership, applied: Applied
 ) -> None:
     """Durably make this member the only one in its log, and update `replay` to match."""
     hard = replay.hard_state
     assert hard is not None, "a log without a hard state counts as a first start, and never gets here"
     commit, _, roster = kept(replay, cluster, applied)
-    forced = entries_for_one(
-        roster.members.values(), unapplied=(), id=cluster.local_id, term=hard.term, after=commit
-    )
+    forced = entries_for_one(roster, id=cluster.local_id, term=hard.term, after=commit)
     state = HardState(hard.term, hard.vote, commit + len(forced))
     if forced:
         side_files.bar(files, place, CUT_SHORT)
@@ -117,14 +116,8 @@ def is_removed(entries: Iterable[Entry], id: int) -> bool:
     return any(change.type == changes.REMOVE and change.node_id == id for change in found)
 
 
-def entries_for_one(
-    members: Iterable[Member], unapplied: Iterable[Entry], id: int, term: int, after: int
-) -> list[Entry]:
-    """Return the entries, following index `after`, that make `id` the only member. They start from the
-    configuration that results from applying `unapplied` to `members`."""
-    roster = Roster(members, ())
-    for entry in unapplied:
-        roster.take(change_in(entry), len(roster.members) + 1)
+def entries_for_one(roster: Roster, id: int, term: int, after: int) -> list[Entry]:
+    """Return the entries, following index `after`, that make `id` the only member of `roster`."""
     removals = [changes.forced_removal(other) for other in sorted(roster.members) if other != id]
     urls_in_use = {url for member in roster.members.values() for url in member.peer_urls or ()}
     local = roster.members.get(id)

@@ -37,6 +37,7 @@ from pyetcd.cluster.versions import LOWEST, Version, is_too_old
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.applying.old_entries import v2_request, v2_value
 from pyetcd.member.applying.position import conf_state_json
+from pyetcd.member.bootstrap.invariants import Applied, E, commit_of, shortfall
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import ConfState, EntryType, InvalidMessage
 from pyetcd.raft.codec import decode_conf_state
@@ -44,7 +45,7 @@ from pyetcd.storage import snap
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
 from pyetcd.storage.schema import CONF_STATE, META
-from pyetcd.storage.wal import EntryLike, Marker
+from pyetcd.storage.wal import EntryLike, Marker, Replay
 
 BUCKETS_RULE_SINCE: Final = Version(3, 6)
 OLD_LEARNERS_MAX: Final = 1
@@ -80,6 +81,14 @@ class LogTail(NamedTuple):
     marker: Marker
     entries: Sequence[EntryLike]
     applied: int
+
+    @staticmethod
+    def of(replay: Replay[E], applied: Applied) -> LogTail:
+        """Take a log's entries. If it lacks the database's last one, the uncommitted ones prove nothing."""
+        marker, entries = replay.marker, replay.entries
+        if applied.entry > marker.index and shortfall(replay, applied):
+            entries = [entry for entry in entries if entry.index <= commit_of(replay)]
+        return LogTail(marker, entries, applied.entry)
 
     @property
     def applied_entries(self) -> Sequence[EntryLike]:

@@ -4,6 +4,7 @@
 * `segments` names and locks the files.
 * `scan` reads one segment.
 * `tail` distinguishes a torn end from damage.
+* `history` decides which entries have been replaced.
 * `replay` rebuilds the state from the files.
 * `log` creates, opens and appends to the log.
 

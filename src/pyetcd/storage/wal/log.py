@@ -176,10 +176,8 @@ class Wal:
         files: Files,
         directory: str,
         appender: AppenderLike,
-        marker: Marker | None = None,
         *,
         entry: EntryFactory[E],
-        durable: int = 0,
         accept: Callable[[Replay[E]], None] | None = None,
         executor: Executor | None = None,
         on_named: Callable[[], object] | None = None,
@@ -187,11 +185,9 @@ class Wal:
         fsync: bool = True,
         secret: bytes = b"",
     ) -> tuple[Wal, Replay[E]]:
-        """Read a log from `marker` (None means the newest valid marker), and open it for appending.
+        """Read a log from its newest marker on, and open it for appending.
 
         * `entry(term, index, type, data, size)` constructs each entry.
-        * `durable` is an index that the log must contain because the database has applied it. Pass it only if
-          entries are never applied before they are in this log, as in a single-member cluster.
         * `accept` sees the result before any repair, and may raise to refuse it.
         * `secret` is used if the last segment has none.
 
@@ -201,7 +197,7 @@ class Wal:
         try:
             if fsync:
                 open_as_on_disk(files, segments[-1])
-            log = read_log(files, segments, seg.locker(files), entry, marker, durable, accept, repair=True)
+            log = read_log(files, segments, seg.locker(files), entry, accept, repair=True)
         except BaseException:
             for segment in segments:
                 seg.close(files, segment)
@@ -227,7 +223,7 @@ class Wal:
                 self._files.unlink(f"{self._directory}/{name}")
         self.had_secret = bool(log.secret)
         self._offset = log.end
-        self._last_index = log.last_index
+        self._last_index = log.replay.last_index
         self._state = log.replay.hard_state
         self._prepare_next()
 

@@ -73,14 +73,15 @@ class Stop:
 class Contents(Generic[E]):
     """The content of one segment.
 
-    Each of `runs` is a position in `entries` and its raft index, from which the indexes are consecutive.
+    Each of `runs` is a position in `entries` with its raft index and term. Up to the next one, the indexes
+    are consecutive, the term is the same, and no marker lies between the entries. A run may be empty.
     `offsets` holds the file offset of each entry's frame.
     """
 
     def __init__(self, segment: Segment) -> None:
         self.segment = segment
         self.entries: list[E] = []
-        self.runs: list[tuple[int, int]] = []
+        self.runs: list[tuple[int, int, int]] = []
         self.offsets: array[int] = array("Q")
         self.markers: list[tuple[Marker, int]] = []  # with the offset of each
         self.metadata: bytes | None = None
@@ -89,14 +90,6 @@ class Contents(Generic[E]):
         self.first_crc = 0
         self.last_crc = 0
         self.stop = Stop(0)
-
-    @property
-    def last_index(self) -> int:
-        """The raft index of the last entry in it; 0 if it has none."""
-        if not self.runs:
-            return 0
-        position, index = self.runs[-1]
-        return index + len(self.entries) - position - 1
 
 
 def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E]) -> Contents[E]:
@@ -263,6 +256,7 @@ class _Reader(Generic[E]):
                 contents.metadata = data
             elif kind == SNAPSHOT:
                 contents.markers.append((read_marker(data), offset))
+                contents.runs.append((len(contents.entries), self._next_index, self._term))
             elif kind != CRC:
                 return f"unexpected block type {kind}"
         except ValueError as error:
@@ -279,8 +273,8 @@ class _Reader(Generic[E]):
         if kind and not data and (kind == 1 or index != self._next_index):
             # It has the shape of a hard state, and checksums do not cover the kind of a record.
             return "a record of type entry holds no valid entry"
-        if index != self._next_index:
-            self._contents.runs.append((len(self._contents.entries), index))
+        if index != self._next_index or term != self._term:
+            self._contents.runs.append((len(self._contents.entries), index, term))
         if term != self._term:
             self._term = term
             self._term_head = b"\x10" + varint(term) + b"\x18"

@@ -16,7 +16,7 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
 from pyetcd.storage.files import Files
 from pyetcd.storage.snap import SnapError, Snapshots, decode
-from pyetcd.storage.wal import HardState, LogEntry, Marker, WalCorrupt, WalError, read_only
+from pyetcd.storage.wal import LogEntry, Replay, WalCorrupt, WalError, read_only
 from pyetcd.storage.wal.scan import Contents, check_chain, read_segment
 from pyetcd.storage.wal.segments import check_order, list_segments
 from pyetcd.storage.wal.tail import end_of_data, judge
@@ -31,14 +31,11 @@ OLD: Final = "A start does not need this segment."
 
 @dataclass(frozen=True, slots=True)
 class LogState:
-    """The log as a start would read it: its owner, its newest valid marker and the entries after that."""
+    """The log as a start would read it: its owner, and all from its newest marker on."""
 
     member_id: int
     cluster_id: int
-    marker: Marker
-    hard_state: HardState | None
-    last_index: int
-    entries: list[LogEntry]
+    replay: Replay[LogEntry]
 
 
 def check_log(report: Report, files: Files, directory: str) -> LogState | None:
@@ -67,14 +64,12 @@ def check_log(report: Report, files: Files, directory: str) -> LogState | None:
         return None
     report.fact("members", "this member", f"{member_id:x}")
     report.fact("members", "cluster", f"{cluster_id:x}")
-    return LogState(
-        member_id, cluster_id, replay.marker, replay.hard_state, replay.last_index, replay.entries
-    )
+    return LogState(member_id, cluster_id, replay)
 
 
 def check_entries(report: Report, where: str, log: LogState, applied: int) -> None:
     """Check that unapplied entries parse. Applied ones are skipped: an older etcd may have written them."""
-    for entry in log.entries:
+    for entry in log.replay.entries:
         if entry.index <= applied or not entry.data:
             continue
         try:

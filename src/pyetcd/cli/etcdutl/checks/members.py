@@ -10,6 +10,7 @@ from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.bootstrap import _checks, old_members
+from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.member.bootstrap.roster import Roster
 from pyetcd.storage.files import Files
 
@@ -26,7 +27,7 @@ def check_members(
     report: Report, files: Files, place: DataDir, contents: DatabaseContents, log: LogState
 ) -> None:
     cluster, owner = contents.cluster, log.member_id
-    history = old_members.LogTail(log.marker, log.entries, contents.consistent_index)
+    history = old_members.LogTail.of(log.replay, Applied(contents.consistent_index, contents.term))
     is_foreign = _checks.is_foreign(owner, contents.members, contents.removed, history)
     if is_foreign and (cluster is None or not old_members.lists_only_former(cluster, history)):
         report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
@@ -36,7 +37,7 @@ def check_members(
         return
     is_old = old_members.is_old(cluster.version)
     true = Roster(cluster.list(), cluster.removed)
-    if log.marker.index <= contents.consistent_index:  # otherwise a start does not use this database
+    if history.marker.index <= contents.consistent_index:  # otherwise a start does not use this database
         try:
             true = old_members.true_members(cluster, contents.conf_state, files, place, history)
         except old_members.UnknownMembers as error:
