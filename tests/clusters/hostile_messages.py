@@ -167,8 +167,8 @@ WHO: dict[str, Callable[[Scene], int]] = {
 
 
 def refusal(name: str) -> Statuses:
-    """Return 403 for a removed member, which must exit, and 503 for others, which may have just joined."""
-    return (403,) if name == "a removed member" else (503,)
+    """Return 500 for a removed member, and 503 for others, which may have just joined."""
+    return (500,) if name == "a removed member" else (503,)
 
 
 def _said(who: Callable[[Scene], int], message: Telling) -> Callable[[Scene], list[bytes]]:
@@ -195,7 +195,7 @@ def raft_cases() -> Iterator[Case]:
     for what, body in BODIES.items():
         yield Case(f"{what} from a stranger", _bytes(WHO["a stranger"], body), (400,))
         yield Case(f"{what} from a learner", _bytes(learner_of, body), (400,))
-    yield Case("a message to another", _to_another, (403,))
+    yield Case("a message to another", _to_another, (500,))
     yield Case(
         "a message of a type nobody knows", _bytes(learner_of, b"\x08\x63\x10\x01\x18\x02\x20\x01"), (400,)
     )

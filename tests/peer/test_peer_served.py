@@ -116,11 +116,11 @@ def test_an_invalid_message_is_refused(
 @pytest.mark.parametrize(
     ("removed", "status", "text"),
     [
-        (True, 403, b"cannot process message from removed member\n"),
+        (True, 500, b"cannot process message from removed member\n"),
         (False, 503, b"cannot process message from unknown member\n"),
     ],
 )
-def test_raft_traffic_of_non_members_is_refused_with_403_only_if_they_were_removed(
+def test_raft_traffic_of_non_members_is_refused_but_never_with_403(
     net: Net, removed: bool, status: int, text: bytes
 ) -> None:
     """Whoever reads 403 takes itself for removed."""
@@ -139,25 +139,12 @@ def test_raft_traffic_of_non_members_is_refused_with_403_only_if_they_were_remov
     run(work())
 
 
-def test_a_peer_that_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net) -> None:
-    async def work() -> None:
-        one = Member(1)
-        one.knows(Member(2))
-        one.raft.removed_ids.add(3)
-        proposal = Message(MessageType.MsgProp, to=1, from_=3, entries=[Entry(0, 0, 0, b"x")])
-        got = await asked(one, "POST", "/raft", encode_message(proposal))
-        assert (got[0], got[2], one.raft.got) == (503, b"cannot process message from removed member\n", [])
-        await one.close()
-
-    run(work())
-
-
 @pytest.mark.parametrize(
     ("error", "status", "text"),
     [
         (
-            PeerRefusal(403, 'cannot process message from "removed" member'),
-            403,
+            PeerRefusal(500, 'cannot process message from "removed" member'),
+            500,
             b'{"message":"cannot process message from \\"removed\\" member"}',
         ),
         (RuntimeError("a bug"), 500, b"error processing raft message\n"),

@@ -454,11 +454,11 @@ def test_a_silent_sender_is_given_up(net: Net) -> None:
 def test_a_refusal_of_the_member_is_reported_as_etcd_tells_it(net: Net) -> None:
     async def work() -> None:
         one, two = await pair()
-        two.raft.raises = PeerRefusal(403, "cannot process message to mismatch member")
+        two.raft.raises = PeerRefusal(500, "cannot process message to mismatch member")
         post = Post(two, one)
         await post.send(framed(snapshot()))
         await post.end()
-        assert post.answer == (403, b'{"message":"cannot process message to mismatch member"}')
+        assert post.answer == (500, b'{"message":"cannot process message to mismatch member"}')
 
     run(work())
 

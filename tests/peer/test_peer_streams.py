@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from pyetcd._native import CANCEL
-from pyetcd.net.urls import parse_url
 from pyetcd.peer import stream_out
 from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
 from pyetcd.peer.seams import PeerRefusal
@@ -453,19 +452,6 @@ def test_only_a_403_with_the_removal_text_counts_as_a_removal(net: Net, text: st
         await asyncio.sleep(0.05)
         assert one.raft.told_removed == removed
         assert one.raft.unreachable == [2]
-
-    scene(work())
-
-
-def test_a_peer_that_relays_a_proposal_of_a_removed_member_is_not_removed(net: Net) -> None:
-    async def work() -> None:
-        one, two = Member(1), Member(2)
-        two.raft.raises = PeerRefusal(403, "cannot process message from removed member")
-        one.knows(two)
-        two.transport.add_peer(1, [parse_url("http://nowhere:1")])
-        one.transport.send([Message(MessageType.MsgProp, to=2, from_=7, entries=[Entry(0, 0, 0, b"put")])])
-        await asyncio.sleep(0.05)
-        assert (one.raft.told_removed, one.raft.unreachable) == (0, [2])
 
     scene(work())
 

@@ -12,7 +12,7 @@ from pyetcd.peer.headers import CLUSTER_ID_MISMATCH, INCOMPATIBLE_VERSION, heade
 if TYPE_CHECKING:
     from pyetcd._native import HttpResponse
 
-# This 403 means that another member now has the URL. etcd mistakes it for its own removal and exits.
+# Only pyetcd before 0.8.0 sends a 403. With this text, it means that another member now has the URL.
 MISMATCH: Final = b"to mismatch member"
 REMOVED: Final = "the member has been permanently removed from the cluster"
 

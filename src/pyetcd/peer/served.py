@@ -3,8 +3,7 @@
 Statuses, texts and log lines are etcd's. Two rules are stricter than etcd's:
 
 * A message's sender must match the request's sender, or the response is 400.
-* Only known senders may forward messages or send snapshots. Others get 503, because 403 would make them
-  believe that they were removed, and exit.
+* Only known senders may forward messages or send snapshots. Others get 503, or 500 if they were removed.
 """
 
 from __future__ import annotations
@@ -135,10 +134,6 @@ class Served:
             counters.received_failures += 1
             self._refuse_unknown(call, sender)
             return
-        if message.from_ != sender and self._raft.is_removed(message.from_):
-            # A 403 would make the member that has only relayed it exit.
-            replies.error(self._server, call, 503, REMOVED_SENDER, self._cluster)
-            return
         try:
             self._raft.process(message)
         except PeerRefusal as error:
@@ -224,7 +219,7 @@ class Served:
 
     def _refuse_unknown(self, call: int, sender: int) -> None:
         if self._raft.is_removed(sender):
-            replies.error(self._server, call, 403, REMOVED_SENDER, self._cluster)
+            replies.error(self._server, call, 500, REMOVED_SENDER, self._cluster)
         else:
             replies.error(self._server, call, 503, UNKNOWN_SENDER, self._cluster)
 

@@ -38,10 +38,10 @@ def test_only_messages_from_members_are_accepted() -> None:
         assert not world.hears(sender)
 
 
-def test_only_a_removed_sender_gets_the_status_that_makes_it_exit() -> None:
+def test_no_sender_gets_the_status_that_makes_it_exit() -> None:
     """A stranger may be a member whose coming has not been heard of here, even the leader."""
     world = World()
-    for sender, status in ((GONE, 403), (NEW, 503), (0, 503)):
+    for sender, status in ((GONE, 500), (NEW, 503), (0, 503)):
         with pytest.raises(PeerRefusal) as refusal:
             world.peers.process(Message(M.MsgApp, to=LOCAL, from_=sender, term=1))
         assert refusal.value.status == status
@@ -50,8 +50,9 @@ def test_only_a_removed_sender_gets_the_status_that_makes_it_exit() -> None:
 def test_a_message_for_another_member_is_refused() -> None:
     world = World()
     for to in (OTHER, NEW, 0):
-        with pytest.raises(PeerRefusal, match="mismatch member"):
+        with pytest.raises(PeerRefusal, match="mismatch member") as refusal:
             world.peers.process(Message(M.MsgHeartbeat, to=to, from_=OTHER, term=1))
+        assert refusal.value.status == 500
     assert world.node.stepped == []
 
 

@@ -2,9 +2,9 @@
 
 Rules that hold here:
 
-* Raft gets only messages that come from members and are addressed to this one. A removed member is refused
-  with 403, which makes it exit. An unknown sender never gets 403, since it may be a member that we have not
-  learned of yet.
+* Raft gets only messages that come from members and are addressed to this one. No refusal is a 403, on which
+  the sender would exit. Go etcd sends 500, although its source builds a 403. A removed member learns of its
+  removal when it asks for a stream.
 * While there is a leader, an unknown sender is verified first. A known member is asked for the member list,
   and the sender's messages are accepted once it appears there. etcd accepts messages from anybody, and some
   of them stop it permanently.
@@ -48,7 +48,7 @@ INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
 ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
 UNANSWERED_SECONDS = 5.0  # between warnings that nobody has answered
 UNANSWERED_REMEDY = remedy(Standing.UNCONFIRMED)
-FORBIDDEN = 403
+REFUSED = 500
 NOT_YET = 503
 
 _log = logs.get("member")
@@ -300,10 +300,10 @@ class Peers:
         sender = message.from_
         if sender in cluster.removed:
             self._warn_rejected("from removed member", "removed-member-id", sender)
-            raise PeerRefusal(FORBIDDEN, "cannot process message from removed member")
+            raise PeerRefusal(REFUSED, "cannot process message from removed member")
         if message.to != cluster.local_id:
             self._warn_rejected("to mismatch member", "mismatch-member-id", message.to)
-            raise PeerRefusal(FORBIDDEN, "cannot process message to mismatch member")
+            raise PeerRefusal(REFUSED, "cannot process message to mismatch member")
         if sender not in self._connected and not self.hears(sender):
             self._warn_rejected("from unknown member", "unknown-member-id", sender)
             raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
