@@ -15,6 +15,7 @@ Any other code that queues or releases a proposal or a read outside a turn start
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Protocol
 
@@ -33,7 +34,10 @@ class Outbox(Protocol):
 
 
 class Turn:
-    """Runs the turns of one member. `watches` and `answers` are the client port's, if there is one."""
+    """Runs the turns of one member. `watches` and `answers` are the client port's, if there is one.
+
+    `on_woken` is called before a turn that begins `pause_seconds` or more after the last one.
+    """
 
     def __init__(
         self,
@@ -42,18 +46,26 @@ class Turn:
         consensus: Consensus,
         peers: Outbox,
         times: RequestTimes,
+        pause_seconds: float,
+        on_woken: Callable[[], None],
     ) -> None:
         self._loop = loop
         self._reads = reads
         self._consensus = consensus
         self._peers: PeerOutbox | Outbox = peers
         self._times = times
+        self._pause_seconds = pause_seconds
+        self._on_woken = on_woken
+        self._began_at = math.inf  # no turn yet
         self._is_due = False
         self.watches: WatchHub | None = None
         self.answers: Outbox | None = None
         self.on_begin: Callable[[], None] | None = None  # the archive takes the time here
 
     def run(self, handle_events: Callable[[], None] | None = None) -> None:
+        last_began_at, self._began_at = self._began_at, self._loop.time()
+        if self._began_at - last_began_at >= self._pause_seconds:
+            self._on_woken()
         if self.on_begin is not None:
             self.on_begin()
         # 1. Answers, watch events and peer messages gather from here on.

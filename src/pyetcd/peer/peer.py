@@ -6,6 +6,9 @@ use the general stream. A MsgSnap, and any message without an open stream, goes 
 A proposal that is bound to a term never reaches a program that would ignore the term, or crash on it. It uses
 a stream only if that very stream's request has announced support, and is otherwise posted to `BOUND_PATH`.
 
+Go etcd serves the posted requests of anybody with its cluster's ID, but gives streams only to its members. So
+after `doubt`, no request is posted until the peer has accepted a new stream.
+
 Incoming messages are processed at once and in order. Their sender must be the stream's peer, except for
 forwarded proposals, read indexes and leader transfers. A MsgSnap without its database is dropped; it would
 crash etcd.
@@ -71,6 +74,7 @@ class Peer:
         self._on_refused = on_refused
         self._binds_reads = announcement.takes_bound_reads
         self._refusing: set[Url] = set()  # the URLs that have refused since any dial last ended otherwise
+        self._is_doubted = False
         self._reader = NOTHING  # what the process that reads `_messages` has announced
         _log.info("starting remote peer", {"remote-peer-id": hex_id(link.id)})
         self._pipeline = Pipeline(link)
@@ -101,6 +105,7 @@ class Peer:
             self._on_refused()
         else:
             self._refusing.clear()
+            self._is_doubted = self._is_doubted and not self._incoming[0].is_open
 
     def update(self, urls: Sequence[Url]) -> None:
         self.link.picker.update(urls)
@@ -112,8 +117,15 @@ class Peer:
             self._appends.send(message)
         elif message.type != MessageType.MsgSnap and self._has_stream_for(message):
             self._messages.send(message)
+        elif self._is_doubted and message.type in FORWARDED:
+            self.link.counters.sent_failures += 1
         elif not self._pipeline.put(message):
             self._dropped(message)
+
+    def doubt(self) -> None:
+        """Stop taking for granted that the process at the peer's URLs lists this member."""
+        self._is_doubted = True
+        self._incoming[0].redial()  # raft repeats the appends that this loses
 
     def _has_stream_for(self, message: Message) -> bool:
         if message.is_bound_proposal and not self._reader.takes_bound_proposals:

@@ -76,14 +76,22 @@ class IncomingStream:
     def is_open(self) -> bool:
         return self._attempt is not None and self._attempt.is_accepted
 
+    def redial(self) -> None:
+        """Give up the stream with all that it has not delivered yet, and ask for a new one."""
+        self._end()
+        self._dial()
+
     def stop(self) -> None:
         self._stopped = True
+        self._end()
+        _log.info("stopped stream reader with remote peer", self._fields())
+
+    def _end(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         if self._attempt is not None:
             self._link.wire.hang_up(self._attempt.call)
             self._attempt = None
-        _log.info("stopped stream reader with remote peer", self._fields())
 
     def _dial(self) -> None:
         link = self._link

@@ -127,6 +127,11 @@ class Transport:
         self._remotes[id] = Remote(self._link(id, urls))
         _log.info("added new remote peer", self._fields(id, urls=[url.text for url in urls]))
 
+    def doubt_peers(self) -> None:
+        """Send no proposal or request for a read index to a peer until it shows that it lists this member."""
+        for peer in self._peers.values():
+            peer.doubt()
+
     def has_peer(self, id: int) -> bool:
         return id in self._peers
 

@@ -370,6 +370,8 @@ class Parts:
             consensus=self.consensus,
             peers=self.transport.outbox,
             times=self.times,
+            pause_seconds=config.effective_election_timeout_seconds,
+            on_woken=self._woken,
         )
         self.turn = turn
         self.ticker = Ticker(
@@ -614,6 +616,8 @@ class Parts:
 
     @abstractmethod
     def _tick(self) -> None: ...
+    @abstractmethod
+    def _woken(self) -> None: ...
     @abstractmethod
     def _abort(self, error: BaseException) -> None: ...
     @abstractmethod

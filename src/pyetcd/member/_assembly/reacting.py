@@ -57,6 +57,15 @@ class ReactingParts(Parts):
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()
 
+    def _woken(self) -> None:
+        """Distrust what this member knew before a pause, in which the cluster may have been restored.
+
+        Ticks did not count that time, and the sockets may still hold the former leader's heartbeats.
+        """
+        self.transport.doubt_peers()
+        if self.is_replica:
+            self.consensus.node.forget_leader()
+
     def _abort(self, error: BaseException) -> None:
         """End the member, and acknowledge nothing in the turns until it has stopped."""
         self.consensus.stop()
