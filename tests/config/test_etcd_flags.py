@@ -363,13 +363,10 @@ def test_a_setting_that_fails_at_startup_is_logged_as_fatal(
 
 def test_deprecated_flags_are_logged_as_such(etcd: Etcd) -> None:
     config = etcd.started("--max-snapshots=7", "--v2-deprecation=gone")
-    assert (config.max_snapshots, config.v2_deprecation) == (7, "write-only")
+    assert (config.max_snapshots, config.drops_v2_keys) == (7, True)
     warnings = [text for level, text in etcd.lines() if level == "warn"]
     assert "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8." in warnings
-    assert (
-        "--v2-deprecation is deprecated and scheduled for removal in v3.8. "
-        "The default value is enforced, ignoring user input." in warnings
-    )
+    assert "--v2-deprecation is deprecated and scheduled for removal in v3.8." in warnings
 
 
 def test_a_setting_without_effect_is_logged_as_such(etcd: Etcd) -> None:
@@ -523,7 +520,6 @@ def test_every_flag_has_a_field_of_its_kind() -> None:
         "peer_tls.self_signed",
         "client_tls.skip_client_san_verify",
         "explicit",
-        "v2_deprecation",
     }
     assert len({flag.variable for flag in FLAGS}) == len(FLAGS) == len(BY_NAME)
 

@@ -40,7 +40,6 @@ OF_REFUSALS = {
 # These appear with TLS.
 OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds", "pyetcd_certificate_lifetime_seconds"}
 NOT_THIS_METHOD = 501  # the gateway's status for a GET of a known path
-WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warning
 
 
 @pytest.fixture(scope="module")
@@ -147,7 +146,7 @@ def test_every_flag_of_etcd_is_taken_and_listed_and_no_other() -> None:
 
 def test_a_flag_that_changes_nothing_is_listed_so_and_named_at_the_start() -> None:
     idle = {name for name, row in listed_flags().items() if row.state not in ("works", "beyond etcd")}
-    assert idle == {*no_effect.FLAGS, *WITHOUT_OBJECT}
+    assert idle == set(no_effect.FLAGS)
     assert all(BY_NAME[name].field for name in no_effect.FLAGS)
 
 

@@ -10,12 +10,11 @@ import hashlib
 import json
 import zlib
 from contextlib import suppress
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, read_metadata
 from pyetcd.cluster.datadir import DataDir, note_whole
 from pyetcd.cluster.incarnation import FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
-from pyetcd.former_names.tuples import FormerTuple
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 from pyetcd.storage.snap import Snapshots
@@ -23,17 +22,15 @@ from pyetcd.storage.wal.scan import Contents, read_segment
 from pyetcd.storage.wal.segments import list_segments
 
 
-@dataclass(frozen=True, eq=False)
-class Identity(FormerTuple):
+class Identity(NamedTuple):
     """An ID that cannot be read is 0. `forced_out` has the members that `--force-new-cluster` has removed."""
-
-    _fields = ("member_id", "cluster_id", "incarnation", "forced_out")
 
     member_id: int = 0
     cluster_id: int = 0
     incarnation: Incarnation = UNKNOWN
     forced_out: tuple[int, ...] = ()
     log: str = ""  # see `log_name`; earlier versions recorded none
+    was_forced: bool = False
 
 
 def log_name(secret: bytes) -> str:
@@ -49,6 +46,7 @@ def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
             "incarnation": identity.incarnation.text,
             "forcedOut": identity.forced_out,
             "log": identity.log,
+            "wasForced": identity.was_forced,
         }
     )
     note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
@@ -63,7 +61,8 @@ def read_identity(files: Files, place: DataDir) -> Identity | None:
     found = json.loads(text)
     incarnation = parse_incarnation(found["incarnation"])
     forced_out, log = tuple(found["forcedOut"]), found.get("log", "")
-    return Identity(found["memberID"], found["clusterID"], incarnation, forced_out, log)
+    was_forced = found.get("wasForced", bool(forced_out))
+    return Identity(found["memberID"], found["clusterID"], incarnation, forced_out, log, was_forced)
 
 
 def has_other_log(files: Files, place: DataDir) -> bool:

@@ -488,9 +488,10 @@ _CLUSTERING_FLAGS: Final = (
     Flag(
         "v2-deprecation",
         ValueKind.CHOICES,
-        field="",
+        field="v2_deprecation",
         shown="write-only",
-        help="Stage of the removal of the v2 store. Deprecated; the default is in force whatever is given.",
+        help="Stage of the removal of the v2 store. With the default, a directory that holds v2 keys is "
+        "refused. Any other stage drops those keys.",
         choices=V2_STAGES,
     ),
 )

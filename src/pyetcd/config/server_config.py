@@ -222,7 +222,7 @@ class ServerConfig:
     tracing: TracingConfig = TracingConfig()
     features: FeatureGates = DEFAULT_FEATURES
     archive: ArchiveConfig = ArchiveConfig()
-    v2_deprecation: str = "write-only"
+    v2_deprecation: tuple[str, ...] = ("write-only",)
     # names of the settings that were given, by flag, environment or file
     explicit: frozenset[str] = frozenset()
     shadow: bool = False
@@ -291,6 +291,10 @@ class ServerConfig:
     def peer_dial_timeout_seconds(self) -> float:
         """The timeout for connecting to another member: 1 s for queueing, plus one election."""
         return 1.0 + self.effective_election_timeout_seconds
+
+    @property
+    def drops_v2_keys(self) -> bool:
+        return any(stage != "write-only" for stage in self.v2_deprecation)
 
     @property
     def is_new_cluster(self) -> bool:

@@ -35,8 +35,7 @@ if TYPE_CHECKING:
 
 _DEPRECATED = {
     "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
-    "v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. "
-    "The default value is enforced, ignoring user input.",
+    "v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8.",
 }
 _CHECK_HOST = "Check the limit on open files (ulimit -n), and any filter of system calls."
 

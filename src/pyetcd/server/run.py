@@ -31,6 +31,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.config_log import log_start
+from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_leaderless
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
@@ -44,7 +45,7 @@ from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Sockets
 from pyetcd.peer import replies
-from pyetcd.peer.calls import AUTOPILOT
+from pyetcd.peer.calls import AUTOPILOT, Calls
 from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import RAFT_PATH, PeerWire
@@ -302,10 +303,13 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             rejoining.removed(member)
         ending.removed()
 
+    opening = partial(open_member, config, files, executor, appender, chance, cluster=beginning)
     try:
-        opened = await once_free(
-            lambda: open_member(config, files, executor, appender, chance, cluster=beginning), config.data_dir
-        )
+        try:
+            opened = await once_free(opening, config.data_dir)
+        except ForcedBefore as forced:
+            await check_leaderless(forced, Calls(peer_wire), config.request_timeout_seconds)
+            opened = opening(may_force_again=True)
     except OSError as error:
         raise CannotOpen(str(error)) from error
     opened.backend.pause_commits()

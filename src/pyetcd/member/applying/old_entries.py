@@ -6,16 +6,10 @@ keys, which later versions do not serve. A log may hold such entries until its f
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd.proto.splice import BYTES, Malformed, fields
-from pyetcd.raft import Entry
-
-USER_KEYS = "/1/"  # the v2 store keeps etcd's own records below /0/
-NAMED_KEYS_MAX = 10
 
 _log = logs.get("etcdserver")
 
@@ -67,21 +61,3 @@ def tell(index: int, data: bytes, error: Exception) -> None:
     else:
         why = "dropping a request of the v2 API, which etcd 3.7 has removed; its keys are not kept"
         _log.warn(why, {"request": f"{old.method} {old.path}"})
-
-
-def warn_of_v2_keys(snapshot: bytes, entries: Iterable[Entry]) -> None:
-    """Name the v2 keys that a directory of etcd 3.5 holds, in its last `.snap` data or in later entries."""
-    try:
-        stored = json.loads(snapshot)["Root"]["Children"]["1"]["Children"] or {}
-    except (ValueError, LookupError, TypeError):
-        stored = {}
-    keys = {f"/{name}" for name in stored}
-    for entry in entries:
-        request = None if entry.type else v2_request(entry.data)
-        if request is not None and request.method in ("PUT", "POST") and request.path.startswith(USER_KEYS):
-            keys.add("/" + request.path.removeprefix(USER_KEYS))
-    if keys:
-        _log.warn(
-            "detected disallowed custom content in v2store; its keys are not served and will be dropped",
-            {"keys": sorted(keys)[:NAMED_KEYS_MAX], "remedy": "read them with etcd 3.5 from a backup"},
-        )

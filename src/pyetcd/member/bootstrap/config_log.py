@@ -128,7 +128,7 @@ def start_fields(
         **_discovery_fields(config),
         "downgrade-check-interval": duration(config.downgrade_check_time_seconds),
         "max-learners": config.max_learners,
-        "v2-deprecation": config.v2_deprecation,
+        "v2-deprecation": ",".join(config.v2_deprecation),
     }
 
 
