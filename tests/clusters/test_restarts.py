@@ -1,0 +1,165 @@
+"""No restart of real members loses an acknowledged write, or brings back a discarded one."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+import tarfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+import grpc
+import pytest
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.support import waiting
+from tests.support.clusters.replicas import add_replica
+
+FORCE = "force-new-cluster"
+DISCARDED_PUTS = 60
+# A leader takes writes only while it has missed few heartbeats.
+PATIENT = {"snapshot_count": 1, "heartbeat_interval": 400, "election_timeout": 2000}
+# What `discard_puts` and one more start have left with 0.7.0, without the zeros at the end of the log.
+RETURNED_BY_0_7_0 = Path(__file__).with_name("returned_by_0_7_0.tar.xz")
+
+
+def etcdutl(*arguments: object) -> None:
+    subprocess.run([Path(sys.executable).with_name("etcdutl"), *map(str, arguments)], check=True)
+
+
+def discard_puts(cluster: Cluster) -> Member:
+    """Force a leader whose last puts never committed. Stop it when it has a marker at its last entry."""
+    survivor = cluster.leader()
+    [segment] = survivor.data.glob("member/wal/*.wal")
+
+    def has_long_tail() -> bool:
+        with segment.open("rb") as file:
+            return file.read(1 << 16).count(b"discarded") >= DISCARDED_PUTS // 4
+
+    for other in cluster.others(survivor):
+        other.freeze()
+    with ThreadPoolExecutor(DISCARDED_PUTS) as pool:
+        for _ in range(DISCARDED_PUTS):
+            pool.submit(survivor.client.put, b"key", b"discarded")
+        until(has_long_tail, "the long tail")
+        for member in cluster.members:
+            member.freeze()
+        for member in cluster.members:
+            member.kill()
+    survivor.flags[FORCE] = "true"
+    cluster.restart(survivor)
+    del survivor.flags[FORCE]
+
+    def has_marker_at_its_end() -> bool:
+        """It takes a snapshot at every second entry, unless it is still saving one."""
+        if any(survivor.data.glob(f"member/snap/*-{survivor.client.status().raftIndex:016x}.snap")):
+            return True
+        survivor.client.put(b"key", b"acknowledged")
+        return False
+
+    survivor.client.put(b"key", b"acknowledged")
+    waiting.until(has_marker_at_its_end, "a snapshot", 60, pause_seconds=1)
+    del survivor.flags["snapshot-count"]
+    survivor.stop()
+    return survivor
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_puts_that_a_forced_start_has_discarded_stay_gone(start: Start, kind: str) -> None:
+    cluster = start([kind], 3, **PATIENT)
+    survivor = discard_puts(cluster)
+    for each in OURS, GO:
+        cluster.restart(survivor, each)
+        assert survivor.client.get(b"key") == b"acknowledged"
+        survivor.stop()
+
+
+def test_entries_that_go_etcd_has_brought_back_and_applied_stand(start: Start) -> None:
+    cluster = start([GO], 3, **PATIENT)
+    survivor = discard_puts(cluster)
+    for each in GO, OURS, GO:
+        cluster.restart(survivor, each)
+        assert survivor.client.get(b"key") == b"discarded"
+        survivor.stop()
+        etcdutl("check", "--data-dir", survivor.data)
+
+
+def test_entries_that_0_7_0_has_brought_back_and_applied_stand(tmp_path: Path) -> None:
+    member = Member("m1", OURS, tmp_path, {})
+    with tarfile.open(RETURNED_BY_0_7_0) as archive:
+        archive.extractall(member.data)
+    etcdutl("check", "--data-dir", member.data)
+    try:
+        member.begin(f"m1={member.peer_url}", "new")
+        member.wait_ready()
+        assert member.client.get(b"key") == b"discarded"
+    finally:
+        member.discard()
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: Start, kind: str) -> None:
+    cluster = start([OURS], 1, strict_reconfig_check=False)
+    [forced] = cluster.members
+    forced.flags[FORCE] = "true"
+    for _ in range(2):  # alone, it may keep the flag
+        forced.stop()
+        cluster.restart(forced)
+    added = []
+    for _ in range(2):
+        added.append(cluster.add(kind, learner=True))
+        cluster.promote(added[-1])
+    forced.stop()
+    cluster.retried(lambda: cluster.leader().client.put(b"key", b"acknowledged"))
+    cluster.begin_restart(forced)
+    assert forced.wait_end(60) == 1
+    assert forced.output.has(f"delete {forced.data}/member/identity first")
+
+    copy = Member("copy", OURS, cluster.directory, {FORCE: "true"})
+    shutil.copytree(forced.data, copy.data)
+    (copy.data / "member/identity").unlink()
+    try:
+        copy.begin(f"copy={copy.peer_url}", "new")
+        copy.wait_ready()
+        assert len(copy.client.members().members) == 1
+    finally:
+        copy.discard()
+    assert [each.client.get(b"key") for each in added] == [b"acknowledged"] * 2
+
+    for each in added:
+        each.kill()
+    cluster.restart(forced)
+    assert len(forced.client.members().members) == 1
+
+
+def test_a_paused_replica_takes_no_restored_voter_for_its_leader(start: Start, tmp_path: Path) -> None:
+    cluster = start([GO], 1, strict_reconfig_check=False)
+    [voter] = cluster.members
+    replica = add_replica(cluster)
+    replica.client.put(b"key", b"lost")
+    replica.freeze()
+    time.sleep(1)  # an election timeout, whose heartbeats wait in its sockets
+    voter.kill()
+    backup = voter.data.rename(tmp_path / "backup") / "member/snap/db"
+    etcdutl(
+        *("snapshot", "restore", backup, "--skip-hash-check", "--data-dir", voter.data, "--name", voter.name),
+        *(
+            f"--initial-cluster={voter.name}={voter.peer_url}",
+            f"--initial-advertise-peer-urls={voter.peer_url}",
+        ),
+    )
+    cluster.restart(voter)
+    with ThreadPoolExecutor(20) as pool:
+        reads = [pool.submit(replica.client.get, b"key", seconds=3) for _ in range(10)]
+        replica.thaw()
+        reads += [pool.submit(replica.client.get, b"key", seconds=3) for _ in range(10)]
+        with suppress(grpc.RpcError):
+            replica.client.put(b"stray", b"value", seconds=3)
+    assert all(isinstance(read.exception(), grpc.RpcError) for read in reads)
+    assert not voter.client.range(b"stray").kvs
