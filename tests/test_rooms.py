@@ -14,8 +14,7 @@ import pytest
 ROOT = Path(__file__).parents[1]
 SOURCE = ROOT / "src" / "pyetcd"
 
-LEAVES = {"logs", "runtime", "_quorum", "former_names"}  # known to everyone but to each other
-RETIRED = "pyetcd.former_names.retired"  # may know every room, because none imports it
+LEAVES = {"logs", "runtime", "_quorum"}  # known to everyone but to each other
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
 MEMBER = {*STATE, "config", "net", "metrics", "_native"}
 TOOLS = {"archive", "client", "decoding", "doctor", "explore", "ui"}
@@ -89,7 +88,7 @@ def documented_parts(package: str) -> list[str]:
     return [name for row in rows for name in re.findall(r"`(\w+)(?:/|\.py)`", row.split("|")[1])]
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd" and RETIRED not in name])
+@pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd"])
 def test_a_module_imports_only_the_packages_that_it_may_depend_on(module: str) -> None:
     room = module.split(".")[1]
     rooms = {name.split(".")[1] for name in imported(module)} - {room}
@@ -97,9 +96,7 @@ def test_a_module_imports_only_the_packages_that_it_may_depend_on(module: str) -
     assert rooms <= allowed, f"{room} may not know {rooms - allowed}"
 
 
-@pytest.mark.parametrize(
-    "package", [name for name in PACKAGES if name.count(".") and "former_names" not in name]
-)
+@pytest.mark.parametrize("package", [name for name in PACKAGES if name.count(".")])
 def test_no_parts_of_a_package_import_each_other_in_a_circle(package: str) -> None:
     TopologicalSorter(imports_between_parts(package)).prepare()  # raises CycleError with the circle
 

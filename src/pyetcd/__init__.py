@@ -7,10 +7,7 @@ programs start without them.
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING
-
-from pyetcd import former_names
 
 if TYPE_CHECKING:
     from pyetcd.client._mirrored import MirrorSnapshot as MirrorSnapshot
@@ -138,6 +135,3 @@ if not TYPE_CHECKING:  # a type checker would accept every misspelled name
 
 def __dir__() -> list[str]:
     return sorted(set(globals()).union(*_EXPORTS.values()))
-
-
-former_names.install(sys.modules[__name__])

@@ -8,9 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from pkgutil import resolve_name
 
-from pyetcd.former_names import _FormerAttribute
 from tests.interface.sources import scopes_in
 
 SOURCE = Path(__file__).parents[2] / "src"
@@ -52,25 +50,12 @@ def _function(function: object) -> str | None:
 
 def _member(owner: type, name: str) -> str | None:
     for base in owner.__mro__:
-        former = vars(base).get(name)
-        if isinstance(former, _FormerAttribute):
-            return _successor(owner, former.present)
         members = scopes_in(SOURCE).get(f"{_home(base)}:{base.__name__}", {})
         if name in members:
             return members[name]
     if name == "__init__":
         return "__init__()"
     return "alias:foreign" if hasattr(owner, name) else None
-
-
-def _successor(owner: type, path: str) -> str | None:
-    if ":" in path:
-        described = _function(resolve_name(path)) or ""
-        name = described.partition("(")[0]  # with `async:`, if it has that
-        return f"{name}({','.join(_parameters(described)[1:])})" if "(" in described else described
-    part, _, rest = path.partition(".")
-    described = _member(owner, part)
-    return "alias:part" if described and rest else described
 
 
 def _home(definition: object) -> str:

@@ -2,13 +2,13 @@
 
     python -m tests.interface.records VERSION [CHECKOUT]
 
-records a release. The checkout, by default this one, needs its crate. A record never loses a fact. It has
+records a release. The checkout, by default this one, needs its crate. A record has
 only the facts that the records written before it lack: that of e14409d came first, and is complete.
 That of 559b078 lacks the methods that only its own protocols declare. It has those of their implementations.
 
 A fact is a scope with one item. A line has a scope, ` | ` and its items; an indented line has more of them.
 
-griffe does this for Python's names alone. Reading sources, it would miss what `former_names` serves;
+griffe does this for Python's names alone. Reading sources, it would miss the names that load lazily;
 inspecting modules, it would miss the attributes that constructors set.
 """
 
@@ -21,7 +21,9 @@ import subprocess
 import sys
 import textwrap
 from collections import defaultdict
+from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 
 from pyetcd.api.routes import PATHS, TABLE, Port
 from tests.interface.offers import offered_names
@@ -29,6 +31,7 @@ from tests.interface.offers import offered_names
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 RELEASES = sorted((HERE / "releases").glob("*.txt"))
+SHOWN = ("pyetcd", "pyetcd.client.txn", "pyetcd.explore", "pyetcd.embed", "pyetcd.testing", "pytest_pyetcd")
 Facts = set[tuple[str, str]]
 
 
@@ -52,10 +55,22 @@ def write(record: Path, facts: Facts) -> None:
             print(wrapper.fill(f"{scope} | {' '.join(items[scope])}"), file=file)
 
 
+def is_promised(fact: tuple[str, str]) -> bool:
+    """Return whether a fact is about a module that the manual shows, or about a class that one exports."""
+    module, _, class_name = fact[0].partition(":")
+    if not class_name:
+        return module in SHOWN
+    try:
+        owner = resolve_name(fact[0])
+    except (ImportError, AttributeError):
+        return False
+    return any(getattr(import_module(shown), class_name, None) is owner for shown in SHOWN)
+
+
 def surfaces_of(checkout: Path) -> Facts:
     """Return the flags, routes, metrics and chart values of a checkout."""
     environment = os.environ | {"PYTHONPATH": str(checkout / "src")}
-    command = [sys.executable, "-Wignore::DeprecationWarning", HERE / "surfaces.py", checkout]
+    command = [sys.executable, HERE / "surfaces.py", checkout]
     paths = [("peer" if each.ports is Port.PEER else "client", each.path) for each in PATHS]
     paths += [("client", f"/v3/{path}") for rpc in TABLE for path in rpc.json_paths]
     output = subprocess.check_output(command, input=json.dumps(paths).encode(), env=environment)
@@ -68,7 +83,7 @@ def without_own_parameters(item: str) -> str:
 
 
 def main(version: str, checkout: str | Path = ROOT) -> None:
-    facts = {*offered_names(Path(checkout, "src")), *surfaces_of(Path(checkout))}
+    facts = {*filter(is_promised, offered_names(Path(checkout, "src"))), *surfaces_of(Path(checkout))}
     recorded = set().union(*map(read, RELEASES))
     added = {(scope, without_own_parameters(item)) for scope, item in facts - recorded}
     write(HERE / "releases" / f"{version}.txt", added - recorded)

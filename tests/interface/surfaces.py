@@ -1,7 +1,6 @@
 """Prints, as JSON, the flags, RPCs, routes, metrics and chart values of the checkout that its argument names.
 
-It starts one member, and tries the `[port, path]` pairs on its standard input. It runs on every release, so
-it uses the oldest names.
+It starts one member, and tries the `[port, path]` pairs on its standard input.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ from typing import Any
 from unittest import mock
 
 import yaml
-from pyetcd.cli.etcd.flag_table import FLAGS
 
 import pyetcd
 from pyetcd import embed, metrics
 from pyetcd.cli.command import Command
+from pyetcd.config.flag_table import FLAGS
 
 Facts = Iterator[tuple[str, str]]
 VARYING = {"actions", "clients", "findings"}  # what these fields hold depends on the machine and its load

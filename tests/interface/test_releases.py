@@ -1,34 +1,21 @@
-"""Everything that a release offered is still there, unless `gone.txt` says why not."""
+"""Everything that a release has offered to its users is still there."""
 
-from functools import cache
 from pathlib import Path
 
 import pytest
 
 from tests.interface.comparing import changes, losses
 from tests.interface.offers import offered_names
-from tests.interface.records import HERE, RELEASES, ROOT, read, surfaces_of
-
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
-
-GONE = [line for line in (HERE / "gone.txt").read_text().splitlines() if line and not line.startswith("#")]
-GONE_COUNT = 153  # lower it when a name comes back, and never raise it
-EXCUSED = ("0.1.0-559b078", "0.1.0-1eedfd3", "0.2.0-1afb54e")  # no later release may lose anything
+from tests.interface.records import RELEASES, ROOT, read, surfaces_of
 
 
 def is_python(scope: str) -> bool:
     return " " not in scope
 
 
-@cache
-def lost_names(record: Path) -> set[str]:
-    return {loss for scope, item in read(record) if is_python(scope) for loss in losses(scope, item)}
-
-
 @pytest.mark.parametrize("record", RELEASES, ids=lambda record: record.stem)
 def test_a_releases_names_take_the_same_calls(record: Path) -> None:
-    excused = GONE if record.stem in EXCUSED else []
-    lost = sorted(lost_names(record).difference(excused))
+    lost = sorted({loss for scope, item in read(record) if is_python(scope) for loss in losses(scope, item)})
     assert not lost, "\n".join(["keep these working, as CONTRIBUTING.md describes:", *lost])
 
 
@@ -39,11 +26,6 @@ def test_all_flags_routes_metrics_and_chart_values_remain() -> None:
         if lost:
             lost -= surfaces_of(ROOT)
     assert not lost, "\n".join(map(str, sorted(lost)))
-
-
-def test_the_list_of_what_is_gone_only_shrinks() -> None:
-    assert not set(GONE).difference(*map(lost_names, RELEASES)), "these work again"
-    assert len(GONE) == GONE_COUNT
 
 
 @pytest.mark.parametrize(
@@ -71,14 +53,12 @@ def test_a_signature_may_only_take_more_calls(released: str, present: str, found
         ("pyetcd.nothing", "__name__", "pyetcd.nothing"),
         ("pyetcd.raft.codec", "NOTHING", "pyetcd.raft.codec:NOTHING"),
         ("pyetcd.raft.codec", "decode_entry()", "pyetcd.raft.codec:decode_entry(+data)"),
-        ("pyetcd.raft.codec", "encode_entry()", "pyetcd.raft.codec:encode_entry(+entry)"),
         ("pyetcd.lease.lessor:Lessor", "nothing", "pyetcd.lease.lessor:Lessor.nothing"),
-        ("pyetcd.lease.lessor:Lessor", "attach_all()", "pyetcd.lease.lessor:Lessor.attach_all(+leases)"),
         ("pyetcd.lease.lessor:Held", "unpacks:9", "pyetcd.lease.lessor:Held(unpacking)"),
         ("pyetcd:Mirror", "wait_revision()", "pyetcd:Mirror.wait_revision(+revision)"),
     ],
 )
-def test_a_loss_is_noticed_in_compiled_and_former_names(scope: str, item: str, lost: str) -> None:
+def test_a_loss_is_noticed_in_compiled_modules_too(scope: str, item: str, lost: str) -> None:
     assert losses(scope, item) == [lost]
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS, NotRenewed
 from tests.lease.lease_fakes import MIN_TTL, World
 
@@ -36,12 +34,3 @@ def test_each_grant_is_reported_with_the_ttl_that_it_got() -> None:
     world.lessor.grant(1, 60)
     world.lessor.grant(2, 0)
     assert reported == [60, MIN_TTL]
-
-
-def test_the_former_names_of_a_leases_times_warn_and_still_work() -> None:
-    world = World()
-    lease = world.lessor.grant(1, 60)
-    world.lessor.checkpoint(1, 20)
-    for name, seconds in (("ttl", 60), ("remaining_ttl", 20)):
-        with pytest.warns(DeprecationWarning, match=f"{name} is now"):
-            assert getattr(lease, name) == seconds

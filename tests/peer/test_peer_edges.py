@@ -148,15 +148,6 @@ def test_a_peer_that_asks_for_our_streams_is_active_though_it_answers_nothing(ne
     run(work())
 
 
-def test_the_former_method_still_counts_the_active_peers(net: Net) -> None:
-    async def work() -> None:
-        one, _ = await pair()
-        with pytest.warns(DeprecationWarning, match="active_peers"):
-            assert one.transport.active_peers() == 1
-
-    run(work())
-
-
 def test_a_request_that_fails_late_leaves_no_peer_inactive_whose_streams_are_open(net: Net) -> None:
     async def work() -> None:
         one, _ = await pair()

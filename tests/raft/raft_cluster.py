@@ -12,12 +12,6 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 
-from pyetcd.former_names.retired._transcripts import (
-    describe_entries,
-    describe_message,
-    describe_ready,
-    set_timeout,
-)
 from pyetcd.raft import (
     ConfChange,
     ConfChangeSingle,
@@ -42,6 +36,12 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.raft.step import step
 from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD
 from tests.raft.datadriven import Block
+from tests.raft.transcript_texts import (
+    describe_entries,
+    describe_message,
+    describe_ready,
+    set_timeout,
+)
 
 LEVELS = ("DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE")
 CHANGE_TYPES = {

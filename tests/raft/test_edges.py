@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.former_names.retired._transcripts import describe_ready
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import (
     Compacted,
@@ -21,6 +20,7 @@ from pyetcd.raft import (
     codec,
 )
 from pyetcd.raft.types import new_entries
+from tests.raft.transcript_texts import describe_ready
 from tests.support.raft_server import VOTERS, Lines, Server
 
 

@@ -465,17 +465,6 @@ def test_the_write_that_ends_a_turn_is_committed_at_close(tmp_path: Path) -> Non
     close_now(backend)
 
 
-def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> None:
-    backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
-    with pytest.warns(DeprecationWarning, match="pause_commits"):
-        backend.hold()
-    assert backend.is_held
-    with pytest.warns(DeprecationWarning, match="resume_commits"):
-        backend.release()
-    assert not backend.is_held
-    close_now(backend)
-
-
 def test_a_commit_of_many_short_portions_lets_the_loop_turn(tmp_path: Path) -> None:
     async def work() -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)

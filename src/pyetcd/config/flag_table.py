@@ -7,12 +7,10 @@ a flag without one is handled by name. `shown` is the default that the help prin
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyetcd.config.server_config import DEFAULT_AUDIT_ROTATION
-from pyetcd.former_names.tuples import FormerTuple
 
 
 class ValueKind(Enum):
@@ -37,11 +35,8 @@ class ValueKind(Enum):
     IGNORED = auto()  # an obsolete flag, accepted without effect
 
 
-@dataclass(frozen=True, eq=False)
-class Flag(FormerTuple):
+class Flag(NamedTuple):
     """One flag. `in_file`: whether the configuration file knows it as a top-level key of the same name."""
-
-    _fields = ("name", "kind", "field", "section", "shown", "help", "in_file", "choices")
 
     name: str
     kind: ValueKind

@@ -7,10 +7,8 @@ headers, and announce `NOTHING`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
-from pyetcd.former_names.tuples import FormerTuple
 from pyetcd.peer.headers import Headers, header
 
 BOUND_PROPOSALS: Final = "x-pyetcd-bound-proposals"
@@ -21,11 +19,8 @@ RECEIPTS: Final = "x-pyetcd-receipts"
 DIGITS_MAX: Final = 18
 
 
-@dataclass(frozen=True, eq=False)
-class Announcement(FormerTuple):
+class Announcement(NamedTuple):
     """A field that is not announced has its default."""
-
-    _fields = ("takes_bound_proposals", "early_election_timeout_ms", "leader_priority")
 
     takes_bound_proposals: bool = False  # a MsgProp with a term enters its log in that term or never
     early_election_timeout_ms: int = 0  # its election timeout, if it takes part in early elections

@@ -19,7 +19,6 @@ import hashlib
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -27,7 +26,6 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.cluster.members import BadMember, Member, from_fields, member_id
-from pyetcd.former_names.tuples import FormerTuple
 from pyetcd.logs.gotext import GoValueError, parse_bool, parse_uint
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
@@ -166,11 +164,8 @@ class Versions(NamedTuple):
     storage: str
 
 
-@dataclass(frozen=True, eq=False)
-class ClusterInfo(FormerTuple):
+class ClusterInfo(NamedTuple):
     """A cluster as one of its members describes it. Go etcd tells neither its incarnation nor its token."""
-
-    _fields = ("id", "members", "incarnation", "token_hash")
 
     id: int
     members: Sequence[Member]
@@ -234,11 +229,8 @@ class PeerStalls(NamedTuple):
         return max(self.log_seconds, self.database_seconds)
 
 
-@dataclass(frozen=True, eq=False)
-class Survey(FormerTuple):
+class Survey(NamedTuple):
     """What a follower tells a leader that may be sick."""
-
-    _fields = ("why_unfit", "round_trips")
 
     why_unfit: str  # to lead; empty if it is fit
     round_trips: Mapping[int, Sequence[float]]  # in seconds, by the other voters' IDs

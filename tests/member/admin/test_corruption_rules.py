@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd.cluster.members import Member
-from pyetcd.member.admin import corruption
 from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.mvcc.hash import KeyValueHash
@@ -199,26 +198,6 @@ def test_a_member_that_reached_no_peer_at_its_start_is_compared_later(hash: int,
     compared.initially()
     compared.later()
     assert (compared.outvoted, compared.alarms) == ([], alarms)
-
-
-def test_the_retired_late_check_raises_the_alarm_for_as_long_as_members_differ() -> None:
-    refused = [CallFailed("refused")]
-    compared = Compared(*refused)
-    compared.by_time = [(95.0, refused), (170.0, [told(8)]), (1e9, [told(7)])]
-    compared.initially()
-    with pytest.warns(DeprecationWarning, match="check_late"):
-        run(compared.corruption.check_late())
-    assert compared.alarms == [0, 0]
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-@pytest.mark.parametrize(
-    ("hashes", "ids"), [({1: 7, 2: 7, 3: 8}, [3]), ({1: 7, 2: 7, 3: 7}, []), ({1: 7, 3: 8, 4: 7}, [0])]
-)
-def test_the_retired_minority_names_the_id_0_for_a_split(hashes: dict[int, int], ids: list[int]) -> None:
-    members = [member(1), member(2), member(3), Member(4, (), is_learner=True)]
-    assert corruption.minority(hashes, members) == ids
-    assert corruption.differs_alone(3, hashes, members) == (ids == [3])
 
 
 @pytest.mark.parametrize(

@@ -1,1 +1,0 @@
-"""Code that a release offered, and that pyetcd itself no longer calls."""
