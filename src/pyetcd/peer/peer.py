@@ -5,9 +5,9 @@ use the general stream. A MsgSnap, and any message without an open stream, goes 
 
 A proposal that is bound to a term never reaches a program that would ignore the term, or crash on it. It uses
 a stream only if that very stream's request has announced support, and is otherwise posted to `BOUND_PATH`.
-
-Go etcd serves the posted requests of anybody with its cluster's ID, but gives streams only to its members. So
-after `doubt`, no request is posted until the peer has accepted a new stream.
+ Go etcd serves the posted requests of anybody with its cluster's ID, but gives streams only to its members.
+The process at the peer's URLs may have been restored without us. So a request that finds no stream to that
+process is posted only once it has given us one, and is dropped if it gives none.
 
 Incoming messages are processed at once and in order. Their sender must be the stream's peer, except for
 forwarded proposals, read indexes and leader transfers. A MsgSnap without its database is dropped; it would
@@ -74,19 +74,19 @@ class Peer:
         self._on_refused = on_refused
         self._binds_reads = announcement.takes_bound_reads
         self._refusing: set[Url] = set()  # the URLs that have refused since any dial last ended otherwise
-        self._is_doubted = False
+        self._is_listed = False  # by the process that has accepted `_incoming_appends`, and is still there
+        self._held: list[Message] = []  # until that is known
         self._reader = NOTHING  # what the process that reads `_messages` has announced
         _log.info("starting remote peer", {"remote-peer-id": hex_id(link.id)})
         self._pipeline = Pipeline(link)
         self._appends = OutgoingStream(link, kinds.MSGAPP, outbox)
         self._messages = OutgoingStream(link, kinds.MESSAGE, outbox)
         self.snapshots = SnapshotSender(link)
-        self._incoming = [
-            IncomingStream(
-                link, kind, self.receive, lambda: self._messages.attached, announcement, self._dialled
-            )
-            for kind in (kinds.MSGAPP, kinds.MESSAGE)
-        ]
+        self._incoming_appends, incoming_messages = (
+            IncomingStream(link, kind, self.receive, lambda: self._messages.attached, announcement, dialled)
+            for kind, dialled in ((kinds.MSGAPP, self._appends_dialled), (kinds.MESSAGE, self._dialled))
+        )
+        self._incoming = [self._incoming_appends, incoming_messages]
         self._prober = Prober(link, tuple(urls))
         self._ending: list[asyncio.Task[None]] = []
         _log.info("started remote peer", {"remote-peer-id": hex_id(link.id)})
@@ -105,7 +105,18 @@ class Peer:
             self._on_refused()
         else:
             self._refusing.clear()
-            self._is_doubted = self._is_doubted and not self._incoming[0].is_open
+
+    def _appends_dialled(self, url: Url, is_refused: bool) -> None:
+        """Post the held requests if the peer has accepted the stream, and drop them if not."""
+        held, self._held = self._held, []
+        self._is_listed = self._incoming_appends.is_open
+        if self._is_listed:
+            for message in held:
+                self.send(message)
+        elif held:
+            self.link.counters.sent_failures += len(held)
+            self.link.raft.report_unreachable(self.link.id)
+        self._dialled(url, is_refused)
 
     def update(self, urls: Sequence[Url]) -> None:
         self.link.picker.update(urls)
@@ -116,16 +127,27 @@ class Peer:
         if message.type == MessageType.MsgApp and self._appends.attached:
             self._appends.send(message)
         elif message.type != MessageType.MsgSnap and self._has_stream_for(message):
+            self._is_listed = False  # if that stream ends, another process may have taken the peer's place
             self._messages.send(message)
-        elif self._is_doubted and message.type in FORWARDED:
-            self.link.counters.sent_failures += 1
-        elif not self._pipeline.put(message):
+        elif not (self._hold(message) if self._must_wait(message) else self._pipeline.put(message)):
             self._dropped(message)
 
     def doubt(self) -> None:
-        """Stop taking for granted that the process at the peer's URLs lists this member."""
-        self._is_doubted = True
-        self._incoming[0].redial()  # raft repeats the appends that this loses
+        """Stop trusting an open stream, whose end may wait unread."""
+        self._is_listed = False
+
+    def _must_wait(self, message: Message) -> bool:
+        is_request = message.type in FORWARDED and not message.is_bound_proposal  # Go has no `BOUND_PATH`
+        return is_request and not (self._is_listed and self._incoming_appends.is_open)
+
+    def _hold(self, message: Message) -> bool:
+        """Keep a request until the peer has answered a new dial. Return False if too many wait."""
+        if len(self._held) >= pipeline.QUEUE_MAX:
+            return False
+        self._held.append(message)
+        if self._incoming_appends.is_open:
+            self._incoming_appends.redial()  # raft repeats the appends that this loses
+        return True
 
     def _has_stream_for(self, message: Message) -> bool:
         if message.is_bound_proposal and not self._reader.takes_bound_proposals:

@@ -128,7 +128,7 @@ class Transport:
         _log.info("added new remote peer", self._fields(id, urls=[url.text for url in urls]))
 
     def doubt_peers(self) -> None:
-        """Send no proposal or request for a read index to a peer until it shows that it lists this member."""
+        """Post no further request to a peer until it has shown again that it lists this member."""
         for peer in self._peers.values():
             peer.doubt()
 
