@@ -117,9 +117,13 @@ def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: 
         cluster.promote(added[-1])
     forced.stop()
     cluster.retried(lambda: cluster.leader().client.put(b"key", b"acknowledged"))
-    cluster.begin_restart(forced)
-    assert forced.wait_end(60) == 1
-    assert forced.output.has(f"delete {forced.data}/member/identity first")
+
+    def is_refused() -> bool:
+        cluster.begin_restart(forced)
+        return forced.wait_end(60) == 1 and forced.output.has(f"delete {forced.data}/member/identity first")
+
+    assert is_refused()
+    refused_once = (forced.data / "member/identity").read_bytes()
 
     copy = Member("copy", OURS, cluster.directory, {FORCE: "true"})
     shutil.copytree(forced.data, copy.data)
@@ -132,19 +136,27 @@ def test_a_forgotten_flag_is_refused_while_the_new_members_have_a_leader(start: 
         copy.discard()
     assert [each.client.get(b"key") for each in added] == [b"acknowledged"] * 2
 
-    for each in added:
+    for each in added:  # a supervisor repeats the start, whatever happens to them
         each.kill()
+        assert is_refused()
+    (forced.data / "member/identity").write_bytes(refused_once)  # an operator has stopped them instead
     cluster.restart(forced)
     assert len(forced.client.members().members) == 1
 
 
-def test_a_paused_replica_takes_no_restored_voter_for_its_leader(start: Start, tmp_path: Path) -> None:
-    cluster = start([GO], 1, strict_reconfig_check=False)
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_a_replica_takes_no_restored_voter_for_its_leader(
+    start: Start, tmp_path: Path, is_paused: bool
+) -> None:
+    """Without the pause, the restore is over before the replica misses its leader."""
+    timers = {} if is_paused else {"election_timeout": 20_000, "heartbeat_interval": 100}
+    cluster = start([GO], 1, strict_reconfig_check=False, **timers)
     [voter] = cluster.members
     replica = add_replica(cluster)
     replica.client.put(b"key", b"lost")
-    replica.freeze()
-    time.sleep(1)  # an election timeout, whose heartbeats wait in its sockets
+    if is_paused:
+        replica.freeze()
+        time.sleep(1)  # an election timeout, whose heartbeats wait in its sockets
     voter.kill()
     backup = voter.data.rename(tmp_path / "backup") / "member/snap/db"
     etcdutl(
@@ -154,6 +166,7 @@ def test_a_paused_replica_takes_no_restored_voter_for_its_leader(start: Start, t
             f"--initial-advertise-peer-urls={voter.peer_url}",
         ),
     )
+    voter.flags.pop("election-timeout", None)
     cluster.restart(voter)
     with ThreadPoolExecutor(20) as pool:
         reads = [pool.submit(replica.client.get, b"key", seconds=3) for _ in range(10)]

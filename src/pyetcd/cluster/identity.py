@@ -31,6 +31,7 @@ class Identity(NamedTuple):
     forced_out: tuple[int, ...] = ()
     log: str = ""  # see `log_name`; earlier versions recorded none
     was_forced: bool = False
+    refused_forcings: int = 0  # since the last start
 
 
 def log_name(secret: bytes) -> str:
@@ -47,6 +48,7 @@ def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
             "forcedOut": identity.forced_out,
             "log": identity.log,
             "wasForced": identity.was_forced,
+            "refusedForcings": identity.refused_forcings,
         }
     )
     note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
@@ -59,10 +61,15 @@ def read_identity(files: Files, place: DataDir) -> Identity | None:
     if not text or checksum != b"%08x" % zlib.crc32(text):
         return None
     found = json.loads(text)
-    incarnation = parse_incarnation(found["incarnation"])
-    forced_out, log = tuple(found["forcedOut"]), found.get("log", "")
-    was_forced = found.get("wasForced", bool(forced_out))
-    return Identity(found["memberID"], found["clusterID"], incarnation, forced_out, log, was_forced)
+    return Identity(
+        member_id=found["memberID"],
+        cluster_id=found["clusterID"],
+        incarnation=parse_incarnation(found["incarnation"]),
+        forced_out=tuple(found["forcedOut"]),
+        log=found.get("log", ""),
+        was_forced=found.get("wasForced", bool(found["forcedOut"])),
+        refused_forcings=found.get("refusedForcings", 0),
+    )
 
 
 def has_other_log(files: Files, place: DataDir) -> bool:

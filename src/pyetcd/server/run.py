@@ -31,7 +31,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.config_log import log_start
-from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_leaderless
+from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
@@ -308,7 +308,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         try:
             opened = await once_free(opening, config.data_dir)
         except ForcedBefore as forced:
-            await check_leaderless(forced, Calls(peer_wire), config.request_timeout_seconds)
+            await check_forcing_again(forced, files, Calls(peer_wire), config.request_timeout_seconds)
             opened = opening(may_force_again=True)
     except OSError as error:
         raise CannotOpen(str(error)) from error

@@ -82,7 +82,7 @@ CASES = {
     "returned and not applied": Case(RETURNED, (10, 3), "the entries from 11 on had been replaced"),
     "returned in the same term": Case([*FORCED, entries(31, 31, 3)], (7, 2), "from 8 on had been replaced"),
     "a falling term": Case(
-        [entries(1, 9, 3), entries(10, 12, 2), state(3, 5)], (5, 3), "falls from 3 to 2 at entry 10"
+        [entries(1, 9, 3), entries(10, 12, 2), state(3, 5)], (5, 3), "falls from 3 to 2 .* from 10 on"
     ),
     "a term that fell long ago": Case(
         [entries(1, 9, 3), entries(10, 12, 2), state(3, 12)], (10, 2), (12, 2, 12)
@@ -93,6 +93,9 @@ CASES = {
         TAIL, (5, 3), "entry 5 in term 2, yet .* in term 3", is_gos=True
     ),
     "a database without a term": Case(TAIL, (10, 0), (30, 2, 10), is_gos=True),
+    "restored by etcd 3.4": Case(
+        [entries(1, 3, 1), state(1, 3), marker(3, 1)], (3, 7), (3, 1, 3), is_gos=True
+    ),
     "one change of members": Case([*TAIL, change(31, 2)], (5, 2), (31, 2, 5)),
     "three changes of members": Case([*TAIL, *(change(at, 2) for at in (31, 32, 33))], (5, 2), (33, 2, 32)),
     "entries without their term's hard state": Case([*TAIL, entries(8, 9, 4)], (5, 2), (9, 4, 5)),
@@ -142,6 +145,14 @@ def test_a_start_and_check_agree(tmp_path: Path, name: str, segment_bytes: int) 
         assert node.term >= case.read[1]
         member.stop()
         assert read_only(FILES, place.wal, entry=Entry).hard_state.commit == case.read[2]
+
+
+def test_a_forced_start_keeps_the_committed_writes_behind_returned_entries(tmp_path: Path) -> None:
+    config = configured(tmp_path, force_new_cluster=True)
+    write(DataDir(config.data_dir), CASES["returned and not applied"], 1 << 16)
+    member = bare(config)
+    assert [member.opened.storage.term(index) for index in (10, 30, 32)] == [3, 2, 4]
+    member.stop()
 
 
 def test_a_restarted_member_cannot_send_a_new_one_its_log(tmp_path: Path) -> None:

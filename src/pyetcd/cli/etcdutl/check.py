@@ -27,6 +27,7 @@ from pyetcd.cluster._standing.table import TABLE
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.side_files import bar_mark, doubt_mark
 from pyetcd.member.bootstrap.invariants import Applied
+from pyetcd.member.bootstrap.v2_keys import has_v2_store
 from pyetcd.storage._replacing import way_back
 from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
@@ -123,7 +124,9 @@ def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> 
         try:
             contents = check_buckets(report, pin)
             check_history(report, pin, contents.leases)
-            return replace(contents, is_written_by_pyetcd=database.checked_sums)
+            return replace(
+                contents, has_v2_store=has_v2_store(pin), is_written_by_pyetcd=database.checked_sums
+            )
         finally:
             pin.close()
             database.close()

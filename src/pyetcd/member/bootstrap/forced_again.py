@@ -1,7 +1,10 @@
 """Refuses a `--force-new-cluster` that was left in place after it had done its work.
 
 It would remove the members that were added since, and discard the writes that only they have. A first use is
-never refused, and neither is one beside members that have no leader.
+never refused. A later one is, if those members have a leader.
+
+A supervisor repeats a refused start until a moment in which they have none, and they take writes meanwhile.
+So after one refusal, it is enough that one of them runs. After two, the refusal stands even if none does.
 """
 
 from __future__ import annotations
@@ -11,10 +14,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.identity import Identity, write_identity
 from pyetcd.cluster.members import Member
 from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.net.urls import parse_url
 from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.storage.files import Files
 
 ASK_AGAIN_SECONDS: Final = 0.2
 
@@ -22,29 +27,39 @@ ASK_AGAIN_SECONDS: Final = 0.2
 class ForcedBefore(Exception):
     """The directory was forced before, and its cluster has got these `others` since. Nothing was changed."""
 
-    def __init__(self, place: DataDir, cluster_id: int, others: Sequence[Member]) -> None:
+    def __init__(self, place: DataDir, identity: Identity, others: Sequence[Member]) -> None:
         super().__init__(f"{place.path} was started with --force-new-cluster before")
         self.place = place
-        self.cluster_id = cluster_id
+        self.identity = identity
         self.others = others
 
 
-async def check_leaderless(forced: ForcedBefore, calls: Calls, seconds: float) -> None:
-    """Raise CannotOpen if one of the other members has a leader. They get `seconds` to elect one."""
+async def check_forcing_again(forced: ForcedBefore, files: Files, calls: Calls, seconds: float) -> None:
+    """Raise CannotOpen, and count that in `identity`, if the other members may still be in use."""
+    refusals = forced.identity.refused_forcings
+    if refusals < 2 and not await _are_in_use(forced, calls, seconds):
+        return
+    write_identity(files, forced.place, forced.identity._replace(refused_forcings=refusals + 1))
+    raise CannotOpen(
+        f"{forced}, and the members that were added since have gone on with a leader. Forcing again would "
+        "remove them, and discard their writes. Start without the flag. To force anyway, as on a copy of a "
+        f"running cluster's data, delete {forced.place.identity} first"
+    )
+
+
+async def _are_in_use(forced: ForcedBefore, calls: Calls, seconds: float) -> bool:
+    """Ask the other members. Those that run get `seconds` to elect a leader."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + seconds
     while loop.time() < deadline:
         lists = await calls.lists_of(forced.others, seconds)
-        running = [url for url, info in lists.items() if info.id == forced.cluster_id]
-        if not running:
-            return
+        running = [url for url, info in lists.items() if info.id == forced.identity.cluster_id]
+        if not running or forced.identity.refused_forcings:
+            return bool(running)
         if any(await asyncio.gather(*(_has_leader(calls, url, seconds) for url in running))):
-            raise CannotOpen(
-                f"{forced}, and the members that were added since have a leader ({', '.join(running)}). "
-                "Forcing again would remove them, and discard their writes. Start without the flag. To force "
-                f"anyway, as on a copy of a running cluster's data, delete {forced.place.identity} first"
-            )
+            return True
         await asyncio.sleep(ASK_AGAIN_SECONDS)
+    return False
 
 
 async def _has_leader(calls: Calls, url: str, seconds: float) -> bool:

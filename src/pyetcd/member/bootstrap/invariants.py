@@ -8,13 +8,15 @@ What the database has applied stands. Beyond that, four things must hold:
 4. At most one change of members lies beyond the commit index.
 
 An ordinary crash can break the fourth, and one of Go etcd also the third. `repaired_state` and `log_behind`
-repair those. All else is damage.
+repair those. All else is damage. `--force-new-cluster` accepts the entries that break the first two, because
+an earlier release may have acknowledged writes behind them.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple, TypeVar
 
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
 from pyetcd.storage.wal import EntryLike, HardState, Replay
 
 E = TypeVar("E", bound=EntryLike)
@@ -43,16 +45,25 @@ def shortfall(replay: Replay[E], applied: Applied) -> str:
     if index > replay.last_index:
         return f"the log ends with entry {replay.last_index}, yet the database has applied entry {index}"
     term = _term_at(replay, index)
-    if applied.term in (0, term):
+    is_restored = index == replay.marker.index and term == BOOTSTRAP_TERM  # etcd 3.4 leaves the former term
+    if applied.term in (0, term) or is_restored:
         return ""
     return f"the log has entry {index} in term {term}, yet the database has applied it in term {applied.term}"
 
 
-def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool) -> str:
+def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool, is_forced: bool = False) -> str:
     """Say why no start may go on from this log, or return "". The database has reached the log's marker."""
     if lacking := shortfall(replay, applied):
         is_disputed = applied.entry <= commit_of(replay)  # no crash leaves another entry in a committed place
         return "" if may_be_ahead and not is_disputed else lacking
+    disorder = "" if is_forced else _disorder(replay, applied)
+    return (
+        disorder and f"{disorder}. If this is the only copy, start once with --force-new-cluster to keep them"
+    )
+
+
+def _disorder(replay: Replay[E], applied: Applied) -> str:
+    """Say which unapplied entries cannot belong to the log, or return ""."""
     if replay.returned_from > applied.entry:
         return (
             f"the entries from {replay.returned_from} on had been replaced, and a restart of Go etcd or of "
@@ -61,7 +72,7 @@ def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool) -> str:
     term = _term_at(replay, applied.entry)
     for entry in replay.entries[applied.entry - replay.marker.index :]:
         if entry.term < term:
-            return f"the term falls from {term} to {entry.term} at entry {entry.index}"
+            return f"the term falls from {term} to {entry.term} with the entries from {entry.index} on"
         term = entry.term
     return ""
 

@@ -8,34 +8,51 @@ from contextlib import suppress
 from typing import Any, Final
 
 from pyetcd import logs
+from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.applying.old_entries import v2_request
 from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.invariants import E, commit_of
 from pyetcd.proto.splice import VARINT, fields
-from pyetcd.raft import Entry
+from pyetcd.storage.files import Files
+from pyetcd.storage.schema import BucketReader, storage_version
+from pyetcd.storage.snap import Snapshots
+from pyetcd.storage.wal import EntryLike, Replay
 
 USER_KEYS: Final = "/1/"  # the v2 store keeps etcd's own records below /0/
 NAMED_KEYS_MAX: Final = 10
 FOUND: Final = "detected disallowed custom content in v2store"
+REMEDY: Final = (
+    "Read them with etcd 3.5 if you need them. Then start with --v2-deprecation=write-only-drop-data"
+)
 _DIRECTORY, _PREVIOUS_VALUE, _PREVIOUS_INDEX, _RECURSIVE = 5, 6, 7, 12  # fields of a v2 request
 
 _log = logs.get("etcdserver")
 
 
-def check_v2_keys(snapshot: bytes, entries: Iterable[Entry], commit: int, *, may_drop: bool) -> None:
-    """Raise CannotOpen if the data of the last `.snap` file and the entries after it leave v2 keys."""
-    keys = sorted(path.removeprefix(USER_KEYS[:-1]) for path in _paths(snapshot, entries, commit))
+def has_v2_store(backend: BucketReader) -> bool:
+    return (storage_version(backend) or (0, 0)) < (3, 6)
+
+
+def v2_keys(files: Files, place: DataDir, replay: Replay[E]) -> list[str]:
+    """Return the v2 keys that the last `.snap` file and the entries after it leave."""
+    snapshot = Snapshots(files, place.snap).load()
+    paths = _paths(b"" if snapshot is None else snapshot.data, replay.entries, commit_of(replay))
+    return sorted(path.removeprefix(USER_KEYS[:-1]) for path in paths)
+
+
+def check_v2_keys(keys: list[str], *, may_drop: bool) -> None:
+    """Raise CannotOpen if there are `keys` that must not be dropped."""
     named = keys[:NAMED_KEYS_MAX]
     if keys and not may_drop:
         raise CannotOpen(
             f"{FOUND}: etcd 3.7 has no v2 API, and would drop {len(keys)} v2 keys, such as "
-            f"{', '.join(map(logs.quote, named))}. Read them with etcd 3.5 if you need them. Then start with "
-            "--v2-deprecation=write-only-drop-data"
+            f"{', '.join(map(logs.quote, named))}. {REMEDY}"
         )
     if keys:
         _log.warn(f"{FOUND}; its keys are not served and will be dropped", {"keys": named})
 
 
-def _paths(snapshot: bytes, entries: Iterable[Entry], commit: int) -> set[str]:
+def _paths(snapshot: bytes, entries: Iterable[EntryLike], commit: int) -> set[str]:
     """Return the keys that may exist. A deletion counts only if it is committed, and has no condition."""
     paths: set[str] = set()
     with suppress(ValueError, LookupError, TypeError):

@@ -35,6 +35,7 @@ class DatabaseContents:
     term: int
     cluster: Membership | None = None  # already read, and no longer connected to the database
     conf_state: ConfState | None = None
+    has_v2_store: bool = False
     is_written_by_pyetcd: bool = False  # it has current checksums
 
 

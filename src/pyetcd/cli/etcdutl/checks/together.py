@@ -8,7 +8,7 @@ from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
 from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.member.bootstrap import invariants
+from pyetcd.member.bootstrap import invariants, v2_keys
 from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.storage._replacing import way_back
 from pyetcd.storage.files import Files
@@ -34,6 +34,10 @@ def check_together(
     if log.replay.hard_state is None and applied.entry:
         problem = f"the log has no hard state, the database has applied entry {applied.entry}"
         report.damage(WHERE, problem, FOREIGN)
+    if contents.has_v2_store and (keys := v2_keys.v2_keys(files, place, log.replay)):
+        report.warn(
+            place.path, f"a start is refused, because it would drop {len(keys)} v2 keys", f"{v2_keys.REMEDY}."
+        )
     check_members(report, files, place, contents, log)
 
 
