@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import islice
 
+from pyetcd.decoding.json_text import Number
 from pyetcd.logs import gotext
 
 Form = Callable[[bytes], list[str] | None]  # None: the value has no such form
@@ -22,6 +23,8 @@ CONTEXT = 3  # unchanged lines around a difference
 COMPARED_LINES_MAX = 2000  # on either side
 DUMPED_LINES_MAX = 64  # per change
 DUMPED_BYTES = 16  # per line
+
+_scalar = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def forms(decoding: str) -> Forms:
@@ -107,12 +110,26 @@ def object_lines(value: bytes) -> list[str] | None:
 
 
 def json_lines(value: bytes) -> list[str] | None:
+    """Return indented JSON. Numbers keep their spelling, and a repeated name appears each time."""
     if not value.startswith((b"{", b"[")):
         return None
     try:
-        return _escaped(json.dumps(json.loads(value), indent=2, ensure_ascii=False))
+        tree = json.loads(value, parse_int=Number, parse_float=Number, object_pairs_hook=tuple)
+        return _escaped(_indented(tree, "\n"))
     except (ValueError, RecursionError):
         return None
+
+
+def _indented(tree: object, line_start: str) -> str:
+    """Write parsed JSON, in which an object is a tuple of pairs."""
+    inner = line_start + "  "
+    if isinstance(tree, tuple):
+        ends, items = "{}", [f"{_scalar(name)}: {_indented(item, inner)}" for name, item in tree]
+    elif isinstance(tree, list):
+        ends, items = "[]", [_indented(item, inner) for item in tree]
+    else:
+        return str(tree) if isinstance(tree, Number) else _scalar(tree)
+    return ends[0] + ",".join(inner + item for item in items) + line_start + ends[1] if items else ends
 
 
 def text_lines(value: bytes) -> list[str] | None:

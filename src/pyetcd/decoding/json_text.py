@@ -13,7 +13,7 @@ Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Seq
 
 
 class Number(str):
-    """A non-integer number in its original spelling."""
+    """A number in its original spelling."""
 
     __slots__ = ()
 
