@@ -35,7 +35,7 @@ def stream(data: bytes, items: _spool.Spool, step: int, **choices: Any) -> list[
     assert _etcd_files.can_stream(data[:256])
     rest = (data[at : at + step] for at in range(256, len(data), step))
     return stream_import(
-        data[:256], rest, items, **{"prefix": b"", "strip_prefix": b"", "skip_leased": False} | choices
+        data[:256], rest, items, **{"prefix": b"", "strip_prefix": b"", "skip_leased": True} | choices
     )
 
 
@@ -120,12 +120,12 @@ def test_a_part_of_a_range_is_imported_with_a_warning(read: Read) -> None:
 
 @both_readers
 @pytest.mark.parametrize("lease", [LEASE, str(LEASE), float(LEASE)], ids=["etcdctl", "gateway", "jq"])
-def test_locks_are_skipped_and_other_leased_keys_on_request(read: Read, lease: object) -> None:
+def test_leased_keys_are_skipped_and_only_locks_on_request(read: Read, lease: object) -> None:
     data = exported(record(LOCK, lease=lease), record(b"/a", lease=lease), record(b"/b" + LOCK))
-    imported = read(data)
+    imported = read(data, skip_leased=False)
     assert list(imported.items) == [b"/a", b"/b" + LOCK]
     assert [text[:14] for text in imported.warnings] == ["skipped /lock/", "/a had a lease"]
-    assert list(read(data, skip_leased=True).items) == [b"/b" + LOCK]
+    assert list(read(data).items) == [b"/b" + LOCK]
 
 
 def test_what_looks_like_a_lock_in_a_format_without_leases_gets_a_warning() -> None:
@@ -153,6 +153,10 @@ def test_every_key_must_have_the_stripped_prefix(read: Read) -> None:
         ("a.properties", b'b = "c"', '" has another meaning'),
         ("a.properties", b"color = #fff", "# has another meaning"),
         ("a.properties", b"!b=c", "! has another meaning"),
+        ("a.properties", b"url:jdbc:x?ssl=true", "a colon after the name has"),
+        ("a.properties", b"home: ~", "a colon after the name has"),
+        ("a.properties", b"export b=c", "a blank after the name has"),
+        ("a.properties", b"b=c ", "a blank after the value has"),
     ],
 )
 def test_an_ambiguous_line_is_refused(name: str, line: bytes, cause: str) -> None:
@@ -180,6 +184,88 @@ def test_backslashes_that_may_be_meant_otherwise_get_a_warning(
 @pytest.mark.parametrize(("end", "value"), [(b"\n", b"1\r\n2"), (b"\r\n", b"1\n2"), (b"", b"1\n2")])
 def test_a_quoted_carriage_return_is_kept_only_if_lines_end_without_one(end: bytes, value: bytes) -> None:
     assert parse_import(b'a="1\r\n2"' + end).items == {b"a": value}
+
+
+def test_properties_are_never_read_as_yaml() -> None:
+    with pytest.raises(Refused, match="line 1: a colon"):
+        parse_import(b"home: ~", name="a.properties")
+    assert parse_import(b"url = a:b=c\nempty = \n", name="a.properties").items == {
+        b"url": b"a:b=c",
+        b"empty": b"",
+    }
+
+
+HEADER = '{"cluster_id":1,"member_id":2,"revision":3,"raft_term":2}'
+KV = '{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"Yg=="}'
+WATCH = f'{{"Header":{HEADER},"Events":[{{"kv":{KV}}}],"CompactRevision":0,"Canceled":false}}\n'
+V2_NODE = '{"key":"/a","value":"b","modifiedIndex":4,"createdIndex":4}'
+
+
+@pytest.mark.parametrize("format", [None, "json"])
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        (f'{{"action":"get","node":{{"dir":true,"nodes":[{V2_NODE}]}}}}', "v2 API"),
+        (V2_NODE, "v2 API"),
+        (WATCH, "output of a watch"),
+        (WATCH * 2, "output of a watch"),
+        (f'{{"result":{{"header":{HEADER},"created":true}}}}', "output of a watch"),
+        (f'{{"kv":{KV}}}', "event of a watch"),
+        (f'{{"header":{HEADER},"succeeded":true,"responses":[]}}', "transaction"),
+        ('{"header":{"cluster_id":1,"member_id":2,"raft_term":2},"members":[]}', "list of members"),
+        (HEADER[:-1] + ',"ID":7,"TTL":60}', "lease"),
+        (f'{{"header":{HEADER},"users":["root"]}}', "a response of etcd"),
+        (f'{{"result":{{"range_response":{{"header":{HEADER},"kvs":[{KV}]}}}}}}', "a response of etcd"),
+        (KV, "single record"),
+        ('{"etcdserver":"3.7.0","etcdcluster":"3.7.0"}', "version"),
+        (f"[{KV}]", "the list kvs"),
+        ('[{"Endpoint":"a","Status":{}}]', "etcdctl endpoint"),
+        ('{"hash":1,"revision":2,"totalKey":3,"totalSize":4}', "snapshot"),
+        ('{"error":"no user","code":3,"message":"no user"}', "error message"),
+        ('{"error":{"code":14,"message":"no leader"}}', "error message"),
+        ('{"errorCode":100,"message":"Key not found","cause":"/a","index":4}', "error message"),
+        ('[{"key":"a","value":"Yg=="}]', "list of records"),
+    ],
+)
+def test_another_output_is_refused_by_its_name(text: str, name: str, format: str | None) -> None:
+    with pytest.raises(Refused, match=f"the file is .*{name}"):
+        parse_import(text.encode(), format=format)
+
+
+def test_etcdctl_s_fields_are_not_taken_for_yaml() -> None:
+    with pytest.raises(Refused, match="a response of etcd"):
+        parse_import(b'"ClusterID" : 1\n"MemberID" : 2\n"Revision" : 3\n"RaftTerm" : 2\n"Key" : "a"\n')
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"action":"run","node":{"name":"a"}}',
+        '{"header":{"colour":"red"},"events":"on"}',
+        '{"key":"a","value":"b"}',
+        '{"code":"5","message":"a"}',
+        '{"code":5,"message":"a","colour":"red"}',
+    ],
+)
+def test_settings_with_similar_names_are_imported(text: str) -> None:
+    assert len(parse_import(text.encode()).items) >= 2
+
+
+def test_consul_s_export_is_imported() -> None:
+    export = b'[{"key":"a/","flags":0,"value":""},\n{"key":"a/b","flags":0,"value":"/w=="}]'
+    assert parse_import(export, prefix=b"/").items == {b"/a/": b"", b"/a/b": b"\xff"}
+    for old, new, cause in (
+        (b'0,"value":"/', b'7,"value":"/', "line 2: Consul's key a/b has the flags 7"),
+        (b"/w==", b"plain text", "line 2: .* base64"),
+    ):
+        with pytest.raises(Refused, match=cause):
+            parse_import(export.replace(old, new))
+
+
+def test_the_keys_of_consul_s_sessions_are_skipped() -> None:
+    answer = b'[{"Key":"a","Flags":0,"Value":null},{"Key":"lock","Flags":9,"Value":"YQ==","Session":"id"}]'
+    imported = parse_import(answer)
+    assert (imported.items, imported.warnings[0][:12]) == ({b"a": b""}, "skipped lock")
 
 
 def test_an_export_may_be_named_like_java_properties() -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import subprocess
+from contextlib import suppress
 from itertools import product
 from pathlib import Path
 from string import punctuation
 
 import dotenv
+import pytest
 import yaml
 
 from pyetcd import explore
@@ -31,22 +33,33 @@ def exported(format: str, texts: dict[str, str]) -> tuple[bytes, list[str]]:
     return b"".join(pieces) + writer.finish(), report.warnings
 
 
+def accepted_in_env(texts: dict[str, str]) -> dict[str, str]:
+    accepted = {}
+    for key, text in texts.items():
+        with suppress(explore.Refused):
+            exported("env", {key: text})
+            accepted[key] = text
+    return accepted
+
+
 def test_a_shell_and_an_import_read_every_env_value() -> None:
-    data, _ = exported("env", TEXTS)
+    texts = accepted_in_env(TEXTS)
+    data, _ = exported("env", texts)
     shell = subprocess.check_output(["sh"], input=b"set -a\n" + data + b"env -0").decode()
-    assert dict(pair.split("=", 1) for pair in shell.split("\0")[:-1]).items() >= TEXTS.items()
-    assert explore.parse_import(data).items == {key.encode(): text.encode() for key, text in TEXTS.items()}
+    assert dict(pair.split("=", 1) for pair in shell.split("\0")[:-1]).items() >= texts.items()
+    assert explore.parse_import(data).items == {key.encode(): text.encode() for key, text in texts.items()}
 
 
 def test_zsh_expands_nothing_after_a_dollar_sign() -> None:
     need_program("zsh", "zsh")
-    texts = {f"K{ord(rune)}": f"it's ${rune}a" for rune in punctuation}
+    texts = accepted_in_env({f"K{ord(rune)}": f"it's ${rune}a" for rune in punctuation})
+    assert "it's $%a" in texts.values()
     shell = subprocess.check_output(["zsh", "-fa"], input=exported("env", texts)[0] + b"env -0").decode()
     assert dict(pair.split("=", 1) for pair in shell.split("\0")[:-1]).items() >= texts.items()
 
 
-def test_dotenv_and_compose_read_every_env_value_without_a_warning(tmp_path: Path) -> None:
-    texts = {key: text for key, text in TEXTS.items() if not exported("env", {key: text})[1]}
+def test_dotenv_and_compose_read_every_env_value(tmp_path: Path) -> None:
+    texts = accepted_in_env(TEXTS)
     assert {"$$n", "'n\"", "'$ ", "\\n\n", "\\\\n", "`n`"} < set(texts.values())
     (tmp_path / "app.env").write_bytes(exported("env", texts)[0])
     assert dotenv.dotenv_values(tmp_path / "app.env") == texts
@@ -58,9 +71,10 @@ def test_dotenv_and_compose_read_every_env_value_without_a_warning(tmp_path: Pat
     assert read == {key: text.replace("$", "$$") for key, text in texts.items()}  # as a Compose file has them
 
 
-def test_an_env_export_names_the_keys_that_others_would_misread() -> None:
-    (warning,) = exported("env", {"A": "pa$$word", "B": "it's $HOME", "C": "${HOME}"})[1]
-    assert "would misread the value of B and 1 more" in warning
+@pytest.mark.parametrize("text", ["it's $HOME", "Hello ${HOME}", "a\r\nb"])
+def test_an_env_export_refuses_a_value_that_others_would_misread(text: str) -> None:
+    with pytest.raises(explore.Refused, match="would misread the value of B;"):
+        exported("env", {"A": "pa$$word", "B": text})
 
 
 def test_yaml_is_read_back_and_takes_no_call_for_each_character() -> None:

@@ -80,7 +80,8 @@ def test_a_value_that_is_too_large_is_named(client: Client) -> None:
 
 @pytest.mark.parametrize("format", explore.FORMATS)
 def test_an_export_has_one_revision_and_is_read_back_unchanged(client: Client, format: str) -> None:
-    texts = ["", "null", "~", "no", "1.10", " a #b ", "a\r\nb", "a\n\n", "a...\n", "'\"\\n$x`", "é\x1a\u2028"]
+    texts = ["", "null", "~", "no", "1.10", " a #b ", "a\n\n", "a...\n", "'\"\\n$", "é\x1a\u2028"]
+    texts += [] if format == "env" else ["a\r\nb", "'\"\\n$x`"]
     items = {b"k/%d" % number: text.encode() for number, text in enumerate(texts)} | {b"kvs": b"[]"}
     fill(client, items)
     work = explore.export(client, b"", format)
@@ -112,9 +113,9 @@ def test_an_export_warns_of_what_an_import_will_refuse(client: Client) -> None:
 
 
 def test_an_env_export_is_not_taken_for_yaml(client: Client) -> None:
-    client.put("a:", "x: y\r")
+    client.put("a:", "x: y")
     data = b"".join(step.result for step in explore.export(client, format="env"))
-    assert explore.parse_import(data).items == {b"a:": b"x: y\r"}
+    assert explore.parse_import(data).items == {b"a:": b"x: y"}
 
 
 def test_an_env_export_names_the_key_that_stripping_leaves_empty(client: Client) -> None:

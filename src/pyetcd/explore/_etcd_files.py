@@ -142,7 +142,7 @@ def _entries(
 
 
 def _entry(name: str, number: int, fields: dict[str, Tree]) -> Entry:
-    key, value = _base64(fields.get("key")), _base64(fields.get("value", ""))
+    key, value = from_base64(fields.get("key")), from_base64(fields.get("value", ""))
     if key is None or value is None:
         raise refusal(
             name, f"the {'key' if key is None else 'value'} in record {number} of kvs is not base64"
@@ -155,7 +155,7 @@ def _entry(name: str, number: int, fields: dict[str, Tree]) -> Entry:
         raise refusal(name, f"the lease in record {number} of kvs is not a number") from None
 
 
-def _base64(field: Tree) -> bytes | None:
+def from_base64(field: Tree) -> bytes | None:
     with suppress(ValueError):
         if isinstance(field, str):
             return b64decode(field, validate=True)

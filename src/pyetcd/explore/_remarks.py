@@ -7,7 +7,7 @@ from collections import Counter
 from pyetcd.explore.values import key_text
 
 # These end a warning. The UI shows them too, so it is left to etcdctl to name its flag.
-SKIP_ADVICE = "you can skip leased keys"
+KEEP_ADVICE = "you can include leased keys, which then never expire"
 STRIP_ADVICE = "you can strip the prefix"
 
 

@@ -19,8 +19,7 @@ _VALUE = re.compile(
 )
 _SAFE = re.compile(r"[\w./:@+,%-]+")  # means nothing to a shell
 _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$", "`": "`"}
-# A shell knows no \n, \r and \t, so these are written as they are.
-_ESCAPES = str.maketrans({rune: "\\" + letter for letter, rune in _ESCAPED.items() if letter not in "nrt"})
+_ESCAPES = str.maketrans({'"': '\\"', "\\": "\\\\"})  # all that every reader knows
 # What a shell, python-dotenv and Compose do not all read alike. In single quotes, the last two know escapes.
 # python-dotenv also expands ${NAME} and turns CR into LF in any quotes, and does not know \$ and \`.
 # zsh also expands $=NAME, $~NAME, $^NAME and $+NAME.
@@ -31,6 +30,7 @@ _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _CONTROLS = {"n": "a newline", "r": "a carriage return", "t": "a tab"}
 _JAVA_ESCAPE = re.compile(r"\\(?:[:=#!]|u[0-9a-fA-F]{4})")
 _UNLIKE_JAVA = re.compile(r"""\\|^!|(?<=\s)#|(?<=[=:])\s*["']""")
+_PROPERTY = re.compile(r"[^\s=:]*\s*(.?)")  # for Java, a name also ends at a colon or a blank
 _USE_SINGLE_QUOTES = "to keep backslashes, put the value in single quotes"
 
 
@@ -41,7 +41,7 @@ def skip_comments(text: str, at: int = 0) -> int:
 
 
 def ends_lines_with_lf(text: str) -> bool:
-    """Return whether every CR belongs to a quoted value, as in an export, and so ends no line."""
+    """Return whether every CR belongs to a quoted value, as in a former export, and so ends no line."""
     return "\r" not in _QUOTED_LINE.sub("", text)
 
 
@@ -98,31 +98,34 @@ def _bare(name: Name, text: str, doubts: dict[str, int]) -> str:
 
 
 def check_properties(text: str) -> None:
-    """Raise Refused if a `.properties` file has escapes, quotes or comments that Java reads differently."""
-    for number, content in enumerate(map(str.strip, text.split("\n")), 1):
-        if not content.startswith("#") and (found := _UNLIKE_JAVA.search(content)):
+    """Raise Refused if Java reads a line of a `.properties` file differently than `parse` does."""
+    for number, content in enumerate(map(str.lstrip, text.split("\n")), 1):
+        if content and not content.startswith("#") and (unlike := _unlike_java(content)):
             raise Refused(
-                f"line {number}: {found[0].strip()} has another meaning in Java's properties than here; "
-                "convert the file, or choose the format env"
+                f"line {number}: {unlike} has another meaning in Java's properties than here; "
+                "convert the file, or choose the format env or yaml"
             )
 
 
+def _unlike_java(content: str) -> str:
+    """Name the first thing in a line that Java reads differently, if there is one."""
+    if found := _UNLIKE_JAVA.search(content):
+        return found[0].strip()
+    name = _PROPERTY.match(content)
+    if name and name[1] not in ("=", ""):
+        return "a colon after the name" if name[1] == ":" else "a blank after the name"
+    value = content.partition("=")[2].lstrip()
+    return "a blank after the value" if value != value.rstrip() else ""
+
+
 def line(name: str, value: str) -> str:
-    """Raise Refused if the format cannot hold the name."""
+    """Raise Refused unless a shell, python-dotenv and Compose would all read the line as this value."""
     if not _SAFE.fullmatch(name):
         raise Refused(f"the key {name!r} does not fit into a KEY=value line; choose another format")
-    return f"{name}={_quoted(value)}\n"
-
-
-def _quoted(value: str) -> str:
     if _SAFE.fullmatch(value):
-        return value
+        return f"{name}={value}\n"
     if not _UNLIKE_IN_SINGLE_QUOTES.search(value):
-        return f"'{value}'"
-    escaped = value.translate(_ESCAPES)
-    return '"' + (escaped.replace("\\$", "$") if is_portable(value) else escaped) + '"'
-
-
-def is_portable(value: str) -> bool:
-    """Return whether python-dotenv and Compose read the value's `line` as a shell does."""
-    return not (_UNLIKE_IN_SINGLE_QUOTES.search(value) and _UNLIKE_IN_DOUBLE_QUOTES.search(value))
+        return f"{name}='{value}'\n"
+    if _UNLIKE_IN_DOUBLE_QUOTES.search(value):
+        raise Refused(f"python-dotenv or Compose would misread the value of {name}; choose another format")
+    return f'{name}="{value.translate(_ESCAPES)}"\n'

@@ -9,7 +9,7 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import KeyValue
 from pyetcd.decoding import json_text
 from pyetcd.explore import _yaml_files, env_files
-from pyetcd.explore._remarks import SKIP_ADVICE, STRIP_ADVICE, Remarks
+from pyetcd.explore._remarks import KEEP_ADVICE, STRIP_ADVICE, Remarks
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.documents import to_json
 from pyetcd.explore.holders import is_contender
@@ -41,17 +41,24 @@ def export(
     format: str = "etcd",
     *,
     strip_prefix: bool = False,
-    skip_leased: bool = False,
+    skip_leased: bool | None = None,
     report: ExportReport | None = None,
 ) -> Work[bytes]:
     """Read the keys at one revision. Each step has the next piece of the file.
 
     `etcd` is the format of `etcdctl get -w json`, and holds any bytes. `json`, `yaml` and `env` raise Refused
     when they reach a key or value that is not text. The keys of locks and elections are left out unless the
-    file has their whole names and their leases, by which an import recognises them.
+    file has their whole names and their leases, by which an import recognises them. By default, so are all
+    other leased keys in a format without leases. `skip_leased` decides that for any format.
+
+    Raises Refused if the user may read only a part of the prefix.
     """
     check_format(format)
     cursor = Cursor(client, prefix, revision=0)
+    if cursor.restricted:
+        raise Refused("permission denied: you may read only a part of this prefix")
+    if skip_leased is None:
+        skip_leased = format != "etcd"
     writer = _Writer(
         format, cursor.revision, prefix if strip_prefix else b"", skip_leased, report or ExportReport()
     )
@@ -83,7 +90,7 @@ class _Writer:
             self._remarks.add("left out {}: an imported lock or election would never be released", kv.key)
             return b""
         if kv.lease and self._skip_leased:
-            self._remarks.add("left out {}, which had a lease", kv.key)
+            self._remarks.add("left out {}, which had a lease; " + KEEP_ADVICE, kv.key)
             return b""
         name = kv.key.removeprefix(self._stripped)
         self._remark_on(name, kv)
@@ -119,12 +126,10 @@ class _Writer:
         if is_kubernetes(kv.key, kv.value):
             add("Kubernetes objects, such as {}, need `etcdctl import --allow-kubernetes`", kv.key)
         if kv.lease and self._format != "etcd":
-            add("{} had a lease, which this format does not record; " + SKIP_ADVICE, kv.key)
+            add("{} had a lease, which this format does not record", kv.key)
         if self._format == "env" and not _SHELL_NAME.fullmatch(name):
             advice = "" if self._stripped else "; " + STRIP_ADVICE
             add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
-        if self._format == "env" and not env_files.is_portable(kv.value.decode(errors="replace")):
-            add("python-dotenv or Compose would misread the value of {}; a shell reads it right", name)
 
 
 def _record(name: bytes, kv: KeyValue, format: str) -> str:

@@ -1,4 +1,4 @@
-"""Reads keys and values from a file: JSON, YAML, `KEY=value` lines, or the output of `etcdctl get -w json`.
+"""Reads keys and values from a file: JSON, YAML, `KEY=value` lines, or an export of etcd or Consul.
 
 Nested mappings become paths. A list becomes one value in JSON, and null becomes an empty value.
 """
@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pyetcd.decoding.charsets import encoding_of
-from pyetcd.explore import _etcd_files, env_files
+from pyetcd.explore import _consul_files, _etcd_files, env_files
 from pyetcd.explore._etcd_files import Entry
-from pyetcd.explore._remarks import SKIP_ADVICE, Remarks
+from pyetcd.explore._other_outputs import refuse_other_output
+from pyetcd.explore._remarks import KEEP_ADVICE, Remarks
 from pyetcd.explore._spool import Spool
 from pyetcd.explore.documents import (
     DEPTH_MAX,
@@ -37,8 +39,8 @@ _TOO_LARGE = "split it, or give `etcdctl import` an export in the format etcd, w
 
 _LOCK = "skipped {}: without its lease, a lock or an election would never be released"
 _LIKE_LOCK = "check {}: if such a key belongs to a lock, delete it, or the lock is never released"
-_LEASE_SKIPPED = "skipped {}, which had a lease"
-_LEASE_LOST = "{} had a lease, but a key that an import creates never expires; " + SKIP_ADVICE
+_LEASE_SKIPPED = "skipped {}, which had a lease; " + KEEP_ADVICE
+_LEASE_LOST = "{} had a lease, but a key that an import creates never expires"
 
 Pair = tuple[bytes, bytes]
 
@@ -50,6 +52,7 @@ class Imported:
     format: str
     items: dict[bytes, bytes]
     warnings: list[str] = field(default_factory=list, compare=False)
+    has_leases: bool = field(default=False, compare=False)  # the file tells which keys had one
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,12 +80,12 @@ def parse_import(
     prefix: bytes = b"",
     separator: bytes = b"/",
     strip_prefix: bytes = b"",
-    skip_leased: bool = False,
+    skip_leased: bool = True,
 ) -> Imported:
     """Parse a file. Remove `strip_prefix` from each key, and put `prefix` before it. Raises Refused.
 
-    Without a `format`, the file's `name` or else its content decides. The keys of locks and elections are
-    skipped, and with `skip_leased` all that had a lease.
+    Without a `format`, the file's `name` or else its content decides. Keys that had a lease are skipped,
+    because they would never expire. Without `skip_leased`, only those of locks and elections are.
     """
     if len(data) > IMPORT_BYTES_MAX:
         raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; {_TOO_LARGE}")
@@ -90,6 +93,7 @@ def parse_import(
     text = re.sub(r"\r\r?\n|\r", "\n", original)
     if not format and name.lower().endswith(".properties") and guess_format(text) != "json":
         env_files.check_properties(text)
+        format = "env"
     chosen = format or format_of_name(name) or guess_format(text)
     check_format(chosen)
     if chosen == "env" and env_files.ends_lines_with_lf(original):
@@ -122,29 +126,50 @@ def stream_import(
 
 def _parse(text: str, format: str, separator: bytes, choices: _Choices, *, with_lines: bool) -> Imported:
     warnings: list[str] = []
+    has_leases = False
     if format == "env":
         entries = (Entry(key, utf8(key), utf8(value)) for key, value in env_files.parse(text, warnings))
     else:
-        mappings = _mappings(text, guess_format(text) if format == "etcd" else format, with_lines)
-        if format == "etcd" or all(map(_etcd_files.is_export, mappings)):
-            format = "etcd"
+        trees = _documents(text, guess_format(text) if format == "etcd" else format, with_lines)
+        if format != "etcd" and trees and all(map(_consul_files.is_export, trees)):
+            has_leases = True
+            entries = (entry for tree in trees for entry in _consul_files.entries(tree))
+        elif any(map(_etcd_files.is_export, mappings := _mappings(trees))) or format == "etcd":
+            format, has_leases = "etcd", True
             entries = (entry for tree in mappings for entry in _etcd_files.parsed_entries(tree, warnings))
         else:
             entries = (entry for tree in mappings for entry in _flattened(tree, b"", separator, 0))
-    if choices.skip_leased and format != "etcd":
-        warnings.append(f"the format {format} does not tell which keys had a lease, so none is skipped")
     items: dict[bytes, bytes] = {}
     _collect(_limited(_selected(entries, choices, warnings)), items)
-    return Imported(format, items, warnings)
+    return Imported(format, items, warnings, has_leases)
 
 
-def _mappings(text: str, syntax: str, with_lines: bool) -> list[dict[str, Tree]]:
-    if syntax == "json":
-        trees = [parse_json(text, with_lines=with_lines)]
-    else:
-        trees = parse_yaml(text, with_lines=with_lines)
+def _documents(text: str, syntax: str, with_lines: bool) -> list[Tree]:
+    """Parse the documents that are not empty. Raise Refused for an output of etcd that is no export."""
+    try:
+        if syntax == "json":
+            trees = [parse_json(text, with_lines=with_lines)]
+        else:
+            trees = parse_yaml(text, with_lines=with_lines)
+    except Refused:
+        first_line = None
+        with suppress(Refused):  # a watch writes one document on each line
+            first_line = parse_json(text.lstrip().partition("\n")[0])
+        _refuse_unless_export(first_line)
+        raise
+    for tree in trees:
+        _refuse_unless_export(tree)
+    return [tree for tree in trees if tree is not None]
+
+
+def _refuse_unless_export(tree: Tree) -> None:
+    if not (_consul_files.is_export(tree) or (isinstance(tree, dict) and _etcd_files.is_export(tree))):
+        refuse_other_output(tree)
+
+
+def _mappings(trees: list[Tree]) -> list[dict[str, Tree]]:
     mappings = [tree for tree in trees if isinstance(tree, dict)]
-    if len(mappings) + trees.count(None) < len(trees):
+    if len(mappings) < len(trees):
         raise Refused("the file must map keys to values, but it holds a list or plain text")
     return mappings
 

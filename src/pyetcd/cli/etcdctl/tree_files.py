@@ -24,7 +24,9 @@ $ export /app/ --strip-prefix | etcdctl import --prefix /staging/
         flags=[
             text("format", "", "etcd, json, yaml or env (default: by the file's name, or etcd)"),
             switch("strip-prefix", "remove the prefix from each key"),
-            switch("skip-leased", "leave out the keys that have a lease"),
+            switch(
+                "skip-leased", "leave out the keys that have a lease (default: unless the format is etcd)"
+            ),
             switch("dry-run", "only count the keys, and check that the format holds them"),
         ],
     )
@@ -35,10 +37,10 @@ def import_command() -> Command:
         "import [options] [file]",
         "Create and update keys from a file",
         later("extensions.key_files", "import_keys"),
-        long="""Create and update keys from JSON, YAML, KEY=value lines, or the output of get -w json.
+        long="""Create and update keys from JSON, YAML, KEY=value lines, or an export of etcd or Consul.
 
 Without a file, or with -, it reads standard input. No key is deleted. A key that someone writes meanwhile is
-skipped and reported, and so are the keys of locks and elections. Look first:
+skipped and reported, and so are the keys that had a lease. Look first:
 
 $ import settings.yaml --prefix /app/ --dry-run --diff
 """,
@@ -49,7 +51,7 @@ $ import settings.yaml --prefix /app/ --dry-run --diff
             text("strip-prefix", "", "remove this from the start of each key"),
             text("prefix", "", "put this before each key"),
             text("separator", "/", "what joins the names of nested mappings"),
-            switch("skip-leased", "skip the keys that had a lease"),
+            switch("skip-leased", "skip the keys that had a lease, which would never expire", on=True),
             switch("allow-kubernetes", "also write Kubernetes objects, bypassing the API server"),
             switch("dry-run", "only show what would change"),
             switch("diff", "show how each value changes"),

@@ -27,13 +27,17 @@ def client(ctl: Etcdctl) -> Iterator[pyetcd.Client]:
 def test_an_exported_file_is_imported_unchanged(
     ctl: Etcdctl, client: pyetcd.Client, tmp_path: Path, name: str
 ) -> None:
-    values = {"/a/empty": "", "/a/number": "010", "/a/text": 'é "$x"\r\n'}
+    values = {
+        "/a/empty": "",
+        "/a/number": "010",
+        "/a/text": 'é "$x"' + ("\n" if name == "keys.env" else "\r\n"),
+    }
     for key, value in {**values, "/b": "other"}.items():
         client.put(key, value)
     path = tmp_path / name
     summary, *warnings = ctl("export", "/a/", str(path)).err.decode().splitlines()
     assert summary == f"Exported 3 keys to {path}."
-    expected = ["Warning: a shell", "Warning: python-"] if name == "keys.env" else []
+    expected = ["Warning: a shell"] if name == "keys.env" else []
     assert [text[:16] for text in warnings] == expected
     assert path.stat().st_mode & 0o777 == 0o600
     client.delete("", prefix=True)
@@ -126,21 +130,45 @@ def test_a_large_export_is_imported_but_only_if_it_is_whole(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("flag", ["--format=etcd", "--format=yaml", "--strip-prefix"])
-def test_a_held_lock_does_not_come_back(ctl: Etcdctl, client: pyetcd.Client, flag: str) -> None:
+def test_leased_keys_come_back_only_on_request_and_a_lock_never(
+    ctl: Etcdctl, client: pyetcd.Client, flag: str
+) -> None:
+    client.put("/a/color", "blue")
     client.put("/a/session", "leased", ttl=600)
     with client.lock("/a/lock", ttl=600):
-        exported = ctl("export", "/a/", flag)
-        assert b"no key remains" in ctl("export", "/a/", flag, "--skip-leased").err
-    warnings = exported.err + ctl("import", "--prefix=copy", stdin=exported.out).err
-    assert [(kv.text, kv.lease) for kv in client.list("copy")] == [("leased", 0)]
-    assert b"never be released" in warnings
-    assert b"--skip-leased" in warnings
+        usual, whole = ctl("export", "/a/", flag), ctl("export", "/a/", flag, "--skip-leased=false")
+        assert b"no key remains" in ctl("export", "/a/s", flag, "--skip-leased").err
+    ran = ctl("import", "--prefix=copy", stdin=usual.out)
+    assert (ran.code, [kv.text for kv in client.list("copy")]) == (0, ["blue"])
+    assert b"--skip-leased=false" in usual.err + ran.err
+    ran = ctl("import", "--prefix=copy", "--skip-leased=false", stdin=whole.out)
+    assert [(kv.text, kv.lease) for kv in client.list("copy")] == [("blue", 0), ("leased", 0)]
+    assert b"never be released" in whole.err + ran.err
 
 
-def test_an_import_can_skip_leased_keys(ctl: Etcdctl, client: pyetcd.Client) -> None:
-    client.put("a", "leased", ttl=600)
-    ran = ctl("import", "--prefix=copy", "--skip-leased", stdin=ctl("export").out)
-    assert (ran.code, ran.text) == (0, "Imported 0 keys, 0 unchanged.\n")
+def test_an_import_fails_if_it_cannot_skip_leased_keys_as_asked(ctl: Etcdctl, client: pyetcd.Client) -> None:
+    ran = ctl("import", "--skip-leased", stdin=b"a: b\n")
+    assert (ran.code != 0, b"does not tell" in ran.err, client.count()) == (True, True, 0)
+
+
+def test_a_user_who_may_read_only_a_part_replaces_no_file(tmp_path: Path) -> None:
+    with (
+        closing(Etcd(tmp_path, bcrypt_cost=4)) as server,
+        pyetcd.connect(server.client_url, timeout=60) as client,
+    ):
+        ctl = Etcdctl(server.client_url, {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"})
+        client.put("/a/open/color", "blue")
+        client.auth.add_role("part")
+        client.auth.grant_permission("part", "read", "/a/open/", prefix=True)
+        for user in "root", "part":
+            client.auth.add_user(user, "secret")
+            client.auth.grant_role(user, user)
+        client.auth.enable()
+        path = tmp_path / "keys.json"
+        path.write_text("earlier")
+        ran = ctl("export", "/a/", str(path), "--user=part:secret")
+        assert (ran.code, b"only a part" in ran.err, path.read_text()) == (1, True, "earlier")
+        assert ctl("export", "/a/open/", str(path), "--user=part:secret").code == 0
 
 
 def test_a_list_of_keys_does_not_empty_their_values(ctl: Etcdctl, client: pyetcd.Client) -> None:
@@ -150,7 +178,7 @@ def test_a_list_of_keys_does_not_empty_their_values(ctl: Etcdctl, client: pyetcd
 
 
 def test_a_shell_sources_an_env_export(ctl: Etcdctl, client: pyetcd.Client) -> None:
-    values = ["", "blue", "a\n\tb\n", "a\\\nb\\n", "'\"$HOME `id` $(id) ! #", "~", "é *", "a\r\nb\\\r"]
+    values = ["", "blue", "a\n\tb\n", "a\\\nb\\n", '"$HOME `id` $(id) ! #', "~", "é *", "'\"$ \\n"]
     for number, value in enumerate(values):
         client.put(f"/app/V{number}", value)
     exported = ctl("export", "/app/", "--strip-prefix", "--format=env")
@@ -158,10 +186,9 @@ def test_a_shell_sources_an_env_export(ctl: Etcdctl, client: pyetcd.Client) -> N
     assert subprocess.check_output(["sh", "-euc", script]).decode().split("|")[:-1] == values
     ran = ctl("import", "--prefix=/app/", stdin=exported.out)
     assert (ran.text, ran.err) == ("Imported 0 keys, 8 unchanged.\n", b"")
-    assert exported.err.decode() == (
-        "Warning: python-dotenv or Compose would misread the value of V4 and 1 more; "
-        "a shell reads it right.\n"
-    )
+    client.put("/app/V0", "${HOME}")
+    refused = ctl("export", "/app/", "--strip-prefix", "--format=env")
+    assert (exported.err, refused.code, b"misread the value of V0" in refused.err) == (b"", 1, True)
 
 
 def test_kubernetes_objects_are_imported_on_request(ctl: Etcdctl, client: pyetcd.Client) -> None:

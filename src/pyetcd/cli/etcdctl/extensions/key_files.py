@@ -15,7 +15,6 @@ from pyetcd.cli.etcdctl.extensions.exploring import (
     connected,
     keys_counted,
     separator_flag,
-    warn_restricted,
     with_bar,
 )
 from pyetcd.cli.etcdctl.extensions.planned_changes import show_changes, write_changes
@@ -29,7 +28,7 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.snapshots import SnapshotFile
 from pyetcd.explore import Change, ExportReport, Refused, Work, Written, key_text
 from pyetcd.explore._etcd_files import can_stream
-from pyetcd.explore._remarks import SKIP_ADVICE, STRIP_ADVICE
+from pyetcd.explore._remarks import KEEP_ADVICE, STRIP_ADVICE
 from pyetcd.explore._spool import Spool
 from pyetcd.explore.changes import WRITE_BYTES, write_checked
 from pyetcd.explore.cursor import Cursor
@@ -38,7 +37,7 @@ from pyetcd.logs.gotext import os_error
 
 _DESCRIPTOR = re.compile(r"/dev/(stdout|stderr)|/(dev|proc/\w+)/fd/\d+")
 _CHUNK_BYTES = 1 << 20
-_FLAGS = {SKIP_ADVICE: " with --skip-leased", STRIP_ADVICE: " with --strip-prefix"}
+_FLAGS = {KEEP_ADVICE: ", with --skip-leased=false", STRIP_ADVICE: " with --strip-prefix"}
 
 
 class _Planned(NamedTuple):
@@ -61,9 +60,7 @@ def export_keys(call: Invocation) -> None:
         format = "yaml" if settings.format == "yaml" else "etcd"
     with connected(call, settings=settings) as (client, _):
         cursor = Cursor(client, prefix)
-        if cursor.restricted:
-            warn_restricted()
-        if not cursor.total:
+        if not cursor.total and not cursor.restricted:
             raise Exit(ERROR, f'no key starts with "{key_text(prefix)}"; nothing was exported')
         report = ExportReport()
         work = explore.export(
@@ -71,7 +68,7 @@ def export_keys(call: Invocation) -> None:
             prefix,
             format,
             strip_prefix=call.on("strip-prefix"),
-            skip_leased=call.on("skip-leased"),
+            skip_leased=call.on("skip-leased") if call.flags["skip-leased"].changed else None,
             report=report,
         )
         if call.on("dry-run"):
@@ -183,6 +180,8 @@ def _read(call: Invocation, spool: Spool) -> tuple[Mapping[bytes, bytes], list[s
             strip_prefix=strip_prefix,
             skip_leased=skip_leased,
         )
+        if skip_leased and call.flags["skip-leased"].changed and not imported.has_leases:
+            raise Refused("this format does not tell which keys had a lease; leave out --skip-leased")
         return imported.items, imported.warnings
     except OSError as error:
         raise Exit(ERROR, f"read {name}: {os_error(error)}") from None
