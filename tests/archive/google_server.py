@@ -41,6 +41,8 @@ class GoogleServer(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.bucket = bucket
         self.objects: dict[str, bytes] = {}
+        self.refusals: dict[tuple[str, str], tuple[int, str]] = {}  # by method and name
+        self.requests: list[tuple[str, str]] = []
         self.lock = threading.Lock()
         self.url = f"http://127.0.0.1:{self.server_port}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
@@ -57,12 +59,15 @@ class _Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         url = urlsplit(self.path)
         bucket, _, name = (unquote(part) for part in url.path[1:].partition("/"))
+        self.server.requests.append((self.command, name))
         if not self._is_authenticated():
             self._refuse(401, "AuthenticationRequired")
         elif bucket != self.server.bucket:
             self._refuse(404, "NoSuchBucket")
         elif not name:
             self._list(dict(parse_qsl(url.query)))
+        elif (self.command, name) in self.server.refusals:
+            self._refuse(*self.server.refusals[self.command, name])
         elif self.command == "PUT":
             self._put(name, body)
         elif (data := self.server.objects.get(name)) is None:
@@ -118,7 +123,8 @@ class _Handler(BaseHTTPRequestHandler):
             elif name.startswith(prefix):
                 facts = f"<Size>{len(data)}</Size><LastModified>2026-01-01T00:00:00.000Z</LastModified>"
                 entries[name] = f"<Contents><Key>{escape(name)}</Key>{facts}</Contents>"
-        names = sorted(name for name in entries if name > query.get("continuation-token", ""))
+        after = query.get("continuation-token") or query.get("start-after", "")
+        names = sorted(name for name in entries if name > after)
         page = "".join(entries[name] for name in names[:PAGE_ENTRIES])
         if len(names) > PAGE_ENTRIES:
             page += f"<NextContinuationToken>{escape(names[PAGE_ENTRIES - 1])}</NextContinuationToken>"

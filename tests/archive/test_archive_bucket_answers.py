@@ -182,6 +182,19 @@ def test_a_private_authority_is_trusted_and_plain_http_needs_none(
     assert open_store(secure.place).read("a")[0] == b"data"
 
 
+def test_a_bundle_of_authorities_is_read_again_when_it_changes(
+    secure: Scripted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (former := tmp_path / "former").mkdir()
+    Authority(former)
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(former / "ca.pem"))
+    store = open_store(secure.place)
+    with pytest.raises(ArchiveError, match="certificate"):
+        store.read("a")
+    (tmp_path / "ca.pem").replace(former / "ca.pem")
+    assert store.read("a")[0] == b"data"
+
+
 @pytest.mark.parametrize("value", [' "hush"', " 'hush'", ": [104, 117, 115, 104]"])
 def test_an_unknown_error_is_passed_on_without_the_value_that_it_quotes(value: str) -> None:
     assert cause_of(ValueError(f"a new error{value}")) == "a new error"

@@ -13,10 +13,16 @@ from typing import NamedTuple
 
 import pytest
 
+from pyetcd.archive.batches import Moment, batch_of
 from pyetcd.archive.catalog import Catalog, read_catalogs
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.layout import Origin
 from pyetcd.archive.objects import open_objects
+from pyetcd.archive.raising import raise_for
 from pyetcd.archive.replay import read_range
+from pyetcd.cluster.incarnation import FOUNDED, Incarnation
 from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse
 from tests.archive.archive_tools import SECONDS, archived, fetched, report, restored_hash, tool
 from tests.archive.made_timelines import Made, put
@@ -189,33 +195,93 @@ def test_foreign_files_are_no_damage_and_do_not_expire(history: History) -> None
     assert all(path.exists() for path in paths)
 
 
-def test_a_revision_is_restored_without_the_removals_that_followed_it(tmp_path: Path) -> None:
+def test_a_revision_is_restored_with_the_removals_that_followed_it(tmp_path: Path) -> None:
     place = tmp_path / "archive"
 
     def ctl(etcd: Etcd, words: str, code: int = 0) -> str:
         flags = f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"
         return tool("etcdctl", *words.split(), *flags, code=code)
 
-    def newest_base_ms() -> int:
-        return read_catalogs(open_objects(str(place)))[0].bases[-1].moment.unix_ms
-
-    with closing(Etcd(tmp_path, archive=place, archive_base_interval="500ms", **QUICK)) as etcd:
+    with closing(Etcd(tmp_path, archive=place, **QUICK)) as etcd:
         archived(etcd.client_url)
-        assert (etcd.put(b"key", b"old"), etcd.put(b"key", b"new")) == (2, 3)
-        ctl(etcd, "compact 3 --physical")
-        ctl(etcd, "user delete nobody", code=1)
         ctl(etcd, "user add ann --no-password")
+        assert etcd.put(b"key", b"good") == 2
         ctl(etcd, "user delete ann")
-        deleted_ms = time.time() * 1000
-        until(lambda: newest_base_ms() > deleted_ms, "a base lacks the user", SECONDS)
+        ctl(etcd, "user add bob --no-password")
+        archived(etcd.client_url, etcd.put(b"key", b"bad"))
         etcd.stop()
-    for flag, is_undone in (("--to-revision=3", True), ("--to-time=latest", False)):
-        directory = tmp_path / str(is_undone)
-        said = tool("etcdutl", "snapshot", "restore", place, flag, "--data-dir", directory / "data")
-        assert ('"removal": "user delete"' in said) == is_undone
-        with closing(Etcd(directory, unsafe_no_fsync="true")) as etcd:
-            assert ctl(etcd, "user list") == ("ann\n" if is_undone else "")
-            ctl(etcd, "get key --rev=2", code=0 if is_undone else 1)
+    tool("etcdutl", "snapshot", "restore", place, "--to-revision=2", "--data-dir", tmp_path / "new/data")
+    with closing(Etcd(tmp_path / "new", unsafe_no_fsync="true")) as etcd:
+        assert (ctl(etcd, "user list"), ctl(etcd, "get key")) == ("bob\n", "key\ngood\n")
+        assert "has been compacted" in ctl(etcd, "get key --rev=3", code=1)
+        assert etcd.put(b"key", b"later") > 1_000_000_000
+
+
+def restored_revision(place: Path, directory: Path, *flags: object) -> int:
+    tool("etcdutl", "snapshot", "restore", place, "--data-dir", directory / "data", *flags)
+    status = tool("etcdutl", "snapshot", "status", directory / "data/member/snap/db", "-w", "json")
+    return int(json.loads(status)["revision"])
+
+
+def as_member(name: str) -> list[str]:
+    urls = {"a": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"}
+    initial = ",".join(f"{each}={url}" for each, url in urls.items())
+    return [f"--name={name}", f"--initial-cluster={initial}", f"--initial-advertise-peer-urls={urls[name]}"]
+
+
+def test_a_named_bump_is_exact_and_needs_no_further_flag(history: History, tmp_path: Path) -> None:
+    assert restored_revision(history.place, tmp_path, "--to-revision=3", "--bump-revision=100") == 103
+    assert "--mark-compacted" in refusal(history, "--to-revision=3", "--mark-compacted=false", code=128)
+
+
+def test_a_second_restore_passes_the_revisions_of_the_first(history: History, tmp_path: Path) -> None:
+    first = restored_revision(history.place, tmp_path, "--to-revision=3")
+    with closing(Etcd(tmp_path, archive=history.place, **QUICK)) as etcd:
+        archived(etcd.client_url)
+        archived(etcd.client_url, etcd.put(b"key", b"new"))
+        etcd.stop()
+    assert restored_revision(history.place, tmp_path / "again", "--to-revision=2") > first + 900_000_000
+
+
+def test_members_get_one_revision_only_if_they_get_one_state(history: History, tmp_path: Path) -> None:
+    def latest(name: str, folder: str) -> int:
+        return restored_revision(history.place, tmp_path / folder, "--to-time=latest", *as_member(name))
+
+    first = latest("a", "a")
+    assert latest("b", "b") == first
+    catalog = history.catalog()
+    last = catalog.header(catalog.numbers[-1])
+    entry = InternalRaftRequest(auth_role_add={"name": "late"}).SerializeToString()
+    batch = batch_of(last.end.entry + 1, last.end.revision, last.end.unix_ms + 1, [entry])
+    segment = last._replace(number=last.number + 1, start=last.end, end=batch.end, hash=())
+    catalog.timeline.write_segment(segment, [batch])
+    assert latest("b", "later") != first
+
+
+def test_a_member_that_was_left_out_learns_the_revision_of_the_others(tmp_path: Path) -> None:
+    objects, state = open_objects(str(tmp_path)), Moment(entry=20, revision=5, unix_ms=0)
+    amount = raise_for(objects, state, shared_id=2)
+    made = Made(objects, cluster_id=2)
+    origin = Origin("f", 0, incarnation=Incarnation(FOUNDED + 5 + amount, 1))
+    end = made.end._replace(revision=6 + amount)
+    made.timeline.write_segment(made.timeline.header(1)._replace(number=2, origin=str(origin), end=end), [])
+    with pytest.raises(ArchiveError, match=f"new --initial-cluster-token; .* --bump-revision {amount}$"):
+        raise_for(objects, state, shared_id=2)
+    assert raise_for(objects, state, shared_id=3) == amount + 1_000_000_000
+
+
+def test_several_members_need_a_time_that_means_the_same_for_all(history: History, tmp_path: Path) -> None:
+    said = refusal(history, "--to-time=10m ago", *as_member("a"), code=128)
+    assert re.search(r"different data; .* --to-time 2\S+Z$", said)
+    fixed = f"--to-time=@{history.times[3]}"
+    assert restored_hash(history.place, tmp_path, fixed, *as_member("a")) == history.hashes[3]
+
+
+def test_the_revision_before_a_gap_is_restored_only_by_its_time(history: History, tmp_path: Path) -> None:
+    flip_last_byte(segment_with(history, b"value6"))
+    said = refusal(history, "--to-revision=5")
+    [moment] = re.findall(r"users and roles may have changed .* --to-time (\S+)", said)
+    assert restored_hash(history.place, tmp_path, "--to-time", moment) == history.hashes[5]
 
 
 def test_verify_notices_a_state_that_differs_from_the_members(history: History) -> None:
@@ -227,6 +293,19 @@ def test_verify_notices_a_state_that_differs_from_the_members(history: History) 
     timeline.write_segment(segment, batches)
     said = tool("etcdutl", "archive", "verify", "--restore", history.place, code=1)
     assert f"but the member had {history.hashes[6]}" in said
+
+
+def test_a_restore_compares_the_newest_hash_that_it_reads(history: History) -> None:
+    path, timeline = segment_with(history, b"value6"), history.catalog().timeline
+    segment, batches = timeline.segment(int(path.stem))
+    path.unlink()
+    [recorded] = {
+        each.hash for each in map(timeline.header, history.catalog().numbers) if each.hash[2:] == (6,)
+    }
+    for batch in batches:
+        batch.data = batch.data.replace(b"value", b"other")
+    timeline.write_segment(segment._replace(hash=recorded), batches)
+    assert f"but the member had {history.hashes[6]}" in refusal(history, "--to-revision=6")
 
 
 def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: History, tmp_path: Path) -> None:

@@ -39,7 +39,7 @@ def test_every_revision_and_time_of_a_format_1_archive_is_restored(kind: str, tm
     archive = open_objects(str(KEPT / kind), KEY_FILES[kind])
     *earlier, last = [(int(revision), each["hash"], each["time"]) for revision, each in STATES[kind].items()]
     for revision, expected, time in earlier:
-        assert state(archive, Wish(revision, undoes_removals=True), tmp_path) == (revision, expected)
+        assert state(archive, Wish(revision), tmp_path) == (revision, expected)
         assert state(archive, Wish(unix_ms=parse_time(time, 0)[0]), tmp_path) == (revision, expected)
     assert state(archive, Wish(), tmp_path) == last[:2]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import ssl
 from pathlib import Path
 
 import jwt
@@ -14,6 +15,7 @@ from pyetcd.archive.errors import ArchiveError, Unavailable
 from pyetcd.archive.stores import open_store
 from tests.archive.bucket_servers import AZURE_KEY, Scripted
 from tests.archive.google_server import service_account_key
+from tests.support.certificates import Authority
 
 KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AZURE_STORAGE_KEY", "GOOGLE_SERVICE_ACCOUNT_KEY")
 DATA = (200, b"data")
@@ -27,6 +29,7 @@ def _without_keys(server: Scripted, monkeypatch: pytest.MonkeyPatch, tmp_path: P
         monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(_buckets, "RETRIES", 0)
+    monkeypatch.setattr(_buckets, "IDENTITY_PAUSES_SECONDS", (0.0, 0.0))
 
 
 def place(server: Scripted, scheme: str, *, role: bool) -> str:
@@ -214,6 +217,27 @@ def test_a_failure_of_the_token_service_is_named_as_one_and_not_quoted(
     with pytest.raises(ArchiveError, match=cause) as raised:
         open_store(place(server, scheme, role=True)).read("a")
     assert (raised.type, "hush" in str(raised.value)) == (kind, False)
+
+
+def test_an_update_of_azure_s_identity_service_is_outlasted(server: Scripted) -> None:
+    server.answers = [(404, b""), (404, b""), TOKEN, (200, b"data")]
+    assert open_store(place(server, "az", role=True)).read("a")[0] == b"data"
+
+
+def test_a_token_that_aws_does_not_know_yet_is_sent_again(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """The library speaks to that service only with TLS."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Authority(tmp_path).issue("sts", ["127.0.0.1"]))
+    (tmp_path / "token").write_text("dummy")
+    with Scripted(context) as service:
+        service.answers = [(400, b"<Error><Code>InvalidIdentityToken</Code></Error>")]
+        files = {"AWS_WEB_IDENTITY_TOKEN_FILE": f"{tmp_path}/token", "AWS_CA_BUNDLE": f"{tmp_path}/ca.pem"}
+        set_all(monkeypatch, {**files, "AWS_ROLE_ARN": "role", "AWS_ENDPOINT_URL_STS": service.url})
+        with pytest.raises(ArchiveError, match=r"InvalidIdentityToken$") as raised:
+            open_store(place(server, "s3", role=True)).read("a")
+        assert (raised.type, len(service.requests)) == (ArchiveError, 3)
 
 
 @pytest.mark.parametrize("scheme", ["s3", "az", "gs"])

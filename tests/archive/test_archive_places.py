@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.archive.catalog import find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Unreadable
-from pyetcd.archive.expiry import expire_cluster, expired
+from pyetcd.archive.expiry import Obstacles, expire_cluster, expired
 from pyetcd.archive.layout import timelines
 from pyetcd.archive.lineage import holder_of
 from pyetcd.archive.objects import Objects, open_objects
@@ -56,7 +56,7 @@ def test_a_retired_timeline_expires_by_its_own_retention(
     expire_as(new, place, own_days)
     assert names(place, OLD) == whole
     live(new, 1)
-    assert whole <= set(expired(read_catalogs(place), new.end.unix_ms / 1000, 0))
+    assert whole <= set(expired(read_catalogs(place), new.end.unix_ms / 1000, 0, Obstacles()))
     expire_as(new, place, own_days)
     assert not names(place, OLD)
 
@@ -109,14 +109,23 @@ def test_a_copy_that_has_taken_over_a_timeline_keeps_the_retention_of_its_bases(
     assert len(read_catalogs(place, OLD)[0].bases) == 8
 
 
-def test_after_an_unrecorded_restore_only_expire_needs_the_timeline_flag(
-    place: Objects, tmp_path: Path
-) -> None:
+def test_after_an_unrecorded_restore_expire_needs_the_timeline_flag(place: Objects, tmp_path: Path) -> None:
     Made(place).segment([put(b"key")])
     live(Made(place, 2, unix=2000), 1)
     assert len(read_range(str(tmp_path), b"key", b"", 2)) == 1
     assert f"in timeline {OLD}" in tool("etcdutl", "archive", "info", tmp_path, "--at=@1005")
     assert "--timeline" in tool("etcdutl", "archive", "expire", tmp_path, "--retention=1s", code=1)
+
+
+@pytest.mark.parametrize("parent", [OLD, ""])
+def test_a_revision_that_a_successor_may_reuse_needs_the_timeline_flag(
+    place: Objects, tmp_path: Path, parent: str
+) -> None:
+    Made(place).segment([put(b"abandoned")] * 5)
+    Made(place, 2, unix=2000, restored_from=parent).segment([put(b"new")])
+    restore = "etcdutl", "snapshot", "restore", tmp_path, "--to-revision=4", "--data-dir", tmp_path / "data"
+    assert f"add --timeline {OLD}" in tool(*restore, code=1)
+    tool(*restore, "--timeline", OLD)
 
 
 def test_only_a_revision_that_the_cluster_never_had_is_read_from_a_predecessor(
@@ -178,7 +187,7 @@ def test_an_archive_takes_one_encryption_key_but_is_readable_with_mixed_ones(
         for path in tmp_path.glob("*/bases/*"):
             path.unlink()
     plain = Made(place, 2)
-    said = tool("etcdutl", "archive", "info", tmp_path)
+    said = tool("etcdutl", "archive", "info", tmp_path, code=1)
     assert f"timeline {plain.name}\n" in said
     assert f"left out a timeline, because {OLD}" in said
     with pytest.raises(Unreadable, match="--timeline"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -13,8 +14,9 @@ from pyetcd.archive.catalog import find, read_catalogs
 from pyetcd.archive.errors import Missing
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import Wish, rebuild
-from tests.archive.archive_tools import SECONDS, tool
+from tests.archive.archive_tools import SECONDS, archived, tool
 from tests.archive.made_timelines import Made, delete, put
+from tests.interop.servers import Etcd
 
 
 class CountingStore:
@@ -105,10 +107,13 @@ def made(tmp_path: Path) -> Made:
     return made
 
 
-def log(place: Path, made: Made, *arguments: str, end: int = 39) -> list[str]:
-    """Return the lines before the last, which must say where the answer ends."""
-    said = tool("etcdctl", "archive", "log", "--from", place, "--timeline", made.name, *arguments)
-    *lines, last = said.splitlines()
+def log(place: Path, made: Made, *arguments: str, end: int = 39, error: str = "") -> list[str]:
+    """Return the lines before the one that must say where the answer ends. Only an `error` may follow it."""
+    source = "--from", place, "--timeline", made.name
+    said = tool("etcdctl", "archive", "log", *source, *arguments, code=int(bool(error))).splitlines()
+    if error:
+        assert error in said.pop()
+    *lines, last = said
     assert last.startswith(f"This holds up to revision {end} at 1970-")
     return lines
 
@@ -134,8 +139,19 @@ def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_p
 def test_the_log_shows_where_damage_ends_it(made: Made, tmp_path: Path) -> None:
     path = tmp_path / made.timeline.segment_name(4)
     path.write_bytes(path.read_bytes().replace(b"/app", b"/bad"))
-    *changes, gap, warning = log(tmp_path, made, end=27)
+    *changes, gap, warning = log(tmp_path, made, end=27, error="has a gap")
     assert [line.split()[2] for line in changes] == [str(revision) for revision in range(2, 28)]
     assert gap.startswith("gap: the archive lacks the changes after revision 27 ")
     assert f"{path.name} is damaged" in warning
-    assert log(tmp_path, made, "/app/", "--deletions", end=27) == [gap, warning]
+    assert log(tmp_path, made, "/app/", "--deletions", end=27, error="has a gap") == [gap, warning]
+
+
+def test_the_log_fails_if_it_is_asked_for_more_than_the_archive_has(tmp_path: Path) -> None:
+    kept = Path(__file__).with_name("format1")
+    tool("etcdutl", "snapshot", "restore", kept / "plain", "--to-revision=2", "--data-dir", tmp_path / "data")
+    with closing(Etcd(tmp_path, archive=tmp_path / "archive", archive_interval="100ms")) as etcd:
+        timeline = archived(etcd.client_url)["timeline"]
+    command = "etcdctl", "archive", "log", "--from", tmp_path / "archive", "--timeline", timeline
+    assert "no such changes" in tool(*command)
+    said = tool(*command, "--since=@1000", code=1)
+    assert ("can begin only after revision" in said, "no such changes" in said) == (True, False)

@@ -9,10 +9,9 @@ from pyetcd.archive.batches import batch_of
 from pyetcd.archive.catalog import read_catalogs
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.objects import open_objects
-from pyetcd.archive.replay import Wish, rebuild
+from pyetcd.archive.replay import Wish, read_range, rebuild
 from pyetcd.proto.auth_pb2 import Permission, Role
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import CORRUPT, AlarmRequest
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -24,7 +23,12 @@ def grant(key: bytes, end: bytes = b"", right: int = Permission.READ) -> bytes:
     return InternalRaftRequest(auth_role_grant_permission=request).SerializeToString()
 
 
-ROLE = InternalRaftRequest(auth_role_add={"name": "role"}).SerializeToString()
+def role(name: bytes) -> bytes:
+    return InternalRaftRequest(auth_role_add={"name": name}).SerializeToString()
+
+
+ROLE = role(b"role")
+DELETE_ROLE = InternalRaftRequest(auth_role_delete={"role": "role"}).SerializeToString()
 # Go's sort swaps the first two, so that the last grant no longer replaces the first.
 GRANTS = [
     grant(b"k", right=Permission.READWRITE),
@@ -76,7 +80,7 @@ def test_the_mark_changes_no_time_and_only_grants_get_it(tmp_path):
     assert marked.doubt_ms == 0
 
 
-@pytest.mark.parametrize("wish", [Wish(), Wish(2), Wish(2, undoes_removals=True)])
+@pytest.mark.parametrize("wish", [Wish(), Wish(2)])
 def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
     place = open_objects(str(tmp_path))
     made = Made(place)
@@ -95,61 +99,32 @@ def put_after_reading(key: bytes, revision: int) -> bytes:
     return InternalRaftRequest(txn={"success": steps}).SerializeToString()
 
 
-@pytest.mark.parametrize("compacted", [[3], [3, 2]])
 @pytest.mark.parametrize("shares_batch_with_a_write", [False, True])
-def test_undoing_a_compaction_lets_no_transaction_through_that_it_had_refused(
-    tmp_path, shares_batch_with_a_write, compacted
-):
+def test_a_revision_has_all_that_happened_before_the_next_one(tmp_path, shares_batch_with_a_write):
     place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
     made = Made(place)
     made.segment([put(b"a"), put(b"b")])
-    entries = [*map(compaction, compacted), put_after_reading(b"refused", 2), ROLE]
+    entries = [ROLE, DELETE_ROLE, compaction(3), put_after_reading(b"refused", 2), role(b"last")]
     if shares_batch_with_a_write:
-        archive(made, [*entries, put(b"c")], revisions=1)
+        archive(made, [*entries, put(b"c"), role(b"too late"), compaction(4), put(b"d")], revisions=2)
     else:
         archive(made, entries)
         made.segment([put(b"c")])
-    rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
+    rebuild(read_catalogs(place), Wish(3), path, lambda replay: None)
     backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
-    records, role = backend.scan(schema.KEY, b""), backend.get(schema.AUTH_ROLES, b"role")
+    records, roles = backend.scan(schema.KEY, b""), backend.scan(schema.AUTH_ROLES, b"")
     scheduled = backend.get(schema.META, schema.SCHEDULED_COMPACT)
     backend.discard()
-    assert len(records) == 2
-    assert role is not None
-    assert scheduled is None
+    assert (len(records), [name for name, _ in roles], scheduled) == (2, [b"last"], schema.revision_key(3))
+    assert len(read_range(str(tmp_path), b"a", b"z", 3)) == 2
 
 
-def corruption_alarm(action: int) -> bytes:
-    return InternalRaftRequest(
-        alarm=AlarmRequest(action=action, memberID=1, alarm=CORRUPT)
-    ).SerializeToString()
-
-
-@pytest.mark.parametrize(
-    "before",
-    [
-        [compaction(2)],
-        [compaction(99)],
-        [corruption_alarm(AlarmRequest.ACTIVATE), compaction(3), corruption_alarm(AlarmRequest.DEACTIVATE)],
-    ],
-    ids=["at the read's revision", "in the future", "during an alarm"],
-)
-def test_a_transaction_that_a_skipped_compaction_had_allowed_still_ends_the_replay(tmp_path, before):
-    place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
-    made = Made(place)
-    made.segment([put(b"a"), put(b"b")])
-    archive(made, [*before, put_after_reading(b"c", 2), ROLE], revisions=1)
-    rebuild(read_catalogs(place), Wish(3, undoes_removals=True), path, lambda replay: None)
-    backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
-    role = backend.get(schema.AUTH_ROLES, b"role")
-    backend.discard()
-    assert role is None
-
-
-def test_a_refused_write_does_not_take_the_place_of_a_transaction_in_its_batch(tmp_path):
+@pytest.mark.parametrize("later_writes", [1, 2, 5])
+def test_a_refused_write_does_not_take_the_place_of_another_in_its_batch(tmp_path, later_writes):
     place = open_objects(str(tmp_path))
     made = Made(place)
     made.segment([put(b"a")])
-    archive(made, [put(b"refused"), put_after_reading(b"applied", 0)], revisions=1)
-    with pytest.raises(ArchiveError, match="has revision 4, but the member had 3"):
-        rebuild(read_catalogs(place), Wish(3, undoes_removals=True), str(tmp_path / "db"), lambda _: None)
+    archive(made, [put(b"refused"), *[put(b"applied")] * later_writes], revisions=later_writes)
+    cause = f"has revision {3 + later_writes}, but the member had {2 + later_writes}"
+    with pytest.raises(ArchiveError, match=cause):
+        rebuild(read_catalogs(place), Wish(3), str(tmp_path / "db"), lambda _: None)

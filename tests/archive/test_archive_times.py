@@ -4,7 +4,7 @@ import pytest
 
 from pyetcd.archive import times
 from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.times import parse_time, shown
+from pyetcd.archive.times import is_fixed, parse_time, shown
 
 NOW = 1772460000.0  # 2026-03-02T14:00:00Z
 
@@ -55,6 +55,12 @@ def test_every_spelling_of_a_time_gives_the_same_moment(text: str) -> None:
 def test_an_unclear_time_is_refused(text: str, cause: str) -> None:
     with pytest.raises(ArchiveError, match=cause):
         parse_time(text, NOW)
+
+
+def test_a_time_is_fixed_only_with_a_date_and_a_zone() -> None:
+    fixed = ["2026-03-01T14:05:30.250Z", "@1772373900", "1772373900", "March 1, 2026 at 2:05 pm UTC"]
+    moving = ["10m ago", "1h", "14:05 UTC", "yesterday 14:05 Europe/Berlin", "2026-03-01 14:05"]
+    assert list(filter(is_fixed, fixed + moving)) == fixed
 
 
 @pytest.mark.parametrize("day", ["2026-03-01", "yesterday", "1 March 2026", "March 1, 2026"])

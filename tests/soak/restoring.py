@@ -29,6 +29,7 @@ def check_restore(site: Site) -> int:
     site.secure(member)
     flags = {
         "to-revision": revision,
+        "bump-revision": 0,
         "name": member.name,
         "data-dir": member.data,
         "initial-cluster": restored.initial(),

@@ -24,10 +24,13 @@ _PASSING_CODES: Final = (
     *("IDPCommunicationError", "KMS.ThrottlingException", "Throttling", "ThrottlingException"),
 )
 _UPDATING: Final = 410  # from Azure's metadata service, for up to 70 seconds
+_COLD_CODES: Final = ("InvalidObjectState", "BlobArchived", "BlobBeingRehydrated")
+_BAD_NAME: Final = r'(?s)(?:EmptySegment|BadSegment) \{\s*path: ("(?:[^"\\]|\\.)*")'
 
 _NAME_THE_AUTHORITY: Final = "name the authority's certificate with {variable}"
 # The first pattern that matches gives the cause.
 _CAUSES: Final = {
+    _BAD_NAME: r"the name \1 cannot be listed; remove or rename what it stands for",
     _CODE.pattern: r"\1",
     r"\b(AADSTS\d+)": r"\1",
     r"(?:non-2xx status code: |\(code: )(\d+[\w ]*)": r"the server answered \1",
@@ -86,6 +89,36 @@ def is_missing(error: Exception) -> bool:
     if not isinstance(error, FileNotFoundError):
         return False
     return _code_of(error) in ("NoSuchKey", "BlobNotFound") or "DeleteFailed" in str(error)
+
+
+def is_cold(error: Exception) -> bool:
+    """Return whether an object is in a storage class from which it must be fetched back before a read."""
+    return _code_of(error) in _COLD_CODES
+
+
+def is_denied(error: Exception) -> bool:
+    """Return whether S3 has denied access, which some servers also say of an absent object."""
+    return _code_of(error) == "AccessDenied" and not re.search(_OF_CREDENTIALS, str(error))
+
+
+def is_protected(error: Exception) -> bool:
+    """Return whether the refusal of a removal may concern only its object. Each server has its own codes."""
+    is_refusal = status_of(error) in (400, 403, 409, 412) and not may_pass(error)
+    return is_refusal and not re.search(_OF_CREDENTIALS, str(error))
+
+
+def is_bad_name(error: Exception) -> bool:
+    """Return whether a listing has failed at a name that the library does not accept, such as `a//b`."""
+    return bool(re.search(_BAD_NAME, str(error)))
+
+
+def is_identity_lagging(error: Exception) -> bool:
+    """Return whether a service for credentials gave an answer that its cloud asks clients to retry briefly.
+
+    The same answers come for good if an identity is wrong, so they do not count for `may_pass`.
+    """
+    is_from_azure = "MicrosoftAzure" in str(error) and bool(re.search(_OF_CREDENTIALS, str(error)))
+    return (is_from_azure and status_of(error) == 404) or _code_of(error) == "InvalidIdentityToken"
 
 
 def is_timeout(error: Exception) -> bool:

@@ -15,7 +15,7 @@ from concurrent.futures import wait
 from typing import Final, Protocol, TypeVar
 
 from pyetcd.archive.calls import start_thread
-from pyetcd.archive.errors import ArchiveError, Damaged, Taken, Unavailable
+from pyetcd.archive.errors import ArchiveError, Protected, Taken, Unavailable, Unusable
 from pyetcd.archive.stores import ObjectStore
 
 PATIENCE_SECONDS: Final = 300.0
@@ -115,7 +115,7 @@ class PatientStore:
         try:
             return self._repeat(what, call)
         except ArchiveError as error:
-            if not isinstance(error, Damaged | Taken):
+            if not isinstance(error, Unusable | Taken | Protected):
                 self._failure = str(error)
             raise
 

@@ -6,14 +6,20 @@ The library reads the environment itself when a store is opened, and has no sett
 from __future__ import annotations
 
 import os
+import stat
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from pyetcd.archive.errors import ArchiveError
 
 _LOCK: Final = threading.Lock()
+# The library reads these files only when a store is opened, unlike the files of tokens.
+_FILES: Final = (
+    *("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT", "GOOGLE_SERVICE_ACCOUNT_PATH"),
+    *("AWS_CA_BUNDLE", "SSL_CERT_FILE"),
+)
 
 
 def variable(*names: str) -> str:
@@ -33,6 +39,19 @@ def variable(*names: str) -> str:
 def set_variables(*names: str) -> list[str]:
     """Return those of the names whose variables are not empty."""
     return [name for name in names if os.environ.get(name, "").strip()]
+
+
+def file_versions() -> dict[str, tuple[int, ...]]:
+    """Return numbers for each file of keys or authorities, which change when it is replaced or rewritten."""
+    with _LOCK:  # another thread may have hidden a variable
+        paths = {name: os.environ.get(name, "").strip() for name in _FILES}
+    versions: dict[str, tuple[int, ...]] = {}
+    for name, path in paths.items():
+        with suppress(OSError):
+            found = os.stat(path)
+            if stat.S_ISREG(found.st_mode):  # a pipe can be read only once
+                versions[name] = found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+    return versions
 
 
 def trimmed_variables(prefix: str) -> dict[str, str | None]:

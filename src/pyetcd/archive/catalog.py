@@ -2,7 +2,8 @@
 
 A week has about 60,000 segments, so the catalog lists their names and reads only a few headers. Within a run,
 entries and times ascend, and a binary search finds any of them. A segment found damaged counts as absent.
-That makes a gap only if no later segment repeats its entries.
+That makes a gap only if no later segment repeats its entries. A cold object is left out in the same way, but
+is no damage.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from itertools import dropwhile, groupby, pairwise, takewhile
 from typing import NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
-from pyetcd.archive.errors import ArchiveError, Damaged, Unreadable
-from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline, segment_numbers, timelines
+from pyetcd.archive.errors import ArchiveError, Cold, Damaged, Unreadable, Unusable
+from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline, number_in, segment_numbers, timelines
 from pyetcd.archive.logins import has_writes
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
@@ -59,10 +60,10 @@ class RestorePoint(NamedTuple):
     entry: int
     revision: int
 
-    def base(self, revision_max: int) -> Base:
-        """Return the last base up to a revision, or else the window's first."""
+    def base(self) -> Base:
+        """Return the last base that is not beyond this state."""
         for base in reversed(self.window.bases):
-            if base.moment.entry <= self.entry and base.moment.revision <= revision_max:
+            if base.moment.entry <= self.entry and base.moment.revision <= self.revision:
                 return base
         return self.window.bases[0]
 
@@ -72,22 +73,29 @@ def described(moment: Moment) -> str:
 
 
 class Catalog:
-    """The contents of one timeline. Its reads note `damage`, and `windows` then leaves those objects out."""
+    """The contents of one timeline. Reads note `damage` and `cold` objects, and `windows` omits them."""
 
     def __init__(self, timeline: Timeline) -> None:
         self.timeline = timeline
         self.damage: list[str] = []
+        self.cold: dict[str, str] = {}  # the store's refusals, by the object's or the base's name
         self.base_sizes = timeline.base_sizes()  # first, so that the listed log reaches every listed base
         self.log_sizes = timeline.log_sizes()
         self.numbers = segment_numbers(self.log_sizes)
         self.bases: list[Base] = []
         self._headers: dict[int, SegmentHeader] = {}
         self._known_runs: list[Run] | None = None
-        for name in sorted(name for name in self.base_sizes if name.endswith(".base")):
+        self.descriptions = sorted(name for name in self.base_sizes if name.endswith(".base"))
+        for name in self.descriptions:
             try:
                 self.bases.append(timeline.complete_base(name, self.base_sizes))
-            except Damaged as error:
-                self.damage.append(str(error))
+            except Unusable as error:
+                self._note(name, error)
+
+    @property
+    def problems(self) -> list[str]:
+        """A line for each object that was found damaged or cold."""
+        return [*self.damage, *self.cold.values()]
 
     @property
     def sizes(self) -> dict[str, int]:
@@ -105,44 +113,62 @@ class Catalog:
         return Origin.parse(last.origin)
 
     @contextmanager
-    def noting_damage(self, what: Base | int) -> Iterator[None]:
-        """Drop a base, or the segment with a number, if the block raises Damaged."""
+    def noting_problems(self, what: Base | int) -> Iterator[None]:
+        """Drop a base, or the segment with a number, if the block raises Unusable."""
         try:
             yield
-        except Damaged as error:
+        except Unusable as error:
             if isinstance(what, Base):
                 self.bases.remove(what)
+                self._note(what.name, error)
             else:
-                self.numbers.remove(what)
-                self._known_runs = None
-            self.damage.append(str(error))
+                self._drop_segment(what, error)
             raise
+
+    def _note(self, name: str, error: Unusable) -> None:
+        if isinstance(error, Cold):
+            self.cold[name] = str(error)
+        else:
+            self.damage.append(str(error))
+
+    def _drop_segment(self, number: int, error: Unusable) -> None:
+        """Drop a segment. With the second cold one in a row, drop all up to the next base without a request.
+
+        A lifecycle rule moves thousands of segments, and a replay could reach none of those after them.
+        """
+        end = number + 1
+        if isinstance(error, Cold) and self.timeline.segment_name(number - 1) in self.cold:
+            later_bases = (each for each in map(number_in, self.descriptions) if each >= number)
+            end = max(end, next(later_bases, self.numbers[-1]))
+        del self.numbers[bisect_left(self.numbers, number) : bisect_left(self.numbers, end)]
+        self._known_runs = None
+        self._note(self.timeline.segment_name(number), error)
 
     def header(self, number: int) -> SegmentHeader:
         if number not in self._headers:
-            with self.noting_damage(number):
+            with self.noting_problems(number):
                 self._headers[number] = self.timeline.header(number)
         return self._headers[number]
 
     def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
-        with self.noting_damage(number):
+        with self.noting_problems(number):
             return self.timeline.segment(number)
 
     def database(self, base: Base) -> Iterator[bytes]:
-        with self.noting_damage(base):
+        with self.noting_problems(base):
             yield from self.timeline.database(base)
 
     def is_sound(self, base: Base) -> bool:
-        """Read a base in full, and return whether it is undamaged."""
+        """Read a base in full, and return whether it is undamaged. Raises Cold."""
         try:
             return sum(map(len, self.database(base))) == base.size
         except Damaged:
             return False
 
     def runs(self) -> list[Run]:
-        """Return the runs in log order. The search starts again whenever it meets a damaged segment."""
+        """Return the runs in log order. The search starts again whenever it meets an unusable segment."""
         while self._known_runs is None:
-            with suppress(Damaged):
+            with suppress(Unusable):
                 self._known_runs = list(self._find_runs())
         return list(self._known_runs)
 
@@ -158,7 +184,7 @@ class Catalog:
                 del numbers[:count]
 
     def may_go_beyond(self, window: Window) -> bool:
-        """Return whether the log has later entries, or a damaged last segment that may have had some."""
+        """Return whether the log has later entries, or an unusable last segment that may have had some."""
         if self.numbers[-1:] != segment_numbers(self.log_sizes)[-1:]:
             return True
         return any(run.end.entry > window.end.entry for run in self.runs())
@@ -217,15 +243,15 @@ def read_catalogs(objects: Objects, only: str = "", unreadable: list[str] | None
 def find(
     catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int | None = None
 ) -> RestorePoint:
-    """Find a revision, a time, or else the newest state. A refusal also names the damage that is known."""
+    """Find a revision, a time, or else the newest state. A refusal also names the unusable objects."""
     while True:
         try:
             return _find(catalogs, revision, unix_ms)
-        except Damaged:
+        except Unusable:
             continue  # the catalog has dropped the object
         except ArchiveError as error:
-            damage = [line for catalog in catalogs for line in catalog.damage]
-            raise ArchiveError("\n".join([str(error), *damage])) from None
+            problems = [line for catalog in catalogs for line in catalog.problems]
+            raise ArchiveError("\n".join([str(error), *problems])) from None
 
 
 def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None) -> RestorePoint:

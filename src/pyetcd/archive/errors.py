@@ -5,7 +5,15 @@ class ArchiveError(Exception):
     """The archive cannot do what was asked."""
 
 
-class Damaged(ArchiveError):
+class Unusable(ArchiveError):
+    """One object cannot be read. Work that does not need it goes on without it."""
+
+
+class Cold(Unusable):
+    """An object is in a storage class that cannot be read, such as Glacier. It may well be sound."""
+
+
+class Damaged(Unusable):
     """An object is incomplete, or has changed since it was written."""
 
 
@@ -19,6 +27,10 @@ class Unreadable(ArchiveError):
 
 class Taken(ArchiveError):
     """An object was not written, because its name exists."""
+
+
+class Protected(ArchiveError):
+    """The store refuses to remove an object, as under a lock or a hold. It may still remove others."""
 
 
 class Unavailable(ArchiveError):

@@ -4,28 +4,65 @@ The oldest promised moment needs the last base before it, and the segments after
 in full before anything older is removed. A retired timeline (see `lineage`) stays whole until its successor
 has run for the retention that the retired one recorded. So a member that starts empty by mistake removes
 nothing, and no cluster's setting shortens what another has promised.
+
+An object that is cold or protected holds back only what depends on it. The error comes after the other
+removals.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 
 from pyetcd.archive.catalog import Catalog
+from pyetcd.archive.errors import ArchiveError, Cold, Protected
 from pyetcd.archive.layout import Base, number_in, timelines
 from pyetcd.archive.lineage import clusters, retired_by
 from pyetcd.archive.objects import Objects
+from pyetcd.archive.stores import ObjectStore
 from pyetcd.config.server_config import ArchiveConfig
 
 
+class Obstacles:
+    """Collects the errors of single objects, so that an expiry can do the rest of its work first."""
+
+    def __init__(self) -> None:
+        self._errors: list[ArchiveError] = []
+
+    @contextmanager
+    def noting(self) -> Iterator[None]:
+        """End the block at a cold or protected object, and keep its error."""
+        try:
+            yield
+        except (Cold, Protected) as error:
+            self._errors.append(error)
+
+    def raise_any(self) -> None:
+        if self._errors:
+            others = f", and {len(self._errors) - 1} more like it" if len(self._errors) > 1 else ""
+            raise ArchiveError(f"some expired objects remain: {self._errors[0]}{others}")
+
+
 def promised_seconds(catalogs: Sequence[Catalog]) -> float:
-    """Return the longest retention that any cluster had at its newest base. 0 means for ever."""
+    """Return the longest retention that any cluster had at its newest base. 0 means for ever.
+
+    Raises Cold if that base cannot tell.
+    """
+    for catalog in catalogs:
+        _require_warm(catalog, catalog.descriptions[-1:])
     newest = {each.timeline.cluster_id: each.bases[-1].retention_seconds for each in catalogs if each.bases}
     if not all(newest.values()):
         return 0.0
     return max(newest.values(), default=0.0)
 
 
-def expired(catalogs: Sequence[Catalog], now: float, seconds: float, bases_min: int = 1) -> dict[str, int]:
+def _require_warm(catalog: Catalog, descriptions: Iterable[str]) -> None:
+    for name in descriptions:
+        if name in catalog.cold:
+            raise Cold(catalog.cold[name])
+
+
+def expired(catalogs: Sequence[Catalog], now: float, seconds: float, obstacles: Obstacles) -> dict[str, int]:
     """Return the sizes of the objects that the last `seconds` do not need, by name, in order of removal.
 
     With 0 seconds, each timeline keeps what it has promised.
@@ -33,11 +70,12 @@ def expired(catalogs: Sequence[Catalog], now: float, seconds: float, bases_min: 
     found: dict[str, int] = {}
     for latest, retired in clusters(catalogs).items():
         for catalog in (latest, *retired):
-            kept_seconds = seconds or promised_seconds([catalog])
-            if catalog is not latest and _covers_retention(latest, now, kept_seconds, bases_min):
-                found |= catalog.sizes
-            else:
-                found |= _outdated(catalog, now, kept_seconds, bases_min)
+            with obstacles.noting():
+                kept_seconds = seconds or promised_seconds([catalog])
+                if catalog is not latest and _covers_retention(latest, now, kept_seconds, bases_min=1):
+                    found |= catalog.sizes
+                else:
+                    found |= _outdated(catalog, now, kept_seconds, bases_min=1)
     return _in_removal_order(found)
 
 
@@ -63,13 +101,39 @@ def expire_cluster(
         # This member may be a copy of a data directory, which has pushed the original out of its timeline.
         promises += [base.retention_seconds for base in own.bases]
     kept_seconds = max(promises) if all(promises) else 0.0
-    found = _outdated(own, now, kept_seconds, bases_within(own_seconds))
+    found: dict[str, int] = {}
+    obstacles = Obstacles()
+    with obstacles.noting():
+        found |= _outdated(own, now, kept_seconds, bases_within(own_seconds))
     for catalog in retired_by(own, all_timelines):
-        seconds = promised_seconds([catalog]) if catalog.bases else own_seconds
-        if _covers_retention(own, now, seconds, bases_within(min(seconds, own_seconds))):
-            found |= catalog.sizes
-    for name in _in_removal_order(found):
-        objects.store.delete(name)
+        with obstacles.noting():
+            seconds = promised_seconds([catalog]) if catalog.bases or catalog.cold else own_seconds
+            if _covers_retention(own, now, seconds, bases_within(min(seconds, own_seconds))):
+                found |= catalog.sizes
+    remove(objects.store, _in_removal_order(found), obstacles)
+    obstacles.raise_any()
+
+
+def remove(store: ObjectStore, names: Iterable[str], obstacles: Obstacles) -> list[str]:
+    """Remove objects that are in order of removal, and return the names of those that are gone.
+
+    A base whose description is protected stays whole, with the segments up to the next base.
+    """
+    removed = []
+    is_base_kept: dict[str, dict[int, bool]] = {}  # by timeline, and by the base's segment number
+    for name in names:
+        bases, number = is_base_kept.setdefault(name.partition("/")[0], {}), number_in(name)
+        is_description = name.endswith(".base")
+        if not is_description and bases.get(max((each for each in bases if each <= number), default=-1)):
+            continue
+        is_kept = True
+        with obstacles.noting():
+            store.delete(name)
+            removed.append(name)
+            is_kept = False
+        if is_description:
+            bases[number] = is_kept or bases.get(number, False)
+    return removed
 
 
 def _covers_retention(latest: Catalog, now: float, seconds: float, bases_min: int) -> bool:
@@ -86,6 +150,7 @@ def _outdated(catalog: Catalog, now: float, seconds: float, bases_min: int) -> d
         catalog, cutoff_ms=int((now - seconds) * 1000), now_ms=int(now * 1000), bases_min=bases_min
     )
     if base is None:
+        _require_warm(catalog, catalog.descriptions[1:])  # one of them might have let older objects go
         return {}
     return {name: size for name, size in catalog.sizes.items() if number_in(name) < base.segment}
 

@@ -52,7 +52,7 @@ def read_ahead(
 
 
 class Fetch:
-    """The objects between a base and a target. Damage is noted in the catalog, and raises Damaged."""
+    """The objects between a base and a target. The catalog notes one for which a read raises Unusable."""
 
     def __init__(self, target: RestorePoint, base: Base, advance: Advance, *, with_empty: bool) -> None:
         self._catalog = target.window.catalog
@@ -77,7 +77,7 @@ class Fetch:
         catalog = self._catalog
         sizes = self._catalog.base_sizes
         for name, read in read_ahead(catalog.timeline.part, part_names(self._base), sizes.__getitem__):
-            with catalog.noting_damage(self._base):
+            with catalog.noting_problems(self._base):
                 part = read.result()
             yield zlib.decompress(part)
             self._report_progress(sizes[name])
@@ -102,7 +102,7 @@ class Fetch:
             return self._probed.pop(number, None) or catalog.timeline.segment(number)
 
         for number, read in read_ahead(segment, numbers, catalog.segment_bytes):
-            with catalog.noting_damage(number):
+            with catalog.noting_problems(number):
                 found = read.result()
             self._report_progress(self._unread.pop(number, 0))
             yield found

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from pyetcd.archive.batches import Moment
 from pyetcd.archive.catalog import Catalog, RestorePoint, Window
-from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.errors import ArchiveError, Unusable
 from pyetcd.archive.replay import replay_from, scratch_database
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage import schema
@@ -54,13 +54,14 @@ class History:
             while True:
                 try:
                     return self._run(path)
-                except Damaged:
+                except Unusable:
                     continue  # the catalog has dropped the object
 
     def _run(self, path: str) -> None:
         windows = self._catalog.windows()
         if not windows:
-            raise ArchiveError("the archive has no complete base, so its changes cannot be listed")
+            refusal = "the archive has no complete base, so its changes cannot be listed"
+            raise ArchiveError("\n".join([refusal, *self._catalog.problems]))
         for window in windows:
             if self._shown_until is None or window.end.entry > self._shown_until.entry:
                 self._replay_window(window, path)

@@ -28,7 +28,7 @@ PART_BYTES: Final = 4 << 20  # of the database, before compression
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
 
 _OBJECT_NAME: Final = re.compile(
-    r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?$", re.ASCII
+    r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?", re.ASCII
 )
 _ORIGIN: Final = re.compile(r"([^\W_]+)(?:_(\d+)_([0-9a-f]+)_([0-9a-f]+))?\w*-(\d+)(?:/(.*))?")
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
@@ -118,7 +118,7 @@ class Timeline:
         Foreign files are left out, so that they are neither read nor removed.
         """
         sizes = self.store.sizes(f"{self.name}/{folder}")
-        return {name: size for name, size in sizes.items() if _OBJECT_NAME.search(name)}
+        return {name: size for name, size in sizes.items() if _OBJECT_NAME.fullmatch(name, len(self.name))}
 
     def log_sizes(self) -> dict[str, int]:
         """Return the sizes of the log's objects, by name."""
@@ -208,6 +208,11 @@ def timeline_name(cluster_id: int, serial: int) -> str:
 def number_in(name: str) -> int:
     """Return the segment number with which an object's name begins."""
     return int(name.rpartition("/")[2][:12])
+
+
+def time_in(description: str) -> int:
+    """Return the Unix milliseconds with which the name of a base's description ends."""
+    return int(description.removesuffix(".base").rpartition("-")[2])
 
 
 def segment_numbers(names: Iterable[str]) -> list[int]:

@@ -13,9 +13,9 @@ from functools import cache
 from itertools import combinations
 
 from pyetcd.archive.backlog import SKEW_MS
-from pyetcd.archive.catalog import Catalog
+from pyetcd.archive.catalog import Catalog, RestorePoint
 from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import Origin, Timeline
+from pyetcd.archive.layout import Origin, Timeline, time_in
 
 
 def retired_by(
@@ -108,6 +108,30 @@ def require_one_at_a_time(catalogs: Sequence[Catalog]) -> None:
     """
     if any(_overlap(*pair) for pair in combinations(catalogs, 2)):
         raise _several_clusters(catalogs)
+
+
+def require_no_successor(catalogs: Sequence[Catalog], target: RestorePoint, *, by_revision: bool) -> None:
+    """Raise ArchiveError if a later timeline may be meant, although it cannot restore the wished state.
+
+    A cluster that was restored with its numbers reuses them, and may not have archived the revision yet. If
+    the newest state is wished, a later timeline may be cold.
+    """
+    chosen = target.window.catalog
+    for other in catalogs:
+        if other is chosen or _began_ms(other) <= _began_ms(chosen):
+            continue
+        if _first_revision(other) <= target.revision if by_revision else other.cold:
+            wanted = f"its own revision {target.revision}" if by_revision else "a newer state"
+            refusal = (
+                f"timeline {other.timeline.name} began later and may have {wanted}, which it cannot restore "
+                f"now; to restore that of the former one, add --timeline {chosen.timeline.name}"
+            )
+            raise ArchiveError("\n".join([refusal, *other.problems]))
+
+
+def _began_ms(catalog: Catalog) -> int:
+    """Return when a timeline began. If no segment can be read, go by the names of its bases."""
+    return catalog.origin().unix_ms or min(map(time_in, catalog.descriptions), default=0)
 
 
 def _several_clusters(catalogs: Sequence[Catalog]) -> ArchiveError:

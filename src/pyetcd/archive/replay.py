@@ -1,7 +1,8 @@
 """Rebuilds a database from a base and the entries after it, with the code that members apply entries with.
 
-After each batch, the revision must be the one that the archiving member had. If an object turns out to be
-damaged, the rebuild starts again without it, from an older base if there is one.
+After each batch, the revision must be the one that the archiving member had. That includes the batch in which
+the target lies, so its rest is applied too, but never committed. If an object turns out to be damaged or
+cold, the rebuild starts again without it, from an older base if there is one.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.catalog import Catalog, RestorePoint, find, read_catalogs
-from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.errors import ArchiveError, Unusable
 from pyetcd.archive.fetching import Advance, Fetch, Segment
 from pyetcd.archive.layout import Base
 from pyetcd.archive.lineage import require_one_at_a_time
@@ -30,8 +31,7 @@ from pyetcd.member.applying.position import Position
 from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import CompactionRequest, RangeRequest, RangeResponse
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.raft import Config, Entry, MemoryStorage, Node
 from pyetcd.storage.backend import Backend, BackendFailed
 from pyetcd.storage.bolt import DatabaseError
@@ -40,25 +40,14 @@ from pyetcd.storage.files import OsFiles
 Result = TypeVar("Result")
 
 COMMIT_BYTES: Final = 1 << 20  # of entries
-_REMOVALS: Final = {
-    InternalRaftRequest.AUTH_USER_DELETE_FIELD_NUMBER: "user delete",
-    InternalRaftRequest.AUTH_USER_REVOKE_ROLE_FIELD_NUMBER: "user revoke-role",
-    InternalRaftRequest.AUTH_ROLE_DELETE_FIELD_NUMBER: "role delete",
-    InternalRaftRequest.AUTH_ROLE_REVOKE_PERMISSION_FIELD_NUMBER: "role revoke-permission",
-}
 
 
 class Wish(NamedTuple):
-    """What to rebuild: a revision, a time, or else the newest state.
-
-    Many states can share a revision, and the last one is rebuilt. With `undoes_removals`, the replay skips
-    compactions at that revision, and ends before the first removal of a user, a role or a right.
-    """
+    """What to rebuild: the last state with a revision, the state at a time, or else the newest state."""
 
     revision: int | None = None
     unix_ms: int | None = None
     compares_hashes: bool = False
-    undoes_removals: bool = False
     applied: Callable[[Backend, Moment], None] | None = None  # is called after each batch
 
 
@@ -86,13 +75,6 @@ def _state(backend: Backend, base: Base, background: Callable[[Job[None]], None]
     return ReplicatedState(parts, SimpleTokens(lambda: 0.0, chance, 1), config, lambda: 0.0, background)
 
 
-def kind_of(data: bytes) -> int:
-    """Return the field number of the request in an entry, or 0 if it has none."""
-    with suppress(DecodeError, EtcdError, NoRequest):
-        return decode(data).kind
-    return 0
-
-
 class ArchiveReplay:
     """Applies entries to a base. `compared` lists the revisions at which the members' hashes matched."""
 
@@ -100,7 +82,8 @@ class ArchiveReplay:
         self.target = target
         self.compared: list[int] = []
         self.reached = base.moment
-        self.undone: tuple[str, int] | None = None  # the removal that ended the replay, and its time
+        self._rest: tuple[AppliedEntries, int] | None = None  # the last batch, and its last applied index
+        self._uncompared: Sequence[int] = ()  # the newest hash in the segments, unless all are compared
         self._base = base
         self._jobs: list[Job[None]] = []
         self._backend = backend
@@ -109,7 +92,7 @@ class ArchiveReplay:
         self._wish = wish
 
     async def run(self, segments: Iterable[Segment] | None = None) -> None:
-        """Apply the segments up to the target.
+        """Apply the segments up to the target. Call `check_rest` before trusting the result.
 
         The store may end one entry later, but that entry is never committed.
         """
@@ -118,12 +101,14 @@ class ArchiveReplay:
         if segments is None:
             segments = Fetch(self.target, base, _ignore_progress, with_empty=wish.compares_hashes).segments()
         self.store.resume_compaction()
-        self._check_revision(base.moment.revision)
+        self._check_revision(base.moment)
         uncommitted_bytes = 0
         for segment, batches in segments:
             if segment.origin != base.origin or segment.start.entry > self.reached.entry:
                 name = self.target.window.catalog.timeline.segment_name(segment.number)
                 raise ArchiveError(f"{name} does not continue the segment before it")
+            if segment.hash and not wish.compares_hashes:
+                self._uncompared = segment.hash
             for batch in batches:
                 if batch.end.entry > self.reached.entry and not await self._apply_batch(batch):
                     return
@@ -146,47 +131,46 @@ class ArchiveReplay:
             if index > target.entry:
                 await self._commit()
                 return False
-            is_at_revision = self.store.revision == target.revision
-            kind = 0  # matters only where removals are undone
-            if is_at_revision and self._wish.undoes_removals:
-                kind = kind_of(data)
-            if kind in _REMOVALS or (is_at_revision and may_end):
+            if may_end and self.store.revision == target.revision:
                 await self._commit()  # only applying shows whether this entry goes too far
-            if kind == InternalRaftRequest.COMPACTION_FIELD_NUMBER:
-                self._skip_compaction(data)
-            elif data:
-                took_effect = self._apply(index, data)
-                if took_effect and kind in _REMOVALS:
-                    self.undone = (_REMOVALS[kind], batch.end.unix_ms)
-            if self.store.revision > batch.end.revision:  # the member had refused a write
-                break  # to the check of the revision
-            if self.undone or self.store.revision > target.revision:
+            self._apply(index, data)
+            if self.store.revision > target.revision:
                 self._backend.pause_commits()
+                self._rest = batch, index
                 return False
             if self.store.revision == target.revision:
                 self.reached = batch.end._replace(entry=index, revision=self.store.revision)
         self.reached = batch.end
-        self._check_revision(batch.end.revision)
+        self._check_revision(batch.end)
         if self._wish.applied:
             self._wish.applied(self._backend, batch.end)
         return True
 
-    def _skip_compaction(self, data: bytes) -> None:
-        """Keep the history, but let the transactions fail that this compaction has failed on the member."""
-        request = decode(data).request
-        assert isinstance(request, CompactionRequest), "the caller has checked the kind"
-        if not self._state.alarms.corrupt:  # else the member has refused the compaction
-            self.store.refuse_reads_before(request.revision)
+    def check_rest(self) -> None:
+        """Raise ArchiveError if the newest hash or the rest of the last batch shows a diverged replay.
 
-    def _apply(self, index: int, data: bytes) -> bool:
-        """Apply one entry, and return whether it took effect."""
+        The store is of no use afterwards, because that rest may compact it.
+        """
+        if self._uncompared:
+            self._compare_hash(*self._uncompared)
+        if self._rest:
+            batch, applied = self._rest
+            for index, data in enumerate(batch.entries_after(applied), applied + 1):
+                self._apply(index, data)
+            self._check_revision(batch.end)
+        if self.reached.revision != self.target.revision:
+            raise ArchiveError(
+                f"the replay has ended at revision {self.reached.revision}, not at {self.target.revision}"
+            )
+
+    def _apply(self, index: int, data: bytes) -> None:
+        if not data:
+            return
         with suppress(DecodeError, EtcdError, NoRequest):  # every member has refused this entry too
             outcome = self._state.apply(Entry(self._state.position.term, index, 0, data), decode(data))
             result = finish(outcome.steps) if isinstance(outcome, Unfinished) else outcome
             if not isinstance(result, Answer | Effect):
                 result.close()
-            return True
-        return False
 
     async def _commit(self) -> None:
         """Finish the background jobs and any compaction, then commit."""
@@ -195,11 +179,11 @@ class ArchiveReplay:
         await self.store.compacted()
         await self._backend.commit()
 
-    def _check_revision(self, expected: int) -> None:
-        if self.store.revision != expected:
+    def _check_revision(self, expected: Moment) -> None:
+        if self.store.revision != expected.revision:
             raise ArchiveError(
-                f"after entry {self.reached.entry} the rebuilt database has revision {self.store.revision}, "
-                f"but the member had {expected}"
+                f"after entry {expected.entry} the rebuilt database has revision {self.store.revision}, "
+                f"but the member had {expected.revision}"
             )
 
     def _compare_hash(self, expected: int, compact_revision: int, revision: int) -> None:
@@ -229,19 +213,14 @@ def rebuild(
     """Write the wished database to `path`, and return what `look` finds in it. Raises ArchiveError."""
     while True:
         target = find(catalogs, wish.revision, wish.unix_ms)
-        if wish.undoes_removals:
-            # A base with the wished revision may already have the removals.
-            base = target.base(target.revision - 1)
-        else:
-            base = target.base(target.revision)
-        with suppress(Damaged), _database_errors(path):  # the catalog drops a damaged object
-            return asyncio.run(_rebuild(base, target, wish, path, look, advance))
+        with suppress(Unusable), _database_errors(path):  # the catalog drops that object
+            return asyncio.run(_rebuild(target.base(), target, wish, path, look, advance))
 
 
 def replay_from(
     base: Base, target: RestorePoint, path: str, applied: Callable[[Backend, Moment], None]
 ) -> None:
-    """Call `applied` after each batch between a base and the target. Raises Damaged and ArchiveError."""
+    """Call `applied` after each batch between a base and the target. Raises Unusable and ArchiveError."""
     with _database_errors(path):
         asyncio.run(
             _rebuild(
@@ -287,6 +266,7 @@ async def _rebuild(
             try:
                 await replay.run(fetch.segments())
                 result = look(replay)
+                replay.check_rest()
             finally:
                 await replay.store.close()
         finally:

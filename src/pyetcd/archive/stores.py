@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, Protocol
 
-from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.archive.errors import ArchiveError, Missing, Protected, Taken
 from pyetcd.storage.files import OsFiles
 
 _NO_HARD_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
@@ -31,7 +31,7 @@ class ObjectStore(Protocol):
         """
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
-        """Return an object, or its first `limit` bytes, and its whole size. Raises Missing."""
+        """Return an object, or its first `limit` bytes, and its whole size. Raises Missing and Cold."""
 
     def folders(self) -> list[str]:
         """Return the names of the top-level folders."""
@@ -40,7 +40,7 @@ class ObjectStore(Protocol):
         """Return the size of each object in a folder, by its full name."""
 
     def delete(self, name: str) -> None:
-        """Remove an object if it exists."""
+        """Remove an object if it exists. Raises Protected."""
 
 
 def open_store(place: str, *, may_create: bool = False) -> ObjectStore:
@@ -169,4 +169,7 @@ class Directory:
 
     def delete(self, name: str) -> None:
         with self._access("remove", name) as path, suppress(FileNotFoundError):
-            os.unlink(path)
+            try:
+                os.unlink(path)
+            except (PermissionError, IsADirectoryError) as error:
+                raise Protected(f"cannot remove {path}: {error.strerror}") from None

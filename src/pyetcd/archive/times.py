@@ -16,6 +16,7 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _AMOUNT: Final = r"(\d+(?:\.\d+)?) ?(s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?)(?![a-z]) ?"
 _UNIT_SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+_UNIX: Final = re.compile(r"(@\d+|\d{10})(\.\d+)?")
 _ABSOLUTE: Final = re.compile(
     r"(?:(?P<day>\d{4}[-/]\d\d[-/]\d\d|today|yesterday)(?:,? (?:at )?|T))?"
     r"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?|(?= ?[ap]m\b)) ?"
@@ -47,7 +48,7 @@ def parse_time(text: str, now: float, *, begins_period: bool = False) -> tuple[i
     try:
         if len(text) > TEXT_MAX:
             raise ValueError("it is too long")
-        if re.fullmatch(r"(@\d+|\d{10})(\.\d+)?", text):
+        if _UNIX.fullmatch(text):
             return _unix_ms(datetime.fromtimestamp(float(text.lstrip("@")), UTC)), ""
         if re.fullmatch(f"(?:{_AMOUNT})+(?:ago)?", text.lower()):
             amounts = re.findall(_AMOUNT, text.lower())
@@ -64,6 +65,15 @@ def parse_time(text: str, now: float, *, begins_period: bool = False) -> tuple[i
     except (ValueError, OverflowError, OSError) as error:
         reason = f": {error}"
     raise ArchiveError(f'cannot read the time "{text[:TEXT_MAX]}"{reason}; write it like {_EXAMPLES}')
+
+
+def is_fixed(text: str) -> bool:
+    """Return whether a time that `parse_time` accepts means the same on every machine and every day."""
+    text = " ".join(text.split())
+    match = _ABSOLUTE.fullmatch(_with_numeric_date(text))
+    if match:
+        return (match["day"] or "")[:1].isdigit() and bool(match["zone"])
+    return bool(_UNIX.fullmatch(text))
 
 
 def _at_midnight(text: str) -> re.Match[str] | None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pyetcd.archive.errors import Damaged, Missing
+from pyetcd.archive.errors import Cold, Damaged, Missing, Unusable
 from pyetcd.archive.layout import SegmentHeader, Timeline, segment_numbers, timeline_name, timelines
 from pyetcd.archive.objects import Objects
 
@@ -40,25 +41,29 @@ def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
 
 
 def tip_among(timeline: Timeline, numbers: list[int]) -> Tip | None:
-    """Return the tip at the last sound one of these segments, or None if there is none."""
-    for number in reversed(numbers):
-        with suppress(Damaged):
-            return Tip(timeline, timeline.header(number), numbers[-1] + 1)
+    """Return the tip at the last sound one of these segments. Return None if there is none, or it is cold."""
+    with suppress(Cold):
+        for number in reversed(numbers):
+            with suppress(Damaged):
+                return Tip(timeline, timeline.header(number), numbers[-1] + 1)
     return None
 
 
 def check_key(objects: Objects) -> None:
-    """Raise Unreadable unless every timeline has the key of `objects`, or like them has none."""
+    """Raise Unreadable unless every timeline that can be read has the key of `objects`, or like them none."""
     for timeline in timelines(objects):
         for sizes in (timeline.base_sizes, timeline.log_sizes):  # the first list is much shorter
-            if any(_is_sound(objects, name) for name in sizes() if not name.endswith(".tmp")):
+            if _has_sound_object(objects, sizes()):
                 break
 
 
-def _is_sound(objects: Objects, name: str) -> bool:
-    with suppress(Damaged):
-        objects.read(name, with_body=False)
-        return True
+def _has_sound_object(objects: Objects, names: Iterable[str]) -> bool:
+    """Read the newest objects until one is sound. Give up at a cold one, because the older ones are too."""
+    with suppress(Cold):
+        for name in sorted((name for name in names if not name.endswith(".tmp")), reverse=True):
+            with suppress(Damaged):
+                objects.read(name, with_body=False)
+                return True
     return False
 
 
@@ -68,13 +73,15 @@ def follow(tip: Tip) -> Tip | None:
     try:
         if timeline.header(segment.number) != segment:
             return None
-    except Damaged:  # the segments after it may have expired too, and their numbers must not be used again
+    except Unusable:  # the segments after it may have expired too, and their numbers must not be used again
         return None
     for number in range(free, free + PROBES_MAX):
         try:
             segment = timeline.header(number)
         except Missing:
             return Tip(timeline, segment, number)
+        except Cold:
+            return None
         except Damaged:
             continue
     return None

@@ -10,7 +10,7 @@ from bisect import bisect_left
 from contextlib import suppress
 
 from pyetcd.archive.batches import fingerprint_of
-from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.errors import ArchiveError, Unusable
 from pyetcd.archive.layout import Timeline, segment_numbers, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.tips import Tip, follow, tip_among
@@ -72,7 +72,7 @@ class Twins:
         origin = tip.segment.origin
         if origin not in self._first_entries:
             self._first_entries[origin] = 0
-            with suppress(Damaged, IndexError):
+            with suppress(Unusable, IndexError):
                 first = tip.timeline.header(segment_numbers(tip.timeline.log_sizes())[0])
                 self._first_entries[origin] = first.start.entry
         return self._first_entries[origin]
@@ -81,11 +81,11 @@ class Twins:
 def _fingerprint_in(timeline: Timeline, index: int) -> str | None:
     """Return the fingerprint of a timeline's entry at `index`.
 
-    Return None if the entry is missing or damaged. The same goes for an empty one, because logins are stored
-    as empty and would not match their originals.
+    Return None if the entry is missing, damaged or cold. The same goes for an empty one, because logins are
+    stored as empty and would not match their originals.
     """
     numbers = segment_numbers(timeline.log_sizes())
-    with suppress(Damaged, IndexError):
+    with suppress(Unusable, IndexError):
         at = bisect_left(numbers, index, key=lambda number: timeline.header(number).end.entry)
         segment, batches = timeline.segment(numbers[at])
         if segment.end.entry == index:

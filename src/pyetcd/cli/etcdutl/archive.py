@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -11,19 +10,21 @@ from itertools import pairwise
 
 from pyetcd import logs
 from pyetcd.archive.batches import Moment
-from pyetcd.archive.catalog import Catalog, described, find, read_catalogs
-from pyetcd.archive.errors import ArchiveError, Damaged
-from pyetcd.archive.expiry import expired
+from pyetcd.archive.catalog import Catalog, RestorePoint, described, find, read_catalogs
+from pyetcd.archive.errors import ArchiveError, Unusable
+from pyetcd.archive.expiry import Obstacles, expired, remove
 from pyetcd.archive.fetching import read_ahead
-from pyetcd.archive.layout import part_names
-from pyetcd.archive.lineage import clusters, require_one_at_a_time, require_one_cluster
-from pyetcd.archive.objects import open_objects
+from pyetcd.archive.layout import part_names, segment_numbers
+from pyetcd.archive.lineage import clusters, require_no_successor, require_one_at_a_time, require_one_cluster
+from pyetcd.archive.objects import Objects, open_objects
+from pyetcd.archive.raising import raise_for
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
-from pyetcd.archive.stores import open_store
-from pyetcd.archive.times import parse_time, shown
+from pyetcd.archive.times import is_fixed, parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
+from pyetcd.cli.etcdutl.new_member import NewMember
 from pyetcd.cli.etcdutl.progress import ByteProgress, advancing
+from pyetcd.cli.etcdutl.restore import Rebuilt
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import finish
@@ -39,9 +40,12 @@ def _exit_on_error(code: int = ERROR) -> Iterator[None]:
         raise Exit(code, str(error)) from None
 
 
+def _objects(call: Invocation) -> Objects:
+    return open_objects(call.args[0], call.text("archive-key-file"), waits=True)
+
+
 def _catalogs(call: Invocation, unreadable: list[str] | None = None) -> list[Catalog]:
-    objects = open_objects(call.args[0], call.text("archive-key-file"), waits=True)
-    return read_catalogs(objects, call.text("timeline"), unreadable)
+    return read_catalogs(_objects(call), call.text("timeline"), unreadable)
 
 
 def _to_restore_from(call: Invocation) -> list[Catalog]:
@@ -82,8 +86,9 @@ def info(call: Invocation) -> None:
     else:
         for catalog in catalogs:
             _describe(catalog)
-    for line in unreadable:
-        print(f"Warning: left out a timeline, because {line}", file=sys.stderr)
+    if unreadable:
+        omissions = "\n".join(f"left out a timeline, because {line}" for line in unreadable)
+        raise Exit(ERROR, f"{omissions}\n--timeline shows one timeline alone")
 
 
 def _gaps(catalog: Catalog) -> list[tuple[Moment, Moment]]:
@@ -114,6 +119,7 @@ def _describe(catalog: Catalog) -> None:
     if unfinished := _unfinished(catalog):
         rows.append(("unfinished", f"{unfinished}, which no restore uses"))
     rows += [("damage", line) for line in catalog.damage]
+    rows += [("cold", line) for line in catalog.cold.values()]
     print(f"timeline {catalog.timeline.name}")
     for label, text in rows:
         print(f"  {label:<10}  {text}")
@@ -134,6 +140,7 @@ def _as_json(catalog: Catalog) -> dict[str, object]:
         "segment_bytes": sum(catalog.log_sizes.values()),
         "unfinished": _unfinished(catalog),
         "damage": catalog.damage,
+        "cold": list(catalog.cold.values()),
     }
 
 
@@ -153,6 +160,8 @@ def verify(call: Invocation) -> None:
                 )
     if any(catalog.damage for catalog in catalogs):
         raise Exit(ERROR, "the archive is damaged; the moments listed as restorable are not affected")
+    if any(catalog.cold for catalog in catalogs):
+        raise Exit(ERROR, "cold objects were not verified; the moments listed as restorable are not affected")
     if not any(catalog.windows() for catalog in catalogs):
         raise Exit(ERROR, "the archive has no complete base, so nothing can be restored")
     for catalog in clusters(catalogs):  # a retired timeline may have ended before its next base
@@ -164,7 +173,8 @@ def verify(call: Invocation) -> None:
 
 def _read_all(catalog: Catalog) -> None:
     """Read every object, so that the catalog knows all damage."""
-    name_of, numbers, bases = catalog.timeline.segment_name, list(catalog.numbers), list(catalog.bases)
+    name_of, bases = catalog.timeline.segment_name, list(catalog.bases)
+    numbers = segment_numbers(catalog.log_sizes)
     first_needed = bases[0].segment if bases else 0
     for before, after in pairwise([first_needed - 1, *(each for each in numbers if each >= first_needed)]):
         if bases and after > before + 1:
@@ -175,12 +185,12 @@ def _read_all(catalog: Catalog) -> None:
     done = 0
     progress, timeline = ByteProgress("verifying", sum(catalog.sizes.values())), catalog.timeline
     for base in bases:
-        with suppress(Damaged), catalog.noting_damage(base):
+        with suppress(Unusable), catalog.noting_problems(base):
             for name, part in read_ahead(timeline.part, part_names(base), catalog.base_sizes.__getitem__):
                 part.result()
                 progress.reached(done := done + catalog.base_sizes[name])
-    for number, segment in read_ahead(timeline.segment, numbers, catalog.segment_bytes):
-        with suppress(Damaged), catalog.noting_damage(number):
+    for number, segment in read_ahead(timeline.segment, list(catalog.numbers), catalog.segment_bytes):
+        with suppress(Unusable), catalog.noting_problems(number):
             segment.result()
         progress.reached(done := done + catalog.segment_bytes(number))
     progress.close()
@@ -204,31 +214,39 @@ def expire(call: Invocation) -> None:
     catalogs = _catalogs(call)
     if seconds:
         require_one_cluster(catalogs)
-    sizes = expired(catalogs, time.time(), seconds)
-    for name in sizes:
-        if call.on("dry-run"):
+    obstacles = Obstacles()
+    sizes = expired(catalogs, time.time(), seconds, obstacles)
+    if call.on("dry-run"):
+        verb, names = "Would remove", list(sizes)
+        for name in names:
             print(name)
-        else:
-            catalogs[0].timeline.store.delete(name)
-    verb = "Would remove" if call.on("dry-run") else "Removed"
-    print(f"{verb} {len(sizes)} objects, {decimal_size(sum(sizes.values()))}.")
+    else:
+        verb, names = "Removed", remove(catalogs[0].timeline.store, sizes, obstacles)
+    print(f"{verb} {len(names)} objects, {decimal_size(sum(sizes[name] for name in names))}.")
+    obstacles.raise_any()
 
 
 @_exit_on_error(BAD_ARGS)
-def _wish(call: Invocation) -> Wish:
+def _wish(call: Invocation, *, has_peers: bool) -> Wish:
     if call.flags["to-revision"].changed:
         if call.flags["to-time"].changed:
             raise ArchiveError("give either --to-revision or --to-time, not both")
         if call.number("to-revision") < 1:
             raise ArchiveError("--to-revision must be at least 1")
-        return Wish(revision=call.number("to-revision"), undoes_removals=True)
+        return Wish(revision=call.number("to-revision"))
     if not call.flags["to-time"].changed:
         raise ArchiveError(
             "a restore from an archive needs --to-revision N, --to-time TIME or --to-time latest"
         )
     if call.text("to-time").strip().lower() == "latest":
         return Wish()
-    return Wish(unix_ms=_time(call, "to-time"))
+    unix_ms = _time(call, "to-time")
+    if has_peers and not is_fixed(call.text("to-time")):
+        raise ArchiveError(
+            "this --to-time depends on when or where it is read, so the members would get different data; "
+            f"give all of them a time with a date and a zone, here --to-time {shown(unix_ms)}"
+        )
+    return Wish(unix_ms=unix_ms)
 
 
 @_exit_on_error(BAD_ARGS)
@@ -241,14 +259,15 @@ def _time(call: Invocation, flag: str) -> int:
     return unix_ms
 
 
-def rebuilder(call: Invocation) -> Callable[[str], str]:
+def rebuilder(call: Invocation, new: NewMember) -> Callable[[str], Rebuilt]:
     """Check the flags of `snapshot restore`. Return the `rebuild` of a `Restoration`."""
-    wish = _wish(call)
+    has_peers = len(new.cluster.members) > 1
+    wish = _wish(call, has_peers=has_peers)
     with _exit_on_error():
-        open_store(call.args[0])  # refuses an address with a secret in it, before the restore logs it
+        objects = _objects(call)  # refuses an address with a secret in it, before the restore logs it
 
     @_exit_on_error()
-    def write(path: str) -> str:
+    def write(path: str) -> Rebuilt:
         catalogs = _to_restore_from(call)
         log_setup.to_nowhere()  # the replayed entries would log as if they happened now
         try:
@@ -256,22 +275,35 @@ def rebuilder(call: Invocation) -> Callable[[str], str]:
                 replay = rebuild(catalogs, wish, path, lambda done: done, advance)
         finally:
             log_setup.to_console()
+        if wish.unix_ms is None:
+            require_no_successor(catalogs, replay.target, by_revision=wish.revision is not None)
+        if wish.revision is not None:
+            _require_last_state(replay.target)
         for line in (line for catalog in catalogs for line in catalog.damage):
             _log.warn("skipped a damaged object of the archive", {"error": line})
-        if replay.undone:
-            change, unix_ms = replay.undone
-            _log.warn(
-                "stopped before a removal that made no revision; to include it, use --to-time",
-                {"removal": change, "time": shown(unix_ms)},
-            )
-        window, reached = replay.target.window, replay.reached
+        timeline, reached = replay.target.window.catalog.timeline.name, replay.reached
         fields = {
-            "timeline": window.catalog.timeline.name,
+            "timeline": timeline,
             "revision": reached.revision,
             "entry": reached.entry,
             "last-change": shown(reached.unix_ms),
         }
         _log.info("rebuilt the database from the archive", fields)
-        return window.catalog.timeline.name
+        bump = call.number("bump-revision")
+        if not call.flags["bump-revision"].changed:
+            bump = raise_for(objects, reached, shared_id=new.cluster.id if has_peers else 0)
+        return Rebuilt(timeline, reached.revision, bump)
 
     return write
+
+
+def _require_last_state(target: RestorePoint) -> None:
+    """Raise ArchiveError if a gap follows a revision, because its last state may lie in that gap."""
+    window = target.window
+    if target.revision == window.end.revision and window.catalog.may_go_beyond(window):
+        refusal = (
+            f"the archive has a gap after {described(window.end)}, in which users and roles may have changed "
+            f"at that revision; restore an earlier one, or do without them with --to-time "
+            f"{shown(window.end.unix_ms)}"
+        )
+        raise ArchiveError("\n".join([refusal, *window.catalog.problems]))

@@ -17,10 +17,10 @@ import hashlib
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
@@ -80,11 +80,21 @@ class Wanted:
         }
 
 
+class Rebuilt(NamedTuple):
+    """A database from an archive: its timeline, its revision, and by how much to raise that."""
+
+    timeline: str
+    revision: int
+    bump: int
+
+
 def restore(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "snapshot restore requires exactly one argument")
-    bump = call.number("bump-revision")
-    if (bump > 0) != call.on("mark-compacted"):
+    bump, names_archive = call.number("bump-revision"), _names_archive(call)
+    is_raised = bump > 0 or (names_archive and not call.flags["bump-revision"].changed)
+    is_mark_implied = names_archive and not call.flags["mark-compacted"].changed
+    if not is_mark_implied and is_raised != call.on("mark-compacted"):
         raise Exit(BAD_ARGS, "--mark-compacted required if --revision-bump > 0")
     data_dir = call.text("data-dir") or call.text("name") + ".etcd"
     wanted = Wanted(
@@ -97,17 +107,17 @@ def restore(call: Invocation) -> None:
     )
     log_setup.to_console()
     try:
-        rebuild = None
-        if _names_archive(call):
-            from pyetcd.cli.etcdutl.archive import rebuilder
-
-            rebuild = rebuilder(call)
         new = new_member(
             call.text("name"),
             call.text("initial-advertise-peer-urls"),
             call.text("initial-cluster"),
             call.text("initial-cluster-token"),
         )
+        rebuild = None
+        if names_archive:
+            from pyetcd.cli.etcdutl.archive import rebuilder
+
+            rebuild = rebuilder(call, new)
         with nullcontext() if rebuild else _open_stream(wanted.snapshot) as stream:
             Restoration(OsFiles(), wanted, new, rebuild, stream).run()
     except (BadStart, CannotRestore, WalError) as error:
@@ -136,10 +146,11 @@ def _names_archive(call: Invocation) -> bool:
     files, path = OsFiles(), call.args[0]
     if path.startswith(("s3://", "az://", "gs://")):
         return True
-    if path == "-" or not files.is_dir(path):
-        return False
-    names = [name for name in files.listdir(path) if name not in OF_THE_FILE_SYSTEM]
-    return any(files.exists(f"{path}/{name}/bases") for name in names)
+    with suppress(OSError):  # reading the path as a snapshot reports it
+        if path != "-" and files.is_dir(path):
+            names = [name for name in files.listdir(path) if name not in OF_THE_FILE_SYSTEM]
+            return any(files.exists(f"{path}/{name}/bases") for name in names)
+    return False
 
 
 class CannotRestore(Exception):
@@ -149,7 +160,7 @@ class CannotRestore(Exception):
 class Restoration:
     """One restore. `run` it once.
 
-    In place of a snapshot's copy, `rebuild` writes the database to a path, and returns its timeline's name.
+    In place of a snapshot's copy, `rebuild` writes the database to a path, and chooses the bump.
     A `stream` is read in place of the snapshot's path.
     """
 
@@ -158,7 +169,7 @@ class Restoration:
         files: Files,
         wanted: Wanted,
         new: NewMember,
-        rebuild: Callable[[str], str] | None = None,
+        rebuild: Callable[[str], Rebuilt] | None = None,
         stream: BinaryIO | None = None,
     ) -> None:
         self._stream = stream
@@ -176,7 +187,7 @@ class Restoration:
         if files.exists(wanted.wal_dir) and not self._is_empty(wanted.wal_dir):
             raise CannotRestore(f'wal-dir "{wanted.wal_dir}" exists')
         _log.info("restoring snapshot", wanted.fields())
-        database, timeline = database_in(wanted.data_dir), ""
+        database, rebuilt = database_in(wanted.data_dir), None
         try:
             if self._stream is not None:
                 self._receive(self._stream, database)
@@ -184,8 +195,8 @@ class Restoration:
                 self._copy(database)
             else:
                 self._make_directory(wanted.snap_dir)
-                timeline = self._rebuild(database)
-            self._change(database)
+                rebuilt = self._rebuild(database)
+            self._change(database, rebuilt)
         except DatabaseError as error:
             refusal = self._bad_snapshot(reason(error).replace(database, wanted.snapshot))
             self._undo(database)
@@ -193,9 +204,9 @@ class Restoration:
         except BaseException:
             self._undo(database)
             raise
-        if timeline:
+        if rebuilt:
             place = DataDir(wanted.data_dir)
-            note(files, place, place.restored_from, timeline)
+            note(files, place, place.restored_from, rebuilt.timeline)
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
 
@@ -312,7 +323,7 @@ class Restoration:
             files.close(copy)
         return digest.digest()
 
-    def _change(self, path: str) -> None:
+    def _change(self, path: str, rebuilt: Rebuilt | None) -> None:
         """Write the new cluster's membership into the database, in one commit."""
         backend = Backend(verified(self._files, path), None)
         try:
@@ -321,8 +332,11 @@ class Restoration:
                 backend.create_bucket(bucket)
                 for key, _ in backend.scan(bucket, b""):
                     backend.delete(bucket, key)
-            if self._wanted.bump:
-                bump_revision(backend, self._wanted.bump)
+            if rebuilt and rebuilt.bump:
+                bump_revision(backend, rebuilt.revision, rebuilt.bump)
+            elif self._wanted.bump:
+                latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
+                bump_revision(backend, latest, self._wanted.bump)
             membership = Membership(backend, 0, self._new.cluster.id)
             for data in self._new.cluster.entry_data():
                 membership.apply(ConfChange.FromString(data))
@@ -356,12 +370,11 @@ class Restoration:
             wal.close()
 
 
-def bump_revision(backend: Backend, amount: int) -> None:
-    """Advance the revision by `amount` and mark all earlier revisions as compacted.
+def bump_revision(backend: Backend, latest: int, amount: int) -> None:
+    """Advance the `latest` revision by `amount` and mark all earlier revisions as compacted.
 
     Watchers of the old cluster then learn that they missed events. Like etcd, this writes an empty record.
     """
-    latest = schema.parse_revision_key(backend.last_key)[0] if backend.last_key else 0
     fields = {"latest-revision": latest, "bump-amount": amount, "new-latest-revision": latest + amount}
     _log.info("bumping latest revision", fields)
     backend.put(schema.KEY, schema.revision_key(latest + amount), b"")

@@ -139,7 +139,11 @@ def _snapshot() -> Command:
                     text("name", DEFAULT_NAME, "this member's name"),
                     switch("skip-hash-check", "accept a file without hash, as copied from a data directory"),
                     unsigned("initial-memory-map-size", DEFAULT_MAP_BYTES, "has no effect in pyetcd"),
-                    unsigned("bump-revision", 0, "by how much to raise the latest revision"),
+                    unsigned(
+                        "bump-revision",
+                        0,
+                        "by how much to raise the revision (default for an archive: a billion or more)",
+                    ),
                     switch("mark-compacted", "mark the raised revision as compacted; with --bump-revision"),
                     number("to-revision", "restore this revision from the archive in <filename>"),
                     text("to-time", "", "restore this time from the archive, as '14:05 UTC' or 'latest'"),

@@ -18,7 +18,7 @@ from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argumen
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
-from pyetcd.cli.exits import BAD_FEATURE, Exit
+from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.explore import key_text
 
 DAY_MS: Final = 86_400_000
@@ -39,14 +39,21 @@ def log(call: Invocation) -> None:
         History(catalog, prefix, since_ms, listing.show).run()
         others = [] if call.text("timeline") else left_out(catalog, timelines(objects), since_ms)
     flush()
-    for line in (*catalog.damage, *map(_omission, others)):
+    for line in (*catalog.problems, *map(_omission, others)):
         print(f"Warning: {line}", file=sys.stderr)
-    if not listing.count and form == "simple":
+    start = catalog.windows()[0].start
+    is_cut = since_ms < start.unix_ms and start.revision > 1
+    lacks_start = is_cut and (call.flags["since"].changed or bool(catalog.problems))
+    if not (listing.count or listing.has_gap or lacks_start) and form == "simple":
         searched = f"Timeline {catalog.timeline.name}" if others else "The archive"
         emit(f"{searched} has no such changes since {shown(since_ms)}.\n")
         flush()
     end = described(catalog.windows()[-1].end)
     print(f"This holds up to {end}. Later changes may not be archived yet.", file=sys.stderr)
+    if listing.has_gap:
+        raise Exit(ERROR, "the list is incomplete, because the archive has a gap")
+    if lacks_start:
+        raise Exit(ERROR, f"the list is incomplete, because it can begin only after {described(start)}")
 
 
 def _omission(other: Catalog) -> str:
@@ -71,6 +78,7 @@ def _last_day_ms(catalog: Catalog) -> int:
 class Listing:
     def __init__(self, as_json: bool, only_deletions: bool) -> None:
         self.count = 0
+        self.has_gap = False
         self._json = JsonPrinter("json", False) if as_json else None
         self._only_deletions = only_deletions
         self._series_keys = 0
@@ -79,7 +87,7 @@ class Listing:
 
     def show(self, item: Changes | Gap) -> None:
         if isinstance(item, Gap):
-            self.count += 1  # it may hide changes
+            self.has_gap = True
             self._show_gap(item)
             return
         before = self._before_large_deletion(item)
