@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import pairwise
+from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd.archive.batches import Moment
@@ -24,7 +25,6 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.new_member import NewMember
 from pyetcd.cli.etcdutl.progress import ByteProgress, advancing
-from pyetcd.cli.etcdutl.restore import Rebuilt
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import finish
@@ -257,6 +257,14 @@ def _time(call: Invocation, flag: str) -> int:
     else:
         _log.info(f"read --{flag}", {"time": shown(unix_ms)})
     return unix_ms
+
+
+class Rebuilt(NamedTuple):
+    """A database from an archive: its timeline, its revision, and by how much to raise that."""
+
+    timeline: str
+    revision: int
+    bump: int
 
 
 def rebuilder(call: Invocation, new: NewMember) -> Callable[[str], Rebuilt]:

@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
@@ -43,6 +43,9 @@ from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.streaming import StreamedFile
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
 from pyetcd.storage.wal.segments import ASIDE, OF_THE_FILE_SYSTEM
+
+if TYPE_CHECKING:
+    from pyetcd.cli.etcdutl.archive import Rebuilt
 
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
@@ -78,14 +81,6 @@ class Wanted:
             "snap-dir": self.snap_dir,
             "initial-memory-map-size": self.map_bytes,
         }
-
-
-class Rebuilt(NamedTuple):
-    """A database from an archive: its timeline, its revision, and by how much to raise that."""
-
-    timeline: str
-    revision: int
-    bump: int
 
 
 def restore(call: Invocation) -> None:

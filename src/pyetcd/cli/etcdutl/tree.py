@@ -142,7 +142,7 @@ def _snapshot() -> Command:
                     unsigned(
                         "bump-revision",
                         0,
-                        "by how much to raise the revision (default for an archive: a billion or more)",
+                        "by how much to raise the revision; for an archive, a billion or more by default",
                     ),
                     switch("mark-compacted", "mark the raised revision as compacted; with --bump-revision"),
                     number("to-revision", "restore this revision from the archive in <filename>"),
