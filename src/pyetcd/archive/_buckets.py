@@ -217,25 +217,25 @@ class Bucket:
             try:
                 return self._request(send)
             except BaseError as error:
-                if not is_denied(error):
+                if not is_denied(error) or (is_listed := self._is_listed(name)) is None:
                     raise
-                if self._is_unlisted(name):
+                if not is_listed:
                     raise Missing(f"{name} is missing") from None
             return self._request(send)  # it may have been created since the denial
 
-    def _is_unlisted(self, name: str) -> bool:
-        """Return whether a listing shows that an object is absent.
+    def _is_listed(self, name: str) -> bool | None:
+        """Return whether a listing has an object, or None if that fails.
 
-        Some servers, such as Ceph, admit that only to those who may list the whole bucket.
+        Some servers, such as Ceph, deny the read of an absent object unless one may list the whole bucket.
         """
 
         def send(client: Client) -> bool:
             pages = client.list(name.rpartition("/")[0] or None, offset=name[:-1] or None, chunk_size=1)
-            return name != next((each["path"] for page in pages for each in page if each["path"] >= name), "")
+            return name == next((each["path"] for page in pages for each in page if each["path"] >= name), "")
 
         with suppress(*_LIBRARY_ERRORS):
             return self._request(send)
-        return False
+        return None
 
     def folders(self) -> list[str]:
         def send(client: Client) -> list[str]:
