@@ -242,7 +242,7 @@ def test_distant_changes_are_shown_with_context_lines() -> None:
 
 def test_a_change_of_the_form_of_json_alone_is_seen() -> None:
     assert list(change(b'{"a":1}', b'{"a": 1}', PLAIN)) == ['-{"a":1}', '+{"a": 1}']
-    assert list(change(b"[1.0]", b"[1.00]", PLAIN)) == ["-[1.0]", "+[1.00]"]
+    assert list(change(b"[1.0]", b"[1.00]", PLAIN)) == [" [", "-  1.0", "+  1.00", " ]"]
     assert list(change(b'{"a":1}', b"text", PLAIN)) == ['-{"a":1}', "+text"]
 
 
