@@ -395,11 +395,6 @@ class Store:
         self._compactor.schedule(revision, self._writer.revision)
         self._ranges_run += 1  # etcd reads a key to learn the revision, and counts it
 
-    def refuse_reads_before(self, revision: int) -> None:
-        """Refuse the reads that a compaction would, but remove and store nothing. A restore uses this."""
-        if self._reader.compact_revision < revision <= self._writer.revision:
-            self._reader.compact_revision = revision
-
     async def compacted(self) -> None:
         """Wait until all accepted compactions have finished.
 

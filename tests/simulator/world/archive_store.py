@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
+
+from google.protobuf.message import DecodeError
 
 from pyetcd.archive import bases, calls, layout, objects
 from pyetcd.archive.catalog import Catalog, Window, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Missing, Taken, Unavailable
-from pyetcd.archive.replay import ArchiveReplay, Wish, kind_of, rebuild, scratch_database
+from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from tests.simulator.world.disk import PowerCut
@@ -22,6 +25,12 @@ from tests.simulator.world.surroundings import current
 
 PART_BYTES = 16 << 10  # so that every base has several parts
 TROUBLE = "the simulated store is in trouble"
+
+
+def _is_login(entry: bytes) -> bool:
+    with suppress(DecodeError):
+        return InternalRaftRequest.FromString(entry).HasField("authenticate")
+    return False
 
 
 class SimulatedStore:
@@ -122,7 +131,7 @@ class SimulatedStore:
             for batch in catalog.timeline.segment(number)[1]
             for entry in batch.entries_after(0)
         )
-        return any(kind_of(entry) == InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER for entry in entries)
+        return any(map(_is_login, entries))
 
     def catalogs(self) -> list[Catalog]:
         return read_catalogs(objects.Objects(self)) if self.objects else []
