@@ -243,6 +243,7 @@ def test_the_blocking_client_refuses_a_callback_that_it_cannot_await(other):
 def test_a_deposed_leader_can_campaign_from_its_callback_and_resign_later(other):
     won = queue.Queue()
     election = other.election("boss", ttl=LONG, on_lost=lambda _: won.put(election.campaign(PATIENCE)))
+    election = election.on_behalf_of("service")
     revision = election.campaign()
     for _ in range(2):
         other.delete(election.key)
@@ -253,7 +254,7 @@ def test_a_deposed_leader_can_campaign_from_its_callback_and_resign_later(other)
 
 @only_pyetcd
 def test_a_deposed_leader_can_campaign_from_any_task(client, other):
-    election = client.election("boss", ttl=LONG)  # with asyncio, each call runs in a task of its own
+    election = client.election("boss", ttl=LONG).on_behalf_of("service")
     first = election.campaign()
     other.delete(election.key)
     assert election.wait_lost(PATIENCE)

@@ -18,7 +18,9 @@ LONG = 600
 
 
 def test_waiters_follow_in_order_whichever_holder_leaves(client, other):
-    a, b, c, d, e = (client.semaphore("pool", 2, holder=name, ttl=LONG) for name in "abcde")
+    a, b, c, d, e = (
+        client.semaphore("pool", 2, holder=name, ttl=LONG).on_behalf_of(name) for name in "abcde"
+    )
     assert [each.try_acquire() for each in (a, b, c)] == [True, True, False]
     with pytest.raises(pyetcd.LockTimeout, match="semaphore 'pool' was not acquired"):
         c.acquire(0.01)
@@ -111,11 +113,13 @@ def test_threads_that_share_an_object_get_all_its_places_and_no_more(other):
 
 
 @only_pyetcd
-def test_one_may_acquire_places_that_others_release(client, other):
+def test_one_may_acquire_places_that_others_release_by_name(client, other):
     semaphore = client.semaphore("pool", 8, ttl=LONG)
-    assert [semaphore.try_acquire() for _ in range(9)] == [True] * 8 + [False]
+    assert [semaphore.on_behalf_of(job).try_acquire() for job in range(9)] == [True] * 8 + [False]
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda _: semaphore.release(), range(8)))
+        with pytest.raises(RuntimeError, match="several users"):
+            pool.submit(semaphore.release).result()
+        list(pool.map(lambda job: semaphore.on_behalf_of(job).release(), range(8)))
     assert other.count() == 0
     with pytest.raises(RuntimeError, match="not acquired"):
         semaphore.release()
@@ -151,7 +155,7 @@ def test_only_the_task_whose_place_is_lost_is_told(server, other):
             semaphore, together = client.semaphore("pool", 2, ttl=LONG), asyncio.Barrier(3)
             both = asyncio.gather(work(True), work(False), return_exceptions=True)
             await together.wait()
-            with pytest.raises(RuntimeError, match="several holders"):
+            with pytest.raises(RuntimeError, match="several users"):
                 semaphore.check()
             await together.wait()
             lost, kept = await both

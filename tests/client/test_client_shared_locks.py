@@ -11,10 +11,13 @@ from unittest import mock
 import pytest
 
 import pyetcd
+from pyetcd.client.txn import put, when
 from tests.client.client_harness import PATIENCE, only_pyetcd
+from tests.support.waiting import until
 
 pytestmark = only_pyetcd
 LONG = 600
+each_kind = pytest.mark.parametrize("kind", [("lock", "job"), ("election", "job"), ("semaphore", "job", 1)])
 
 
 @pytest.fixture
@@ -22,6 +25,15 @@ def elsewhere():
     """Calls functions in one other thread, which outlives the calls."""
     with ThreadPoolExecutor(1) as pool:
         yield lambda *call: pool.submit(*call).result(PATIENCE)
+
+
+def in_new_thread(*call):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(*call).result(PATIENCE)
+
+
+def shared(client, kind, **options):
+    return getattr(client, kind[0])(*kind[1:], ttl=LONG, **options)
 
 
 def keys(client):
@@ -75,14 +87,180 @@ def test_a_late_callback_cannot_release_the_next_holder(other, elsewhere, kind, 
     assert (seen.result(PATIENCE), other.count()) == (False, 1)
 
 
-def test_a_place_that_the_callback_acquires_replaces_the_lost_one(other, elsewhere):
-    won = Future()
-    semaphore = other.semaphore("pool", 2, ttl=LONG, on_lost=lambda _: won.set_result(semaphore.acquire()))
-    semaphore.acquire()
-    other.delete(semaphore.key)
-    assert won.result(PATIENCE) == semaphore.revision
-    elsewhere(semaphore.release)
+@each_kind
+def test_a_thread_whose_attempt_has_failed_means_no_other_holder(other, elsewhere, kind):
+    lock = shared(other, kind)
+    elsewhere(lock.acquire)
+    with pytest.raises(pyetcd.LockTimeout):
+        lock.acquire(0)
+    assert (lock.held, elsewhere(getattr, lock, "held"), in_new_thread(getattr, lock, "held")) == (
+        False,
+        True,
+        True,
+    )
+    for call in (lambda: lock.guard, lock.release, getattr(lock, "resign", lock.check)):
+        with pytest.raises(RuntimeError, match="not acquired"):
+            call()
+    with pytest.raises(RuntimeError, match="on_behalf_of"):  # it may be cleaning up after the failure
+        in_new_thread(lock.release)
+    elsewhere(lock.release)
     assert not keys(other)
+
+
+@each_kind
+def test_a_thread_that_has_released_means_no_later_holder(other, kind):
+    lock = shared(other, kind)
+    lock.acquire()
+    lock.release()
+    revision = in_new_thread(lock.acquire)
+    assert (lock.held, in_new_thread(getattr, lock, "revision")) == (False, revision)
+    in_new_thread(lock.release)
+    assert not keys(other)
+
+
+def test_a_nested_attempt_that_fails_is_not_held_and_takes_nothing_away(other):
+    semaphore = other.semaphore("pool", 1, ttl=LONG)
+    revision = semaphore.acquire()
+    assert (semaphore.try_acquire(), semaphore.held, semaphore.revision) == (False, False, revision)
+    semaphore.release()
+    assert not keys(other)
+
+
+@each_kind
+def test_nothing_passes_to_a_former_holder_or_to_those_who_may_work_for_it(other, kind):
+    lock = shared(other, kind)
+    lock.acquire()
+    lose(other, lock)
+    revision = in_new_thread(lock.acquire)
+    assert (lock.held, in_new_thread(getattr, lock, "held")) == (False, False)
+    assert not other.txn(when(lock.guard).then(put("k", "v")))
+    for call in (lambda: lock.guard, lock.release):
+        with pytest.raises(RuntimeError, match="on_behalf_of"):
+            in_new_thread(call)
+    with pytest.raises(pyetcd.LockLost):
+        lock.release()
+    assert (lock.held, in_new_thread(getattr, lock, "revision")) == (False, revision)
+
+
+def test_a_holder_that_acquires_a_lost_lock_again_is_seen_but_not_released_by_others(other):
+    lock = other.lock("job", ttl=LONG)
+    lock.acquire()
+    lose(other, lock)
+    assert lock.acquire() == in_new_thread(getattr, lock, "revision")
+    with pytest.raises(RuntimeError, match="on_behalf_of"):
+        in_new_thread(lock.release)
+
+
+def test_the_next_job_of_a_pools_thread_gives_an_earlier_job_no_guard(other, elsewhere):
+    lock = other.lock("job", ttl=LONG)
+    elsewhere(lock.acquire)
+    lose(other, lock)
+    elsewhere(lock.acquire)
+    assert not lock.held
+    for call in (lambda: lock.guard, lock.release):
+        with pytest.raises(RuntimeError, match="on_behalf_of"):
+            call()
+
+
+@pytest.mark.parametrize("connect", [pyetcd.connect, pyetcd.connect_async])
+def test_the_thread_of_a_former_holder_means_the_lost_lock(server, other, connect):
+    async def done(result):
+        return await result if inspect.isawaitable(result) else result
+
+    async def succeed(lock):
+        await has_lost.wait()
+        await done(lock.acquire())
+        return await asyncio.to_thread(lambda: lock.held)
+
+    async def main():
+        client = connect(server.client_url, timeout=PATIENCE)
+        lock = client.lock("job", ttl=LONG)
+        successor = asyncio.create_task(succeed(lock))
+        await done(lock.acquire())
+        other.delete(lock.key)
+        assert await done(lock.wait_lost(PATIENCE))
+        has_lost.set()
+        assert await successor
+        assert not await asyncio.to_thread(
+            lambda: lock.held or other.txn(when(lock.guard).then(put("k", "v")))
+        )
+        with pytest.raises(pyetcd.LockLost):
+            await done(await asyncio.to_thread(lock.release))
+        assert len(keys(other)) == 1
+        await done(client.close())
+
+    has_lost = asyncio.Event()
+    asyncio.run(main())
+
+
+def test_a_task_whose_attempt_in_a_thread_has_failed_releases_nothing(other):
+    async def main():
+        assert [await asyncio.to_thread(lock.try_acquire) for _ in range(2)] == [True, False]
+        with pytest.raises(RuntimeError, match="on_behalf_of"):
+            await asyncio.to_thread(lock.release)
+
+    lock = other.lock("job", ttl=LONG)
+    asyncio.run(main())
+    assert len(keys(other)) == 1
+
+
+def test_a_name_means_its_acquisition_in_any_thread(client, other):
+    semaphore = client.semaphore("pool", 2, ttl=LONG)
+    assert [semaphore.on_behalf_of(name).try_acquire() for name in (None, 1, 2)] == [True, True, False]
+    first, second, failed = map(semaphore.on_behalf_of, (None, 1, 2))
+    assert [in_new_thread(getattr, each, "held") for each in (first, second, failed)] == [True, True, False]
+    with pytest.raises(RuntimeError, match="not acquired"):
+        failed.release()
+    key = second.key
+    in_new_thread(first.release)
+    assert (keys(other), first.held) == ({key}, False)
+
+
+def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
+    async def work(semaphore):
+        await semaphore.release()
+        assert not semaphore.held
+        with pytest.raises(RuntimeError, match="not acquired"):
+            await semaphore.release()
+
+    async def dispatch(semaphore):
+        revision = await semaphore.acquire()
+        await semaphore.acquire()
+        await asyncio.create_task(work(semaphore))
+        assert [item.create_revision for item in other.list()] == [revision]
+        async with semaphore:
+            pass
+        assert await asyncio.to_thread(lambda: semaphore.revision) == revision
+        await semaphore.acquire()
+        await asyncio.gather(semaphore.release(), semaphore.release())
+        assert not keys(other)
+
+    run_with_semaphore(server, dispatch)
+
+
+@each_kind
+@pytest.mark.parametrize("way", ["block", "own block", "thread", "name"])
+def test_closing_tells_a_holder_that_may_be_at_work_and_keeps_its_key(client, other, elsewhere, kind, way):
+    told = Future()
+    lock = shared(client, kind, on_lost=told.set_result)
+    if way == "thread" and not isinstance(client, pyetcd.Client):
+
+        async def hold():
+            await lock._target.acquire()
+            await lock._target.wait_lost()
+
+        asyncio.run_coroutine_threadsafe(hold(), lock._loop)
+        until(lambda: lock.held)
+    elif way == "own block":
+        lock.__enter__()
+    else:
+        elsewhere(
+            {"block": lock.__enter__, "thread": lock.acquire, "name": lock.on_behalf_of("a").acquire}[way]
+        )
+    for _ in range(2):
+        client.close()
+    assert (lock.held, len(keys(other))) == (False, 1)
+    assert "closed while it was in use" in str(told.result(PATIENCE))
 
 
 def test_a_nested_acquisition_does_not_hide_a_loss(other, elsewhere):
@@ -98,20 +276,6 @@ def test_a_nested_acquisition_does_not_hide_a_loss(other, elsewhere):
     with pytest.raises(pyetcd.LockLost):
         semaphore.release()
     assert keys(other) == before
-
-
-def test_a_worker_without_a_place_releases_a_lost_one_first(other, elsewhere):
-    semaphore = other.semaphore("pool", 2, ttl=LONG)
-    semaphore.acquire()
-    lose(other, semaphore)
-    assert semaphore.try_acquire()
-    assert semaphore.try_acquire()
-    with pytest.raises(pyetcd.LockLost):
-        elsewhere(semaphore.release)
-    assert not semaphore.try_acquire()
-    for left in (1, 0):
-        elsewhere(semaphore.release)
-        assert other.count() == left
 
 
 @pytest.mark.parametrize("blocking", [True, False])
@@ -298,20 +462,11 @@ def test_tasks_that_acquire_in_a_thread_are_not_given_each_others_key(other):
     async def main():
         for _ in range(2):
             await asyncio.to_thread(semaphore.acquire)
-        with pytest.raises(RuntimeError, match="several holders"):
+        with pytest.raises(RuntimeError, match="several users"):
             semaphore.check()
 
     semaphore = other.semaphore("pool", 2, ttl=LONG)
     asyncio.run(main())
-
-
-def test_a_release_takes_the_slot_that_has_replaced_a_lost_one(other, elsewhere):
-    semaphore = other.semaphore("pool", 1, ttl=LONG)
-    elsewhere(semaphore.acquire)
-    lose(other, semaphore)
-    elsewhere(semaphore.acquire)
-    semaphore.release()
-    assert not keys(other)
 
 
 @pytest.mark.parametrize("wrap", [lambda call: asyncio.wait_for(call, PATIENCE), asyncio.shield])

@@ -1,98 +1,66 @@
-"""Decides which slot a call means, when threads or tasks share a lock or a semaphore.
+"""Decides which acquisition a call means, when threads or tasks share a lock or a semaphore.
 
-A slot is one acquisition, from its success until its release, even if it is lost meanwhile. A call means the
-caller's own slots, else those of its parent task, else those of others. The functions only read their
-arguments. They take the slots of one object, oldest first. `is_exclusive` tells a lock from a semaphore.
+A context variable keeps each caller's attempts. So they last as long as the caller does, and a task or
+`asyncio.to_thread` inherits the latest one. An attempt has a slot from its success until its release, even if
+it is lost meanwhile. Only a stranger means the slots of others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from collections.abc import Collection, Mapping, Sequence
+from contextvars import ContextVar
+from time import monotonic_ns
+from weakref import ref
 
 
-class Mark(NamedTuple):
-    """A thread or task, at a moment of the monotonic clock."""
+class Attempt:
+    """One call that acquires. It does not refer to its lock, which a context must not keep alive."""
 
-    task: object
-    at: int
-
-
-class Slot(Protocol):
-    owners: frozenset[object]  # the thread or task that has acquired it, and those for which it did so
-    asked_at: int
-    lease: int
-    follows: int  # the lease whose `on_lost` has acquired it, or 0
-    is_block: bool  # only the end of a `with` block releases it
-    is_deposed: bool  # it was lost, and the object has been asked for a slot since
-
-    @property
-    def is_lost(self) -> bool: ...
-    @property
-    def is_orphan(self) -> bool: ...  # all its owners have ended
+    def __init__(self, task: object, name: object) -> None:
+        self.task, self.name, self.asked_at = task, name, monotonic_ns()
+        self.is_block = False  # only the end of a `with` block releases it
+        self.has_won = False
+        self.is_known_lost = False  # its caller has seen the loss
+        self.is_over = False  # it has failed, or was released
+        self.is_disputed = False  # a stranger may be cleaning up after another that has failed or was lost
 
 
-class Caller(NamedTuple):
-    task: object
-    ancestors: Sequence[Mark] = ()  # the nearest first
-    reported: int = 0  # the lost lease, if the call comes from `on_lost`
+# A caller is its attempts, the latest last. A stranger, which has neither tried nor given a name, is None.
+Caller = Sequence[Attempt] | None
+
+_attempts: ContextVar[Mapping[ref[object], Sequence[Attempt]]] = ContextVar("pyetcd_attempts")
 
 
-S = TypeVar("S", bound=Slot)
+def remember(lock: object, attempts: Sequence[Attempt]) -> None:
+    """Make these the attempts of the running context at `lock`, unless they belong to a name."""
+    if attempts and attempts[-1].name is None:
+        living = {key: each for key, each in _attempts.get({}).items() if key() is not None}
+        _attempts.set(living | {ref(lock): attempts})
 
 
-def named(slots: Sequence[S], caller: Caller, *, is_exclusive: bool) -> list[S]:
+def recall(lock: object, task: object) -> Sequence[Attempt]:
+    """Return the attempts of the running `task`. It inherits only one, since other work may use the rest."""
+    attempts = _attempts.get({}).get(ref(lock), ())
+    return attempts if attempts and attempts[-1].task is task else attempts[-1:]
+
+
+def meant(slots: Collection[Attempt], caller: Caller) -> list[Attempt]:
     """Return the slot that `key`, `guard` and `check` refer to. Several mean that nothing tells which."""
-    own = _own(slots, caller, is_exclusive)
-    return current(slots) if own is None else own[-1:]
+    return list(slots) if caller is None else [each for each in caller if each in slots][-1:]
 
 
-def released(slots: Sequence[S], caller: Caller, *, is_exclusive: bool, by_block: bool = False) -> S | None:
+def released(slots: Collection[Attempt], caller: Caller, *, by_block: bool) -> Attempt | None:
     """Return the slot that `release` ends, or with `by_block`, an `__exit__` that no `entered` slot fits."""
-    allowed = [each for each in slots if by_block or not each.is_block]
-    if (own := _own(slots, caller, is_exclusive)) is not None:
-        choice = [each for each in own if each in allowed]
-    elif blocks := [each for each in allowed if each.is_block]:
-        choice = blocks
-    else:
-        choice = current(allowed) if is_exclusive else _lost_first(allowed)
-    return max(reversed(choice), key=lambda each: (each.is_block, each.is_orphan), default=None)
+    blocks = [each for each in slots if each.is_block]
+    if caller is not None:
+        own = [each for each in caller if each in slots and (by_block or not each.is_block)]
+        return max(reversed(own), key=lambda each: each.is_block, default=None)
+    if by_block and len(blocks) == 1:
+        return blocks[0]
+    return next((each for each in slots if len(slots) == 1 and not (blocks or each.is_disputed)), None)
 
 
-def entered(slots: Sequence[S], start: Mark) -> S | None:
-    """Return the slot of the first block that a thread or task has entered since `start`."""
-    later = [
-        each for each in slots if each.is_block and start.task in each.owners and each.asked_at >= start.at
-    ]
+def entered(slots: Collection[Attempt], task: object, since: int) -> Attempt | None:
+    """Return the slot of the first block that a thread or task has entered since that moment."""
+    later = [each for each in slots if each.is_block and each.task is task and each.asked_at >= since]
     return min(reversed(later), key=lambda each: each.asked_at, default=None)
-
-
-def forgotten(slots: Sequence[S], winner: S, *, is_exclusive: bool) -> list[S]:
-    """Return the lost slots that nobody will release, now that `winner` is to join them."""
-    lost = [each for each in slots if each.is_deposed and not each.is_block]
-    if is_exclusive:
-        return [each for each in lost if each.is_orphan or each.owners & winner.owners]
-    return [each for each in lost if each.is_orphan or each.lease == winner.follows]  # others may be nested
-
-
-def current(slots: Sequence[S]) -> list[S]:
-    return [each for each in slots if not each.is_deposed]
-
-
-def _own(slots: Sequence[S], caller: Caller, is_exclusive: bool) -> list[S] | None:
-    """Return the slots of the caller or its nearest ancestor with any, or None if others' slots count."""
-    own = [each for each in slots if caller.task in each.owners]
-    if caller.reported and not own:  # `on_lost` may run late, when the next holder is at work
-        return [each for each in slots if caller.reported in (each.lease, each.follows)]
-    for task, at in caller.ancestors:
-        own = own or [each for each in slots if task in each.owners and each.asked_at <= at]
-    if is_exclusive and own and not current(own):  # a helper may have acquired the lock again, and ended
-        return [each for each in current(slots) if each.is_orphan] or own
-    return own or None
-
-
-def _lost_first(slots: Sequence[S]) -> list[S]:
-    """Prefer lost slots, since each live one may be in use, unless the only holder has replaced them."""
-    lost, live = [each for each in slots if each.is_lost], current(slots)
-    is_replaced = len(live) == 1 and all(each.owners & live[0].owners for each in lost)
-    return live if is_replaced or not lost else lost

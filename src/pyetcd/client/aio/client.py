@@ -96,10 +96,10 @@ class AsyncClient(runtime.Startable):
         return type(self)(endpoints, **merge(self.config.member_options, options))
 
     async def close(self, *, timeout: float | None = None) -> None:
-        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect.
+        """End all watches, release the locks, revoke the leases that are kept alive, and disconnect.
 
-        What cannot be revoked within `timeout` is left to expire. By default, an outage delays this call
-        by about two seconds.
+        A lock that may still be in use is reported as lost, and left to expire. So is, without a report, what
+        cannot be revoked within `timeout`. By default, an outage delays this call by about two seconds.
         """
         await self._connection.close(timeout)
 

@@ -6,15 +6,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncGenerator, Callable
-from contextvars import ContextVar
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
+from copy import copy
 from functools import partial
 from time import monotonic_ns
 from typing import Any, Literal, Self, overload
 
 from pyetcd.client import _ownership, errors, forks, txn
-from pyetcd.client._lineage import leave_mark, marks
-from pyetcd.client._ownership import Caller, Mark
+from pyetcd.client._ownership import Attempt, Caller
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._contest import ENQUEUE as ENQUEUE
 from pyetcd.client.aio._contest import Claim, Contender, Contest
@@ -28,52 +27,41 @@ from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.results import KeyValue
 from pyetcd.proto.errors import CANCELED_CODE
 
-# The lock, the lost lease and the thread or task of a call of `on_lost`. Its child tasks see them too.
-_report: ContextVar[tuple[object, int, object]] = ContextVar("pyetcd_report", default=(None, 0, None))
+_UNCLEAR = "has several users: call from the one that acquired it, or name that with `on_behalf_of`"
 
 
 class _Slot(Contender):
-    """A contender, with the facts that tell whose it is. `_ownership.Slot` explains them."""
+    """The contender of one attempt."""
 
-    def __init__(self, lock: AsyncLock, is_block: bool) -> None:
+    def __init__(self, lock: AsyncLock, attempt: Attempt) -> None:
         super().__init__(lock._contest, lock._queue())
-        caller = lock._caller(to_release=True)
-        asker, self.asked_at = caller.ancestors[0] if caller.ancestors else (None, 0)
-        self.owners = frozenset([caller.task, asker or caller.task])
-        self.lease, self.follows = 0, caller.reported
-        self.is_block, self.is_deposed = is_block, False
-        self._lock = lock
-
-    @property
-    def is_lost(self) -> bool:
-        """False for a slot that a fork has copied, because its work goes on in the parent."""
-        return self.claim is not None and self.claim.lost and not self.claim._inherited
-
-    @property
-    def is_orphan(self) -> bool:
-        return all(map(runtime.has_ended, self.owners))
+        self.attempt, self._slots = attempt, lock._slots
 
     def drop(self) -> None:
-        self._lock._slots.pop(self, None)
+        self._slots.pop(self.attempt, None)
+        self.attempt.is_over = True
         self.step_aside()
 
 
-def _new_release(start: Mark | None) -> Callable[..., Any]:
-    """Return a method that releases one slot: that of the block which began at `start`, if that is given."""
+def _new_release(choose: Callable[[AsyncLock], _Slot | None]) -> Callable[..., Any]:
+    """Return a method that releases the slot which `choose` returns."""
     chosen: list[_Slot | None] = []  # so that an exception never gives up a second one
 
     def give_up(lock: AsyncLock) -> None:
-        if slot := chosen[0] if chosen else lock._slot_to_release(start):
+        if slot := chosen[0] if chosen else choose(lock):
             slot.drop()
 
     async def release(lock: AsyncLock, kind: type[BaseException] | None = None, *exception: object) -> None:
         while True:
-            chosen[:] = [slot := lock._slot_to_release(start)]
+            chosen[:] = [slot := choose(lock)]
             if slot is None:
                 raise lock._refusal()
             with Finally(slot.drop):
-                if claim := lock._slots.pop(slot, None):  # unless another caller has been faster
-                    return await claim._leave_block(has_raised=kind is not None)
+                if entry := lock._slots.pop(slot.attempt, None):  # unless another caller has been faster
+                    slot.attempt.is_over = True
+                    if slot.attempt in (lock._caller() or ()):  # later child tasks mean the slot before it
+                        _ownership.remember(lock._contest, lock._unfinished())
+                    return await entry[1]._leave_block(has_raised=kind is not None)
 
     return runtime.guarded(release, give_up)
 
@@ -86,7 +74,8 @@ class _BlockExit:
     """
 
     def __get__(self, lock: AsyncLock | None, kind: type | None = None) -> Any:
-        release: Any = _new_release(Mark(runtime.current_task(), monotonic_ns()))
+        start = runtime.current_task(), monotonic_ns()
+        release: Any = _new_release(lambda lock: lock._slot_of_block(*start))
         return release.__get__(lock, kind)
 
 
@@ -102,6 +91,7 @@ class AsyncLock:
     """
 
     _is_exclusive = True
+    _name: object = None  # for which this object acts
 
     def __init__(
         self,
@@ -117,14 +107,14 @@ class AsyncLock:
         self._contest = Contest(client._connection, name, value, ttl)
         self._timeout = to_wait(timeout)
         self._on_lost = to_callback(on_lost)
-        self._slots: dict[_Slot, Claim] = {}  # the oldest is first
+        self._slots: dict[Attempt, tuple[_Slot, Claim]] = {}  # the oldest is first
         self._queues: dict[int, list[Turn]] = {}  # by process, because a fork copies the contenders
 
     @property
     def held(self) -> bool:
-        """Whether the lock was acquired, and is neither released nor known to be lost. This makes no call."""
-        slots = self._named()
-        return bool(slots) and not any(claim.lost for claim in slots.values())
+        """Whether the caller's latest attempt holds the lock, as far as is known without a call."""
+        claims = self._meant(caller := self._caller())
+        return bool(claims) and (not caller or caller[-1].has_won) and not any(each.lost for each in claims)
 
     @property
     def revision(self) -> int:
@@ -141,13 +131,21 @@ class AsyncLock:
         """The key that represents this holder in etcd."""
         return self._acquired().key
 
+    def on_behalf_of(self, name: Hashable) -> Self:
+        """Return a view whose calls mean the acquisition of `name`, in whichever thread or task they run."""
+        view = copy(self)
+        view._name = (name,)  # so that even None is a name
+        return view
+
     def check(self) -> None:
         """Raise LockLost if the lock is lost."""
         self._acquired().check()
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lock is lost or released, for at most `timeout` seconds. Return True if lost."""
-        return await self._acquired().wait_lost(timeout)
+        is_lost = await self._acquired().wait_lost(timeout)
+        self._meant(self._caller())  # notes that the caller has seen it
+        return is_lost
 
     async def holder(self) -> KeyValue | None:
         """Return the key of whoever holds the lock now. Its value is the name that the holder gave."""
@@ -159,53 +157,59 @@ class AsyncLock:
     async def acquire(self, timeout: None = None, *, blocking: Literal[False]) -> bool: ...
     @overload
     async def acquire(self, timeout: float | None = None, *, blocking: bool) -> int: ...
-    @runtime.marks_caller
-    async def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> int:
+    @runtime.eager
+    def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> Awaitable[int]:
         """Wait for the lock and return its fencing revision.
 
         Raise LockTimeout after `timeout` seconds, which default to those of the lock. An outage is waited out
         for as long, and then raises Unavailable. So does a cluster that this client has never reached.
         Raise Cancelled after a call of `cancel`. With `blocking=False`, this is `try_acquire()`.
         """
+        is_replaced = type(self).try_acquire is not AsyncLock.try_acquire  # a subclass relies on being called
+        return self._acquire([] if is_replaced else self._begin(), timeout, blocking)
+
+    async def _acquire(self, attempts: list[Attempt], timeout: float | None, blocking: bool) -> int:
         if not blocking and timeout is not None:
             raise ValueError("acquire takes no timeout with blocking=False")
         if timeout is None:
             timeout = self._timeout if blocking else 0
-        if type(self).try_acquire is AsyncLock.try_acquire:
-            revision = await self._win(timeout)
-        else:  # a subclass relies on being called
+        if attempts:
+            revision = await self._win(attempts, timeout)
+        else:
             revision = await self.try_acquire(timeout) and self.revision
         if blocking and not revision:
             raise await self._contest.timeout_error(timeout)
         return revision if blocking else revision > 0
 
-    @runtime.marks_caller
-    async def try_acquire(self, timeout: float | None = 0) -> bool:
+    @runtime.eager
+    def try_acquire(self, timeout: float | None = 0) -> Awaitable[bool]:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
-        return await self._win(timeout) > 0
+        return self._try_acquire(self._begin(), timeout)
+
+    async def _try_acquire(self, attempts: list[Attempt], timeout: float | None) -> bool:
+        return await self._win(attempts, timeout) > 0
 
     def cancel(self) -> bool:
         """Make the calls that are waiting to acquire this object raise Cancelled. Return whether any was.
 
         A holder keeps the lock. This never waits, and any thread or signal handler may call it.
         """
-        cause = f"the wait for {self._contest.title} was cancelled"
-        # The last goes first, so that none gets its turn meanwhile.
-        ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in self._contenders()[::-1]]
-        return any(ended)
+        return self._cancel(self._contenders())
 
-    async def release(self) -> None:
+    @runtime.eager
+    def release(self) -> Awaitable[None]:
         """Release the lock. Raise LockLost if it was lost before. If etcd is unreachable, it expires."""
-        await _new_release(None)(self)
+        caller = self._caller()
+        release: Callable[..., Awaitable[None]] = _new_release(lambda lock: lock._slot_to_release(caller))
+        return release(self)
 
     async def __aenter__(self) -> Self:
-        leave_mark(runtime.current_task())
         if (type(self).acquire, type(self).try_acquire) != (AsyncLock.acquire, AsyncLock.try_acquire):
             await self.acquire()  # a subclass relies on being called
-            if (slot := self._slot_to_release(None)) is None:
+            if (slot := self._slot_to_release(self._caller())) is None:
                 raise self._refusal()
-            slot.is_block = True
-        elif not await self._win(self._timeout, is_block=True):
+            slot.attempt.is_block = True
+        elif not await self._win(self._begin(), self._timeout, is_block=True):
             raise await self._contest.timeout_error(self._timeout)
         return self
 
@@ -217,81 +221,117 @@ class AsyncLock:
     def _contenders(self) -> list[_Slot]:
         return [turn for turn in self._queue().copy() if isinstance(turn, _Slot)]
 
-    async def _win(self, timeout: float | None, *, is_block: bool = False) -> int:
-        """Take a slot and return its revision, or 0 after `timeout`."""
-        slot = _Slot(self, is_block)
+    def _cancel(self, waiters: list[_Slot]) -> bool:
+        cause = f"the wait for {self._contest.title} was cancelled"
+        # The last goes first, so that none gets its turn meanwhile.
+        ended = [waiter.cancel(errors.Cancelled(cause, CANCELED_CODE)) for waiter in waiters[::-1]]
+        return any(ended)
+
+    def _caller(self) -> Caller:
+        forks.notice()
+        if self._name is None:
+            return _ownership.recall(self._contest, runtime.current_task()) or None
+        attempts = {*self._slots.copy(), *[each.attempt for each in self._contenders()]}
+        return sorted([each for each in attempts if each.name == self._name], key=lambda each: each.asked_at)
+
+    def _unfinished(self) -> list[Attempt]:
+        """Return the attempts that wait or have a slot, and that the caller has not merely inherited."""
+        attempts, task = self._caller() or (), runtime.current_task()
+        return [each for each in attempts if (self._name or each.task is task) and not each.is_over]
+
+    def _begin(self) -> list[Attempt]:
+        """Return the caller's attempts with a new one. This runs in the caller, also under `wait_for`."""
+        attempts = [*self._unfinished(), Attempt(runtime.current_task(), self._name)]
+        _ownership.remember(self._contest, attempts)
+        return attempts
+
+    async def _win(self, attempts: list[Attempt], timeout: float | None, *, is_block: bool = False) -> int:
+        """Take a slot for the last of the caller's attempts. Return its revision, or 0 after `timeout`."""
+        *earlier, attempt = attempts
+        _ownership.remember(self._contest, attempts)  # another task may be running the call
+        attempt.is_block, slot = is_block, _Slot(self, attempt)
         deadline = CancellableDeadline(to_wait(timeout), slot.is_cancelled)
         try:
             slot.join()
-            await self._depose_lost(slot)
+            await self._depose_lost(earlier)
             if claim := await slot.contend(deadline):
-                slot.lease = claim.id
-                for lost in _ownership.forgotten(list(self._slots), slot, is_exclusive=self._is_exclusive):
-                    self._slots.pop(lost, None)
-                self._slots[slot] = claim  # first, so that `resign` finds either a waiter or a holder
+                # These come first, so that `resign` and `close` find either a waiter or a holder.
+                self._slots[attempt], attempt.has_won = (slot, claim), True
+                claim.hold(self._on_lost and partial(self._report_loss, self._on_lost, attempt), attempt)
                 if slot.decide():
-                    claim.hold(
-                        self._on_lost and partial(self._report_loss, self._on_lost, claim.id), slot.owners
-                    )
+                    self._forget_replaced(earlier, attempt)
                     return claim.revision
             if slot.error is not None:
                 raise slot.error
-            await slot.withdraw()
-            return 0
+            return await self._give_up(slot)
         except BaseException:
             with Finally(slot.drop):
-                self._slots.pop(slot, None)
-                await slot.withdraw()
+                await self._give_up(slot)
             raise
 
-    async def _depose_lost(self, newcomer: _Slot) -> None:
-        """End the turns of the holders that will not end them by themselves."""
-        caller, (_, lease, reporter) = runtime.current_task(), _report.get()
-        for slot, claim in self._slots.copy().items():
-            if claim._inherited:
-                slot.is_deposed = True
-            elif claim.lost and not slot.is_block:
-                if claim.id == lease and reporter in newcomer.owners:  # `on_lost` acts for the former holder
-                    newcomer.owners |= {each for each in slot.owners if not runtime.has_ended(each)}
-                slot.is_deposed = True
+    async def _give_up(self, slot: _Slot) -> int:
+        self._slots.pop(slot.attempt, None)
+        slot.attempt.has_won, slot.attempt.is_over = False, True
+        for each in self._contenders():
+            each.attempt.is_disputed = True
+        await slot.withdraw()
+        return 0
+
+    def _forget_replaced(self, earlier: list[Attempt], winner: Attempt) -> None:
+        """Forget what a fork has copied, and the lock that the winner had lost. A semaphore's slots nest.
+
+        A winner that has not seen its loss may be a pool's thread, whose earlier job is still at work.
+        """
+        for attempt, (_, claim) in self._slots.copy().items():
+            is_replaced = self._is_exclusive and attempt in earlier and (attempt.is_known_lost or self._name)
+            if (is_replaced or claim._inherited) and not attempt.is_block:
+                winner.is_disputed |= not claim._inherited
+                attempt.is_over = True
+                self._slots.pop(attempt, None)
+
+    async def _depose_lost(self, earlier: list[Attempt]) -> None:
+        """End the turns of lost holders outside a block. Raise RuntimeError for a wait for oneself."""
+        for attempt, (slot, claim) in self._slots.copy().items():
+            is_own = attempt.task is runtime.current_task() and (attempt.is_block or attempt in earlier)
+            if claim.lost and not attempt.is_block:
                 await slot.withdraw()
-            elif self._is_exclusive and caller in slot.owners:
+            elif self._is_exclusive and is_own and not claim._inherited:
                 raise RuntimeError(f"{self._contest.title} is not reentrant: release it first")
 
-    async def _report_loss(self, on_lost: OnLost, lease: int, error: errors.LeaseLost) -> None:
-        _report.set((self, lease, runtime.current_task()))
+    async def _report_loss(self, on_lost: OnLost, attempt: Attempt, error: errors.LeaseLost) -> None:
+        _ownership.remember(self._contest, [attempt])
         await runtime.invoke(on_lost, error)
 
-    def _caller(self, *, to_release: bool) -> Caller:
-        """Describe the caller. A task that `on_lost` has started may look at a later holder's slot."""
-        forks.notice()
-        task, (lock, lease, reporter) = runtime.current_task(), _report.get()
-        return Caller(task, marks(), lease if lock is self and (to_release or task is reporter) else 0)
-
-    def _named(self) -> dict[_Slot, Claim]:
-        caller, slots = self._caller(to_release=False), self._slots.copy()
-        named = _ownership.named(list(slots), caller, is_exclusive=self._is_exclusive)
-        return {each: slots[each] for each in named}
+    def _meant(self, caller: Caller) -> list[Claim]:
+        slots = self._slots.copy()
+        claims = {each: slots[each][1] for each in _ownership.meant(slots, caller)}
+        for attempt, claim in claims.items():
+            attempt.is_known_lost |= bool(caller) and claim.lost
+        return list(claims.values())
 
     def _acquired(self) -> Claim:
-        if len(claims := list(self._named().values())) == 1:
+        if len(claims := self._meant(self._caller())) == 1:
             return claims[0]
-        several = "has several holders: ask in the thread or task that acquired it"
-        raise RuntimeError(f"{self._contest.title} {several if claims else 'is not acquired'}")
+        raise RuntimeError(f"{self._contest.title} {_UNCLEAR if claims else 'is not acquired'}")
 
-    def _slot_to_release(self, start: Mark | None) -> _Slot | None:
-        caller, slots = self._caller(to_release=True), list(self._slots)
+    def _slot_to_release(self, caller: Caller, *, by_block: bool = False) -> _Slot | None:
+        attempt = _ownership.released(slots := self._slots.copy(), caller, by_block=by_block)
+        return slots[attempt][0] if attempt else None
+
+    def _slot_of_block(self, task: object, since: int) -> _Slot | None:
         # A class that has replaced `__aexit__` may have looked up ours long ago, for all its blocks.
         exits = [vars(each)["__aexit__"] for each in type(self).__mro__ if "__aexit__" in vars(each)]
-        if start is not None and exits[0] is _exit_block and (slot := _ownership.entered(slots, start)):
-            return slot
-        return _ownership.released(slots, caller, is_exclusive=self._is_exclusive, by_block=bool(start))
+        slots = self._slots.copy()
+        if exits[0] is _exit_block and (attempt := _ownership.entered(slots, task, since)):
+            return slots[attempt][0]
+        return self._slot_to_release(self._caller(), by_block=True)
 
     def _refusal(self) -> RuntimeError:
         """Return why the caller has no slot to release."""
-        if any(each.is_block for each in self._named()):  # the block would go on without the lock
+        meant = _ownership.meant(self._slots.copy(), self._caller())
+        if meant and all(each.is_block for each in meant):  # the block would go on without the lock
             return RuntimeError(f"{self._contest.title} is held by a `with` block: leave that to release it")
-        return RuntimeError(f"{self._contest.title} is not acquired")
+        return RuntimeError(f"{self._contest.title} {_UNCLEAR if meant else 'is not acquired'}")
 
 
 class AsyncElection(AsyncLock):
@@ -302,11 +342,9 @@ class AsyncElection(AsyncLock):
 
     async def resign(self) -> None:
         """Give up the leadership as `release` does, or else end a waiting `campaign` as `cancel` does."""
-        own, caller = list(self._named()), runtime.current_task()
-        has_leader = _ownership.current(own or list(self._slots))
-        # A deposed leader must not end the campaign of another thread.
-        may_cancel = not own or any(caller in each.owners for each in self._contenders())
-        if has_leader or not (may_cancel and self.cancel()):
+        caller = self._caller()  # a former leader must not end the campaign of another thread
+        waiters = [each for each in self._contenders() if caller is None or each.attempt in caller]
+        if not all(claim.lost for claim in self._meant(caller)) or not self._cancel(waiters):
             await self.release()
 
     async def proclaim(self, value: Data) -> None:

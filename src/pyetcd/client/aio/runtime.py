@@ -9,18 +9,18 @@ clients, and only programs that run a loop pay for it.
 
 from __future__ import annotations
 
+import threading
 import warnings
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator, Sequence
-from functools import partial, update_wrapper
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from functools import partial, update_wrapper, wraps
 from math import inf
 from types import MethodType
-from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from weakref import WeakValueDictionary, finalize
 
 from pyetcd._native import Calls, Channel, Wake
 from pyetcd.client import forks
-from pyetcd.client._lineage import leave_mark
 from pyetcd.client.policy import Reply, failure
 
 if TYPE_CHECKING:
@@ -272,20 +272,26 @@ def guarded(method: Callable[..., Any], on_error: Callable[[Any], object]) -> Ca
     return method
 
 
-class _MarksCaller(partial[Any]):
-    """A method that marks its caller before another task can run it. As a `partial`, it counts as async."""
+class _Eager(partial[Any]):
+    """A method that returns a coroutine. As a `partial` of a coroutine function, it counts as one."""
+
+    __wrapped__: Callable[..., Any]
 
     def __call__(self, /, *arguments: object, **options: object) -> Any:
-        leave_mark(current_task())
-        return self.func(*arguments, **options)
+        return self.__wrapped__(*arguments, **options)
 
     def __get__(self, instance: object, kind: type | None = None) -> Any:
         return self if instance is None else MethodType(self, instance)
 
 
-def marks_caller(method: T) -> T:
-    """Decorate a method that takes a lock, so that `wait_for(lock.acquire())` takes it for the caller."""
-    return cast(T, update_wrapper(_MarksCaller(cast(Any, method)), cast(Any, method)))
+def eager(method: Callable[_P, Awaitable[T]]) -> Callable[_P, Coroutine[Any, Any, T]]:
+    """Decorate a method that starts in its caller, even if another task runs its coroutine."""
+
+    @wraps(method)
+    async def awaiting(*arguments: _P.args, **options: _P.kwargs) -> T:
+        return await method(*arguments, **options)
+
+    return update_wrapper(_Eager(awaiting), method)
 
 
 async def sleep(seconds: float) -> None:
@@ -305,9 +311,9 @@ def current_task() -> object:
     import asyncio
 
     try:
-        return asyncio.current_task()
+        return asyncio.current_task() or threading.current_thread()
     except RuntimeError:  # a thread without a loop may ask whether a lock is held
-        return None
+        return threading.current_thread()
 
 
 def has_ended(task: object) -> bool:

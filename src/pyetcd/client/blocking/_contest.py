@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pyetcd.client import errors, txn
+from pyetcd.client._ownership import Attempt
 from pyetcd.client.arguments import to_span
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._feed import Feed
@@ -43,8 +44,8 @@ class Claim(Lease):
         self._prefix, self._size, self._title = contest.prefix, contest.size, contest.title
         self._watch: Feed | None = None
         self.revision = 0
-        self._was_held = False
-        self._owners: frozenset[object] = frozenset()
+        self._attempt: Attempt | None = None  # once it has won
+        self._is_left_to_expire = False
         super().__init__(contest.connection, contest.ttl)
 
     @property
@@ -74,12 +75,14 @@ class Claim(Lease):
         return False
 
     @property
-    def holders(self) -> frozenset[object]:
-        """The threads or tasks that have acquired the lock, until it is released or lost."""
-        return frozenset() if self._ended.is_set() else self._owners
+    def has_running_holder(self) -> bool:
+        """Whether a thread or task other than the caller holds the lock, and still runs."""
+        if self._attempt is None or self._ended.is_set():
+            return False
+        return self._attempt.task is not runtime.current_task() and not runtime.has_ended(self._attempt.task)
 
-    def hold(self, on_lost: OnLost | None, owners: frozenset[object]) -> None:
-        self._on_lost, self._was_held, self._owners = on_lost, True, owners
+    def hold(self, on_lost: OnLost | None, attempt: Attempt) -> None:
+        self._on_lost, self._attempt = on_lost, attempt
         runtime.spawn(self._monitor, "pyetcd-lock")
 
     def _call_deadline(self) -> Deadline:
@@ -164,7 +167,7 @@ class Claim(Lease):
 
     def _step(self) -> None:
         super()._step()
-        if self._was_held and not self._ended.is_set():  # `_monitor` has been cancelled too
+        if self._attempt and not self._ended.is_set():  # `_monitor` has been cancelled too
             with suppress(errors.EtcdError):
                 self._verify(Deadline(self._until_renewal()))
             if self._ended.is_set():
@@ -175,13 +178,26 @@ class Claim(Lease):
         if self.revision and self._needs_revoking():
             self._contest.leftover = self
 
+    def _abandon(self) -> None:
+        """Report a loss to a holder that may be at work, and leave it the rest of the TTL to stop."""
+        attempt = None if self._ended.is_set() or self._connection.is_exiting else self._attempt
+        # Any thread may be working in a block, or for a name.
+        if attempt and (attempt.is_block or attempt.name is not None or self.has_running_holder):
+            self._is_left_to_expire = True
+            self._lose("its client was closed while it was in use")
+        super()._abandon()
+
+    def _shut_down(self, deadline: Deadline) -> None:
+        if not self._is_left_to_expire:
+            super()._shut_down(deadline)
+
     def _wake(self) -> None:
         """End the wait of the contender or the monitor."""
         if self._watch is not None:
             self._watch._close()
 
     def _error(self) -> errors.LockLost:
-        what = self._title if self._was_held else f"the place in the queue of {self._title}"
+        what = self._title if self._attempt else f"the place in the queue of {self._title}"
         return errors.LockLost(f"{what} is lost: {self._loss}")
 
 

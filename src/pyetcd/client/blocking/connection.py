@@ -97,7 +97,7 @@ class Connection:
         self.config = config
         self.balancer = Balancer(config)
         self.unread = Budget()
-        self.closed = self._closing = False
+        self.closed = self._closing = self.is_exiting = False
         self._resources: WeakValueDictionary[int, Resource] = WeakValueDictionary()
         self._token = None if config.user else config.token  # None: a login is due
         self._login: runtime.Flag | None = None  # present while one is under way
@@ -159,8 +159,7 @@ class Connection:
 
     def has_running_holder(self) -> bool:
         """Return whether a thread other than the caller still runs, and holds a lock of this client."""
-        holders = [task for each in self._adopted() for task in getattr(each, "holders", ())]
-        return any(task is not runtime.current_task() and not runtime.has_ended(task) for task in holders)
+        return any(getattr(each, "has_running_holder", False) for each in self._adopted())
 
     def _adopted(self) -> list[Resource]:
         # Unlike iteration, `valuerefs` is safe while other threads add resources.
@@ -454,6 +453,7 @@ def _close_all() -> None:
     while _connections:
         connection = _connections.pop()
         if not connection.has_running_holder():  # else its leases expire after the process has ended
+            connection.is_exiting = True  # a block that is still open will never go on
             connection.close()
 
 

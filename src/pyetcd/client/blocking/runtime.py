@@ -15,12 +15,11 @@ import threading
 from _queue import Empty, SimpleQueue
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial, wraps
+from functools import partial
 from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from pyetcd._native import Calls, Channel, Guarded, Wake
 from pyetcd.client import _green, _thread_starts, forks
-from pyetcd.client._lineage import leave_mark
 from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.policy import Reply, failure
 from pyetcd.net.dialing import Deadline
@@ -314,15 +313,9 @@ def _unstarted(kind: Callable[_P, _Resource], /, *arguments: _P.args, **options:
     return cast(_Resource, resource)
 
 
-def marks_caller(method: Callable[_P, T]) -> Callable[_P, T]:
-    """Decorate a method that takes a lock, so that what runs in a copy of the caller's context finds it."""
-
-    @wraps(method)
-    def marking(*arguments: _P.args, **options: _P.kwargs) -> T:
-        leave_mark(current_task())
-        return method(*arguments, **options)
-
-    return marking
+def eager(method: Callable[_P, T]) -> Callable[_P, T]:
+    """Return `method`, all of which runs in its caller."""
+    return method
 
 
 def sleep(seconds: float) -> None:
