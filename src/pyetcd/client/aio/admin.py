@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import closing
 from typing import get_args
 
+from pyetcd._native import Channel
 from pyetcd.client import errors
 from pyetcd.client.admin_results import Access, Alarm, AlarmType, KvHash, Member, Permission, Status
 from pyetcd.client.aio import runtime
@@ -155,13 +156,15 @@ class AsyncMaintenance:
         revision = revision or response.child("header").number("revision")
         return KvHash(response.number("hash"), revision, max(0, response.number("compact_revision")))
 
-    async def snapshot(self) -> AsyncGenerator[bytes]:
-        """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum."""
+    async def snapshot(self, *, serializable: bool = False) -> AsyncGenerator[bytes]:
+        """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum.
+
+        It has every write that was acknowledged before. With `serializable`, it needs no quorum instead.
+        """
         connection, digest = self._connection, SnapshotDigest()
-        await self.status()  # finds a member that responds
-        connection.discard_token(await connection.token(connection.deadline()))  # a stream is not retried
+        channel = await self._serving_channel(serializable)
         metadata = retries.metadata(await connection.token(connection.deadline()))
-        with closing(runtime.Stream(connection.balancer.current.channel(), SNAPSHOT, metadata)) as stream:
+        with closing(runtime.Stream(channel, SNAPSHOT, metadata)) as stream:
             stream.send(b"")
             stream.half_close()
             while True:
@@ -177,14 +180,24 @@ class AsyncMaintenance:
         if mismatch := digest.mismatch():
             raise errors.EtcdError(f"the snapshot is damaged: {mismatch}", DATA_LOSS)
 
-    async def save_snapshot(self, path: str | os.PathLike[str]) -> int:
-        """Save a verified backup and return its size. A failure leaves an existing file unchanged."""
+    async def save_snapshot(self, path: str | os.PathLike[str], *, serializable: bool = False) -> int:
+        """Save a verified `snapshot` and return its size. A failure leaves an existing file unchanged."""
         with closing(SnapshotFile(path)) as target:
-            async for blob in self.snapshot():
+            async for blob in self.snapshot(serializable=serializable):
                 await runtime.in_thread(target.file.write, blob)
             size = target.file.tell()
             await runtime.in_thread(target.commit)
             return size
+
+    async def _serving_channel(self, serializable: bool) -> Channel:
+        """Return a channel on which a read has just succeeded. That also renews a token that has expired."""
+        connection, deadline = self._connection, self._connection.deadline()
+        rpc = Rpc("KV/Range", RESPONDS if serializable else HAS_QUORUM, repeatable=True)
+        while True:
+            channel = (endpoint := connection.balancer.current).channel()
+            await connection.ask(rpc, "Range", deadline, key=b"\0", serializable=serializable)
+            if connection.balancer.current is endpoint and endpoint.uses(channel):
+                return channel
 
     async def _read(self, method: str, timeout: float | None, **values: lite.Value) -> lite.Message:
         rpc = Rpc(f"Maintenance/{method}", RESPONDS, repeatable=True)

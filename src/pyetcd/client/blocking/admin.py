@@ -8,6 +8,7 @@ from collections.abc import Generator, Sequence
 from contextlib import closing
 from typing import get_args
 
+from pyetcd._native import Channel
 from pyetcd.client import errors
 from pyetcd.client.admin_results import Access, Alarm, AlarmType, KvHash, Member, Permission, Status
 from pyetcd.client.arguments import Data, to_choice, to_integer, to_span
@@ -156,13 +157,15 @@ class Maintenance:
         revision = revision or response.child("header").number("revision")
         return KvHash(response.number("hash"), revision, max(0, response.number("compact_revision")))
 
-    def snapshot(self) -> Generator[bytes]:
-        """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum."""
+    def snapshot(self, *, serializable: bool = False) -> Generator[bytes]:
+        """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum.
+
+        It has every write that was acknowledged before. With `serializable`, it needs no quorum instead.
+        """
         connection, digest = self._connection, SnapshotDigest()
-        self.status()  # finds a member that responds
-        connection.discard_token(connection.token(connection.deadline()))  # a stream is not retried
+        channel = self._serving_channel(serializable)
         metadata = retries.metadata(connection.token(connection.deadline()))
-        with closing(runtime.Stream(connection.balancer.current.channel(), SNAPSHOT, metadata)) as stream:
+        with closing(runtime.Stream(channel, SNAPSHOT, metadata)) as stream:
             stream.send(b"")
             stream.half_close()
             while True:
@@ -178,14 +181,24 @@ class Maintenance:
         if mismatch := digest.mismatch():
             raise errors.EtcdError(f"the snapshot is damaged: {mismatch}", DATA_LOSS)
 
-    def save_snapshot(self, path: str | os.PathLike[str]) -> int:
-        """Save a verified backup and return its size. A failure leaves an existing file unchanged."""
+    def save_snapshot(self, path: str | os.PathLike[str], *, serializable: bool = False) -> int:
+        """Save a verified `snapshot` and return its size. A failure leaves an existing file unchanged."""
         with closing(SnapshotFile(path)) as target:
-            for blob in self.snapshot():
+            for blob in self.snapshot(serializable=serializable):
                 runtime.in_thread(target.file.write, blob)
             size = target.file.tell()
             runtime.in_thread(target.commit)
             return size
+
+    def _serving_channel(self, serializable: bool) -> Channel:
+        """Return a channel on which a read has just succeeded. That also renews a token that has expired."""
+        connection, deadline = self._connection, self._connection.deadline()
+        rpc = Rpc("KV/Range", RESPONDS if serializable else HAS_QUORUM, repeatable=True)
+        while True:
+            channel = (endpoint := connection.balancer.current).channel()
+            connection.ask(rpc, "Range", deadline, key=b"\0", serializable=serializable)
+            if connection.balancer.current is endpoint and endpoint.uses(channel):
+                return channel
 
     def _read(self, method: str, timeout: float | None, **values: lite.Value) -> lite.Message:
         rpc = Rpc(f"Maintenance/{method}", RESPONDS, repeatable=True)
