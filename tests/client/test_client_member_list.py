@@ -9,7 +9,8 @@ import pytest
 
 import pyetcd
 from pyetcd.testing import Server
-from tests.client.client_harness import PATIENCE, only_pyetcd
+from pyetcd.testing import cluster as cluster_of
+from tests.client.client_harness import PATIENCE, only_pyetcd, prefer
 from tests.clusters.cluster import Cluster
 from tests.clusters.programs import OURS
 from tests.support.ports import free_port
@@ -73,6 +74,56 @@ def test_a_client_keeps_its_endpoints_if_the_listed_ones_are_useless(
         until(lambda: f"it can use none of the members' client URLs: {advertised}" in caplog.text)
         assert (client.endpoints, client.get_text("k")) == ([member.endpoint], "v")
         client.close()
+
+
+def test_a_client_does_not_follow_into_a_cluster_with_the_same_id(tmp_path, caplog):
+    peer = "http://localhost:2380"  # only advertised
+    same = {"name": "same", "initial_cluster": f"same={peer}", "initial_advertise_peer_urls": peer}
+    with (
+        closing(Server(tmp_path / "local", **same).start()) as local,
+        closing(
+            Server(tmp_path / "remote", advertise_client_urls=f"http://{local.endpoint}", **same).start()
+        ) as remote,
+        pyetcd.connect(remote.endpoint, auto_sync_interval=OFTEN, timeout=PATIENCE) as client,
+    ):
+        assert client.maintenance.status().cluster_id == local.client().maintenance.status().cluster_id
+        until(lambda: "it can use none of the members' client URLs" in caplog.text)
+        assert client.endpoints == [remote.endpoint]
+
+
+@pytest.mark.clusters
+def test_a_client_with_a_password_follows_a_member_that_has_joined_by_a_snapshot(tmp_path):
+    flags = {"bcrypt_cost": 4, "snapshot_count": 10, "snapshot_catchup_entries": 5}
+    with Cluster(tmp_path, [OURS], strict_reconfig_check="false", **flags) as cluster:
+        options = {"user": "root", "password": "pw", "auto_sync_interval": OFTEN, "timeout": PATIENCE}
+        with pyetcd.connect(cluster.members[0].client_url, **options) as client:
+            client.auth.add_user("root", "pw")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+            for _ in range(100):
+                client.put("k", "v")
+            client.cluster.add((member := cluster._make(OURS)).peer_url)
+            cluster.members.append(member)
+            member.begin(cluster.initial(), "existing")
+            until(lambda: len(client.endpoints) == 2)
+
+
+@pytest.mark.clusters
+def test_a_backup_is_current_unless_it_is_serializable(tmp_path):
+    def has_the_write(client, **options):
+        client.maintenance.save_snapshot(path := tmp_path / "backup.db", **options)
+        return b"acknowledged" in path.read_bytes()
+
+    with cluster_of(tmp_path / "cluster", 3) as cluster:
+        leader, behind = cluster.leader(), cluster.followers()[0]
+        cluster.partition(behind)
+        leader.client(timeout=PATIENCE).put("acknowledged", "")
+        with pyetcd.connect(cluster.endpoints, timeout=PATIENCE) as client:
+            prefer(client, behind.endpoint)
+            assert has_the_write(client)
+        with pytest.raises(pyetcd.Unavailable):
+            has_the_write(behind.client(timeout=1))
+        assert not has_the_write(behind.client(timeout=PATIENCE), serializable=True)
 
 
 @pytest.mark.clusters

@@ -1,18 +1,20 @@
 """Keeps a client's endpoints equal to the client URLs of the cluster's voters.
 
-An advertised URL need not work where the client runs: `localhost` may even lead to another cluster. So a URL
-becomes an endpoint only after it has answered with this cluster's ID, and nothing changes unless one has.
+An advertised URL need not work where the client runs: `localhost` may even lead to another cluster. Its ID
+does not tell, because clusters that were started with the same names share one. So a URL becomes an endpoint
+only if it knows a lease that this cluster has just granted, and nothing changes unless some URL works.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
+from math import ceil
 
 from pyetcd.client import errors
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.balancer import Balancer, Endpoint
-from pyetcd.client.config import Config
+from pyetcd.client.aio.balancer import Endpoint
+from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.leases import TIME_TO_LIVE, AsyncLeases
 from pyetcd.client.log import logger
 from pyetcd.client.policy import Reply, Rpc
 from pyetcd.net.dialing import Deadline
@@ -32,17 +34,15 @@ def _cluster_id(response: bytes) -> int:
     return _decode(response).child("header").number("cluster_id")
 
 
-class MemberFollower:
-    """Reads the member list in the background. `call` and `token` are the connection's methods."""
+def _granted_ttl(response: bytes) -> int:
+    return lite.decode("etcdserverpb.LeaseTimeToLiveResponse", response).number("grantedTTL")
 
-    def __init__(
-        self,
-        config: Config,
-        balancer: Balancer,
-        call: Callable[[Rpc, bytes, Deadline], Awaitable[bytes]],
-        token: Callable[[Deadline], Awaitable[str]],
-    ) -> None:
-        self._config, self._balancer, self._call, self._token = config, balancer, call, token
+
+class MemberFollower:
+    """Reads the member list in the background."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection, self._config, self._balancer = connection, connection.config, connection.balancer
         self._reactor: object = None  # in which it runs
         self._stopped: runtime.Flag | None = None
         self._problem = ""  # the last one that was logged
@@ -82,7 +82,7 @@ class MemberFollower:
 
     async def _follow(self) -> str:
         """Bring the endpoints up to date. Return why that is impossible, or else ""."""
-        listed = await self._call(MEMBER_LIST, _LINEARIZABLE, Deadline(self._config.timeout))
+        listed = await self._connection.call(MEMBER_LIST, _LINEARIZABLE, self._connection.deadline())
         members = _decode(listed).children("members")
         voters = self._targets([each for each in members if not each.flag("isLearner")])
         learners = await self._named_learners([each for each in members if each.flag("isLearner")], voters)
@@ -98,6 +98,9 @@ class MemberFollower:
         reached = [
             each for each, reply in replies if reply[1] and _cluster_id(reply[1]) == _cluster_id(listed)
         ]
+        if new := [each for each in reached if each not in present.values()]:
+            foreign = set(new) - await self._in_our_cluster(new)
+            reached = [each for each in reached if each not in foreign]
         if not reached:
             urls = ", ".join(url for each in members for url in each.texts("clientURLs"))
             return f"it can use none of the members' client URLs: {urls}"
@@ -134,15 +137,37 @@ class MemberFollower:
         refusing = [each.target for each, reply in replies if reply[3] == NOT_SUPPORTED_FOR_LEARNER.message]
         return {address: each for address, each in named.items() if address in listed or each in refusing}
 
-    async def _ask_each(self, endpoints: list[Endpoint]) -> list[tuple[Endpoint, Reply]]:
-        """Ask all at once for their member list. Return the replies that come within `dial_timeout`."""
-        metadata = retries.metadata(await self._token(Deadline(self._config.timeout)))
-        deadline = Deadline(self._config.dial_timeout)
-        with ExitStack() as stack:
-            calls = {}
-            for endpoint in endpoints:
-                call = runtime.Call(endpoint.channel(), MEMBER_LIST.path, b"", metadata, deadline.left())
-                calls[endpoint] = stack.enter_context(closing(call))
-            return [
-                (each, reply) for each, call in calls.items() if (reply := await call.wait(deadline.left()))
-            ]
+    async def _in_our_cluster(self, endpoints: list[Endpoint]) -> set[Endpoint]:
+        """Return those that know a new lease of ours. Its ID is random, and it changes no revision."""
+        leases = AsyncLeases(self._connection)
+        lease = await leases.grant(ceil(self._config.timeout + self._config.dial_timeout))
+        request = lite.Message("etcdserverpb.LeaseTimeToLiveRequest", ID=lease).encode()
+        replies = await self._ask_each(endpoints, TIME_TO_LIVE, request)
+        with suppress(errors.EtcdError):  # then it expires
+            await leases.revoke(lease)
+        return {each for each, reply in replies if reply[1] and _granted_ttl(reply[1]) > 0}
+
+    async def _ask_each(
+        self, endpoints: list[Endpoint], rpc: Rpc = MEMBER_LIST, request: bytes = b""
+    ) -> list[tuple[Endpoint, Reply]]:
+        """Ask all at once, and return the replies that come within `dial_timeout`.
+
+        A member that has joined by a snapshot knows no older simple token, so a refusal causes one login.
+        """
+        for may_log_in in True, False:
+            token = await self._connection.token(self._connection.deadline())
+            metadata, deadline = retries.metadata(token), Deadline(self._config.dial_timeout)
+            with ExitStack() as stack:
+                calls = {}
+                for endpoint in endpoints:
+                    call = runtime.Call(endpoint.channel(), rpc.path, request, metadata, deadline.left())
+                    calls[endpoint] = stack.enter_context(closing(call))
+                replies = [
+                    (each, reply)
+                    for each, call in calls.items()
+                    if (reply := await call.wait(deadline.left()))
+                ]
+            refusals = [reply[3] for _, reply in replies if may_log_in and reply[1] is None]
+            if not any(self._connection.refresh_credentials(token, each) for each in refusals):
+                break
+        return replies

@@ -112,7 +112,7 @@ class Connection:
         if config.auto_sync_interval:
             from pyetcd.client.blocking import _member_list
 
-            self._follower = _member_list.MemberFollower(config, self.balancer, self.call, self.token)
+            self._follower = _member_list.MemberFollower(self)
         _connections.add(self)
 
     def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:
