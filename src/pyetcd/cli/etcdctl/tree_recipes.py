@@ -31,7 +31,8 @@ def lock_command() -> Command:
         long="""Hold a lock while a program runs, or until interrupted.
 
 The program finds the lock's key in ETCD_LOCK_KEY and its revision, which no later holder shares, in
-ETCD_LOCK_REV. Its exit code becomes etcdctl's. Flags of the program go after '--':
+ETCD_LOCK_REV. Its exit code becomes etcdctl's. If the lock is lost, the program and its descendants get
+SIGTERM, and SIGKILL two seconds later, and the exit code is 1. Flags of the program go after '--':
 
 $ lock <lockname> -- <program> -f
 """,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -217,6 +218,25 @@ def test_a_lock_whose_lease_is_revoked_is_lost(line: Line, name: str) -> None:
     assert line.ctl("lease", "revoke", key.removeprefix("l/")).code == 0
     out, err = holder.communicate(timeout=60)
     assert (holder.returncode, out, err) == (1, b"\n", b"Error: session expired\n")
+
+
+@pytest.mark.parametrize("loss", ["del", "lease revoke"])
+@pytest.mark.parametrize("trap", ["", "trap '' TERM;"], ids=["obedient", "deaf"])
+def test_the_loss_of_a_lock_ends_its_program_with_all_children(line: Line, loss: str, trap: str) -> None:
+    script = f"{trap} (echo $ETCD_LOCK_KEY; sleep 600; echo child); echo parent"
+    holder = line.open("ours", "lock", "l", "--ttl=600", "--", "sh", "-c", script)
+    key = line_of(holder).decode().strip()
+    assert line.ctl(*loss.split(), key if loss == "del" else key.removeprefix("l/")).code == 0
+    out, err = holder.communicate(timeout=60)  # any process that is left keeps the pipes open
+    assert (holder.returncode, out) == (1, b"")
+    assert b"Error: the lock was lost" in err
+
+
+def test_a_program_that_succeeds_without_its_lock_is_a_failure(line: Line) -> None:
+    script = f"trap '' TERM; {shlex.join(line.ctl.command('del'))} $ETCD_LOCK_KEY"
+    ran = line.run("ours", "lock", "l", "--", "sh", "-c", script)
+    assert ran.code == 1
+    assert ran.err.startswith(b"Error: the lock was lost")
 
 
 @pytest.mark.parametrize("format", ["simple", "json", "fields", "protobuf"])

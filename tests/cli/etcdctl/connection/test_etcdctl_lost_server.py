@@ -40,3 +40,16 @@ def test_a_holder_that_cannot_log_in_again_learns_that_its_lock_is_lost(member):
         holder = ahead_of_timer(2, hold)
         member.kill()
         assert holder.communicate(timeout=60)[1].endswith(b"Error: session expired\n")
+
+
+def test_a_holder_that_is_cut_off_ends_its_program(member):
+    def hold():
+        holder = held.open("lock", "l", "--ttl=2", "--", "sh", "-c", "echo in; sleep 600")
+        assert lines_of(holder, 1)[0].startswith(b"in")
+        return holder
+
+    with closing(Held(Etcdctl(f"127.0.0.1:{member.port}"))) as held:
+        holder = ahead_of_timer(2, hold)
+        member.freeze()
+        assert b"Error: the lock was lost" in holder.communicate(timeout=60)[1]
+        assert holder.returncode == 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from threading import Event, Lock, Thread
+from time import monotonic
 
 from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
@@ -73,12 +74,13 @@ class Keeper:
     def _renew_on(self, stream: ClientStream) -> bool:
         """Renew until the stream breaks. Return False once the lease is gone or `stop` was called."""
         while not self._stopped.is_set():
+            sent_at = monotonic()  # the server restarts the TTL later, so we give up before it does
             answer = renewal(stream, self._lease, self._patience())
             ttl = answer.number("TTL")
             if ttl <= 0:
                 return False
             self._on_renewed(answer)
-            self._alive = Deadline(ttl)
+            self._alive = Deadline(sent_at + ttl - monotonic())
             self._pause(ttl / 3)
         return False
 
@@ -114,6 +116,10 @@ class HeldLease:
             self._keeper.run()
         finally:
             self._keeping.release()
+
+    def is_lost(self) -> bool:
+        """Return whether the lease can no longer be kept alive."""
+        return not self._keeping.locked()
 
     def wait_until_lost(self) -> None:
         """Wait until the lease can no longer be kept alive.

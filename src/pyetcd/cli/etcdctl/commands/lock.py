@@ -1,16 +1,19 @@
 """`lock`: holds a lock while a program runs, or until a signal arrives.
 
 A key under the lock's name marks our place in line. Its lease is kept alive while we wait for the lock or
-hold it. If this process is killed, the lock becomes free when the lease expires.
+hold it. If this process is killed, the lock becomes free when the lease expires. Unlike Go's etcdctl, we
+end the program and fail if the lock is lost, because another holder may be at work.
 """
 
 from __future__ import annotations
 
 import os
+import time
+from threading import Thread
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes, programs
-from pyetcd.cli.etcdctl.commands.keeper import HeldLease
+from pyetcd.cli.etcdctl.commands.keeper import RETRY_SECONDS, SLICE_SECONDS, HeldLease
 from pyetcd.cli.etcdctl.connection import line
 from pyetcd.cli.etcdctl.connection.client import CallError, Client
 from pyetcd.cli.etcdctl.formats.output import flush
@@ -21,6 +24,7 @@ from pyetcd.proto.lite import Message
 
 SESSION_TTL_SECONDS = 60
 NO_NAME = "lock takes a lock name argument and an optional command to execute"
+LOST = "the lock was lost while the program ran, so its work may be incomplete, or have overlapped another's"
 
 
 class Lock:
@@ -31,7 +35,7 @@ class Lock:
         self._prefix = name + b"/"
         self._lease = lease
         self.key = self._prefix + f"{lease:x}".encode()
-        self.revision = 0
+        self.revision = self._created = 0
 
     def take(self, interrupts: Interrupts) -> None:
         """Wait until the lock is ours.
@@ -55,15 +59,23 @@ class Lock:
                 raise
             if not answer.children("kvs"):
                 raise line.LineBroken("mutex: session is expired")
-        self.revision = answer.child("header").number("revision")
+        self.revision, self._created = answer.child("header").number("revision"), created
+
+    def wait_until_gone(self) -> None:
+        """Wait until our key, which is the oldest, is deleted. In an outage, the lease tells of a loss."""
+        while True:
+            try:
+                return line.wait_for_turn(self._client, self._prefix, self._created)
+            except (CallError, line.LineBroken):
+                time.sleep(RETRY_SECONDS)
 
     def read(self) -> Message:
         """Read our own key. Raises CallError."""
         return line.get(self._client, Message("etcdserverpb.RangeRequest", key=self.key))
 
-    def give_back(self) -> None:
-        """Release the lock. Raises CallError."""
-        line.delete(self._client, self.key)
+    def give_back(self) -> bool:
+        """Release the lock, and return whether it was still ours. Raises CallError."""
+        return line.delete(self._client, self.key)
 
     def _give_up(self) -> None:
         try:
@@ -93,7 +105,7 @@ def lock(call: Invocation) -> None:
             held = Lock(session.client, name, lease.id)
             held.take(interrupts)
             if program:
-                _run(held, program)
+                _run(held, lease, program)
             else:
                 _hold(session, held, lease, interrupts)
         finally:
@@ -115,17 +127,28 @@ def _ttl(call: Invocation) -> int:
     return SESSION_TTL_SECONDS
 
 
-def _run(held: Lock, program: list[str]) -> None:
-    """Run the program, then release the lock. Raises Exit with a failed program's code, or CallError."""
+def _run(held: Lock, lease: HeldLease, program: list[str]) -> None:
+    """Run the program, then release the lock.
+
+    Raises Exit if the lock was lost or with a failed program's code, or CallError.
+    """
+
+    def is_lost() -> bool:
+        return lease.is_lost() or not watcher.is_alive()
+
     variables = {"ETCD_LOCK_KEY": os.fsdecode(held.key), "ETCD_LOCK_REV": str(held.revision)}
     flush()
+    watcher = Thread(target=held.wait_until_gone, daemon=True)
+    watcher.start()
     failed: programs.Failed | None = None
     try:
-        programs.run(program, {**variables, **os.environ})
+        programs.run(program, {**variables, **os.environ}, is_lost)
     except programs.Failed as error:
         failed = error
     try:
-        held.give_back()
+        if is_lost() or not held.give_back():
+            raise Exit(ERROR, LOST)
+        watcher.join(SLICE_SECONDS)  # so that the release does not wake it while Python ends
     except CallError:
         if failed is None:
             raise

@@ -38,10 +38,11 @@ def txn(client: Client, request: Message) -> Message:
     return client.call(TXN, request, "etcdserverpb.TxnResponse", Deadline(), reads=False)
 
 
-def delete(client: Client, key: bytes) -> None:
-    """Delete a key without a deadline. Raises CallError."""
+def delete(client: Client, key: bytes) -> bool:
+    """Delete a key without a deadline, and return whether it existed. Raises CallError."""
     request = Message("etcdserverpb.DeleteRangeRequest", key=key)
-    client.call(DELETE_RANGE, request, "etcdserverpb.DeleteRangeResponse", Deadline(), reads=False)
+    answer = client.call(DELETE_RANGE, request, "etcdserverpb.DeleteRangeResponse", Deadline(), reads=False)
+    return answer.number("deleted") > 0
 
 
 def first_created(prefix: bytes) -> Message:
