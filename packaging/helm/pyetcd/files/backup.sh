@@ -1,7 +1,7 @@
 # Saves a snapshot in BACKUP_DIR, and keeps the newest BACKUP_KEEP. A file gets its name only once etcdutl has read it.
 set -eu
 unproved=$BACKUP_DIR/unproved.db
-rm -f "$unproved" "$unproved".part
+rm -f "$unproved" "$unproved".*part
 # A snapshot would wait for ever if nobody answered. `endpoint health` would also fail during an alarm.
 etcdctl member list
 etcdctl snapshot save "$unproved"

@@ -5,7 +5,10 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
+import signal
 import subprocess
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,9 +19,11 @@ import pytest
 from pyetcd.proto.rpc_pb2 import SnapshotResponse
 from tests.cli.etcdctl.both import Both
 from tests.cli.etcdctl.ctl_runner import Etcdctl, Ran, RealEtcd
+from tests.support.waiting import until
 
 DATABASE = bytes(range(256)) * 512
 HASH = hashlib.sha256(DATABASE).digest()
+RANDOM = re.compile(rb"\.[0-9a-f]{8}(?=\.part)")  # in the name of our temporary file
 LINES = [
     ("snapshot/v3_snapshot.go:83", "created temporary db file"),
     ("v3/maintenance.go:236", "opened snapshot stream; downloading"),
@@ -36,18 +41,21 @@ class Backups(grpc.GenericRpcHandler):
         self.blobs: list[bytes] = []
         self.status = grpc.StatusCode.OK
         self.version = "3.7.0"
+        self.pauses: list[threading.Event] = []  # a call takes one, and waits for it after its first blob
 
     def service(self, call: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         if not call.method.endswith("/Snapshot"):
             return None
 
         def answer(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
-            left = sum(map(len, self.blobs))
+            left, pause = sum(map(len, self.blobs)), self.pauses.pop() if self.pauses else None
             for blob in self.blobs:
                 left -= len(blob)
                 yield SnapshotResponse(
                     blob=blob, remaining_bytes=left, version=self.version
                 ).SerializeToString()
+                if pause is not None:
+                    pause.wait(60)
             if self.status is not grpc.StatusCode.OK:
                 context.abort(self.status, "etcdserver: no more")
 
@@ -168,7 +176,10 @@ def test_what_is_done_is_reported_in_etcdctls_log_lines(stage: Stage) -> None:
     assert [(line["caller"], line["msg"]) for line in told] == LINES
     assert {line["level"] for line in told} == {"info"}
     assert (told[4]["size"], told[4]["etcd-version"]) == ("131 kB", "3.7.0")
-    assert (told[0]["path"], told[5]["path"]) == (f"{path}.part", str(path))
+    assert (RANDOM.sub(b"", told[0]["path"].encode()), told[5]["path"]) == (
+        b"%b.part" % bytes(path),
+        str(path),
+    )
 
 
 @pytest.mark.parametrize(
@@ -176,7 +187,6 @@ def test_what_is_done_is_reported_in_etcdctls_log_lines(stage: Stage) -> None:
     [
         ["snapshot", "save"],
         ["snapshot", "save", "a", "b"],
-        ["snapshot", "save", "/no/such/place", "--endpoints=127.0.0.1:1"],
         ["snapshot", "save", "x", "--endpoints=127.0.0.1:1,127.0.0.1:2"],
         ["snapshot", "save", "x", "--endpoints="],
     ],
@@ -186,13 +196,19 @@ def test_mistakes_are_reported_alike(both: Both, arguments: list[str]) -> None:
     assert both.same(*arguments).code in (5, 128)
 
 
+def test_a_missing_directory_is_reported_alike(both: Both) -> None:
+    line = "snapshot", "save", "/no/such/place", "--endpoints=127.0.0.1:1"
+    real, ours = both.real(*line), both.ours(*line)
+    assert (ours.code, RANDOM.sub(b"", ours.err)) == (real.code, real.err)
+
+
 def test_a_directory_is_not_replaced(stage: Stage) -> None:
     stage.backups.blobs = [DATABASE, HASH]
     runs = [
         program("snapshot", "save", str(stage.directory), f"--endpoints={stage.endpoint}")
         for program in (stage.both.real, stage.both.ours)
     ]
-    errors = [ran.err.splitlines()[-1] for ran in runs]
+    errors = [RANDOM.sub(b"", ran.err.splitlines()[-1]) for ran in runs]
     assert errors[0] == errors[1]
     assert errors[1].endswith(b": file exists)")
     assert [ran.code for ran in runs] == [5, 5]
@@ -200,12 +216,42 @@ def test_a_directory_is_not_replaced(stage: Stage) -> None:
 
 def test_a_failed_write_names_the_file(stage: Stage) -> None:
     stage.backups.blobs = [DATABASE, HASH]
-    path = stage.directory / "s"
-    for program in (stage.both.real, stage.both.ours):
-        Path(f"{path}.part").symlink_to("/dev/full")
-        ran = program("snapshot", "save", str(path), f"--endpoints={stage.endpoint}")
-        error = f"Error: could not write snapshot: write {path}.part: no space left on device"
-        assert (ran.code, ran.err.decode().splitlines()[-1]) == (5, error)
+    path, ctl = stage.directory / "s", Etcdctl(stage.endpoint)
+    for command in ([stage.both.program], ctl.command()):
+        limited = ["sh", "-c", 'ulimit -f 1; exec "$@"', "sh", *command, "snapshot", "save", str(path)]
+        ran = subprocess.run(limited, capture_output=True, env=ctl.variables(), timeout=60)
+        error = f"Error: could not write snapshot: write {path}.part: file too large"
+        assert (ran.returncode, RANDOM.sub(b"", ran.stderr).decode().splitlines()[-1]) == (5, error)
+
+
+@pytest.fixture
+def paused(stage: Stage) -> Iterator[tuple[subprocess.Popen[bytes], threading.Event]]:
+    """A run that has written a part of the file `saved`, and the event that lets it go on."""
+    ctl, resume = Etcdctl(stage.endpoint), threading.Event()
+    stage.backups.blobs, stage.backups.pauses = [DATABASE, HASH], [resume]
+    command = ctl.command("snapshot", "save", str(stage.directory / "saved"))
+    with subprocess.Popen(command, env=ctl.variables(), stderr=subprocess.DEVNULL) as process:
+        until(lambda: any(each.stat().st_size for each in stage.directory.iterdir()))
+        yield process, resume
+        resume.set()
+
+
+def test_overlapping_runs_each_save_a_whole_file(
+    stage: Stage, paused: tuple[subprocess.Popen[bytes], threading.Event]
+) -> None:
+    (first, resume), path, later = paused, stage.directory / "saved", DATABASE[::-1]
+    stage.backups.blobs = [later, hashlib.sha256(later).digest()]
+    assert (stage.ours(path).code, path.read_bytes()) == (0, b"".join(stage.backups.blobs))
+    resume.set()
+    assert (first.wait(60), path.read_bytes()) == (0, DATABASE + HASH)
+    assert os.listdir(stage.directory) == ["saved"]
+
+
+def test_a_run_that_is_ended_leaves_no_part(
+    stage: Stage, paused: tuple[subprocess.Popen[bytes], threading.Event]
+) -> None:
+    paused[0].terminate()
+    assert (paused[0].wait(60), os.listdir(stage.directory)) == (-signal.SIGTERM, [])
 
 
 def test_without_a_server_only_the_command_timeout_ends_it(both: Both, tmp_path: Path) -> None:

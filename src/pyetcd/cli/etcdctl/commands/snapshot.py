@@ -1,13 +1,14 @@
 """`snapshot save`: writes one member's current database to a file, or to standard output.
 
-A file begins as `<name>.part`, which is renamed once it is durable and is removed after a failure. The stream
-ends with the SHA-256 of the database. Go's etcdctl checks only that a hash seems to be present. We verify it,
-because otherwise a damaged backup is noticed only when it is needed.
+A file begins as `<name>.<random>.part`, so that no two runs share one. It is renamed once it is durable, and
+is removed after a failure. The stream ends with the SHA-256 of the database. Go's etcdctl checks only that a
+hash seems to be present. We verify it, or else a damaged backup is noticed only when it is needed.
 """
 
 from __future__ import annotations
 
 import os
+import signal
 import sys
 import time
 from collections.abc import Callable
@@ -54,18 +55,35 @@ def save(call: Invocation) -> None:
         with closing(client):
             _receive(client, settings.endpoints[0], "/dev/stdout", _write_to_stdout, deadline)
         return
-    part = f"{path}.part"
+    part = f"{path}.{os.urandom(4).hex()}.part"
+    _remove_at_sigterm(part)
     try:
         version = _fetch(client, settings.endpoints[0], part, deadline)
         _rename(part, path)
     finally:
         client.close()
-        if os.path.lexists(part):
-            os.unlink(part)
+        _remove(part)
     notes.info("saved", {"path": path}, caller=f"{SAVER}:121")
     emit(f"Snapshot saved at {path}\n")
     if version:
         emit(f"Server version {version}\n")
+
+
+def _remove(part: str) -> None:
+    if os.path.lexists(part):
+        os.unlink(part)
+
+
+def _remove_at_sigterm(part: str) -> None:
+    """Remove the file before the signal has its usual effect, because no later run would reuse it."""
+
+    def end(*_: object) -> None:
+        _remove(part)
+        signal.signal(signal.SIGTERM, usual)
+        signal.raise_signal(signal.SIGTERM)
+
+    if (usual := signal.getsignal(signal.SIGTERM)) != signal.SIG_IGN:
+        signal.signal(signal.SIGTERM, end)
 
 
 def _write_to_stdout(data: bytes) -> None:
@@ -81,7 +99,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     from pyetcd.storage.streaming import StreamedFile
 
     try:
-        fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+        fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     except OSError as error:
         raise Exit(INTERRUPTED, f"could not open {part} (open {part}: {os_error(error)})") from None
     try:
