@@ -14,6 +14,7 @@ from pyetcd.client.errors import EtcdError, LeaseNotFound
 from pyetcd.client.results import KeyValue
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.editing import refuse_kubernetes
+from pyetcd.explore.holders import is_contender
 from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Progress, Refused, Work
 
@@ -83,7 +84,7 @@ def compare(client: Client, items: Mapping[bytes, bytes]) -> Work[list[Change]]:
 
 
 def plan_revert(client: Client, prefix: bytes, past: int | Iterable[KeyValue]) -> Work[RevertPlan]:
-    """Compare a prefix with its `past`: a revision, or the keys of that time in order.
+    """Compare a prefix with its `past`: a revision, or the keys of that time in order. Skip locks.
 
     Each step has the plan so far. Raises Compacted, FutureRevision and Refused.
     """
@@ -97,7 +98,9 @@ def plan_revert(client: Client, prefix: bytes, past: int | Iterable[KeyValue]) -
         past = chain.from_iterable(Cursor(client, prefix, revision=past).pages())
     lease_info = cache(client.leases.info)
     for number, (key, then, now) in enumerate(_paired(iter(past), chain.from_iterable(cursor.pages()))):
-        if then is None:
+        if any(kv and is_contender(kv) for kv in (then, now)):
+            pass  # a deletion would admit a second holder, and a return would block the waiters
+        elif then is None:
             plan.changes.append(_change(key, now, None))
         elif then.lease and not (now and now.lease == then.lease) and lease_info(then.lease) is None:
             if now is None or now.value != then.value:

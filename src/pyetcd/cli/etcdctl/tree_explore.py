@@ -57,7 +57,7 @@ def revert_command() -> Command:
         long="""Put the keys under a prefix back to an earlier revision or time.
 
 Deleted keys come back, changed keys get their old values, and newer keys are deleted. A key that someone
-writes meanwhile is skipped and reported. Look first:
+writes meanwhile is skipped and reported. The keys of locks and elections are left alone. Look first:
 
 $ revert /app/ --to-revision 1200 --dry-run --diff
 """,
