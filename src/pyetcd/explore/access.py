@@ -11,6 +11,7 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
 from pyetcd.decoding.charsets import encoding_of
 from pyetcd.explore.spans import FIRST_KEY, NO_END, Span, clipped, merged
+from pyetcd.proto._namespace import prefixed_span
 
 ROOT = "root"
 
@@ -93,9 +94,17 @@ def rights(client: Client) -> Rights:
 
 
 def readable(client: Client, prefix: bytes = b"") -> list[Span]:
-    """Return the ranges under a prefix that the user may read, in order."""
-    own, whole = rights(client), Span.of_prefix(prefix)
-    return [whole] if own.is_root else clipped(merged(_span(each) for each in own.grants if each.read), whole)
+    """Return the ranges under a prefix that the user may read, in order, without the client's namespace."""
+    own, whole, namespace = rights(client), Span.of_prefix(prefix), client.config.namespace
+    if own.is_root:
+        return [whole]
+    granted = merged(_span(each) for each in own.grants if each.read)
+    return [
+        Span(
+            key.removeprefix(namespace), end.removeprefix(namespace) if end.startswith(namespace) else NO_END
+        )
+        for key, end in clipped(granted, Span(*prefixed_span(namespace, *whole)))
+    ]
 
 
 def _span(grant: Grant) -> Span:
