@@ -79,5 +79,13 @@ def warn_restricted() -> None:
     print("Warning: only the keys that you may read are included.", file=sys.stderr)
 
 
+def fail_if_restricted(is_restricted: bool) -> None:
+    """Raise Exit after an output that lacks the keys which the user may not read."""
+    if is_restricted:
+        raise Exit(
+            ERROR, "permission denied for a part of the prefix: only the keys that you may read are shown"
+        )
+
+
 def keys_counted(count: int) -> str:
     return "1 key" if count == 1 else f"{count} keys"

@@ -40,8 +40,7 @@ def keys(call: Invocation) -> None:
                 emit(f"{branches}{text(name) or '.'}  ({_about(entry)})\n" if entry else f"{branches}…\n")
             elif entry:
                 emit(f"{text(name)}\n")
-        if walk.restricted:
-            exploring.warn_restricted()
+    exploring.fail_if_restricted(walk.restricted)
 
 
 def _about(entry: Entry) -> str:
