@@ -8,14 +8,15 @@ only if it knows a lease that this cluster has just granted, and nothing changes
 
 from __future__ import annotations
 
+import os
 from contextlib import ExitStack, closing, suppress
 from math import ceil
+from typing import Protocol
 
 from pyetcd.client import errors
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking.balancer import Endpoint
-from pyetcd.client.blocking.connection import Connection
-from pyetcd.client.blocking.leases import TIME_TO_LIVE, Leases
+from pyetcd.client.blocking.balancer import Balancer, Endpoint
+from pyetcd.client.config import Config
 from pyetcd.client.log import logger
 from pyetcd.client.policy import Reply, Rpc
 from pyetcd.net.dialing import Deadline
@@ -24,7 +25,20 @@ from pyetcd.proto import lite, retries
 from pyetcd.proto.errors import NOT_SUPPORTED_FOR_LEARNER
 
 MEMBER_LIST = Rpc("Cluster/MemberList", repeatable=True)
+_GRANT, _REVOKE, _TIME_TO_LIVE = (
+    Rpc(f"Lease/Lease{method}", repeatable=True) for method in ("Grant", "Revoke", "TimeToLive")
+)
 _LINEARIZABLE = lite.Message("etcdserverpb.MemberListRequest", linearizable=True).encode()
+
+
+class _Connection(Protocol):
+    config: Config
+    balancer: Balancer
+
+    def deadline(self) -> Deadline: ...
+    def call(self, rpc: Rpc, request: bytes, deadline: Deadline) -> bytes: ...
+    def token(self, deadline: Deadline) -> str: ...
+    def refresh_credentials(self, token: str, refusal: str) -> bool: ...
 
 
 def _decode(response: bytes) -> lite.Message:
@@ -35,6 +49,10 @@ def _cluster_id(response: bytes) -> int:
     return _decode(response).child("header").number("cluster_id")
 
 
+def _lease_request(method: str, **values: int) -> bytes:
+    return lite.Message(f"etcdserverpb.Lease{method}Request", **values).encode()
+
+
 def _granted_ttl(response: bytes) -> int:
     return lite.decode("etcdserverpb.LeaseTimeToLiveResponse", response).number("grantedTTL")
 
@@ -42,7 +60,7 @@ def _granted_ttl(response: bytes) -> int:
 class MemberFollower:
     """Reads the member list in the background."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: _Connection) -> None:
         self._connection, self._config, self._balancer = connection, connection.config, connection.balancer
         self._reactor: object = None  # in which it runs
         self._stopped: runtime.Flag | None = None
@@ -140,12 +158,12 @@ class MemberFollower:
 
     def _in_our_cluster(self, endpoints: list[Endpoint]) -> set[Endpoint]:
         """Return those that know a new lease of ours. Its ID is random, and it changes no revision."""
-        leases = Leases(self._connection)
-        lease = leases.grant(ceil(self._config.timeout + self._config.dial_timeout))
-        request = lite.Message("etcdserverpb.LeaseTimeToLiveRequest", ID=lease).encode()
-        replies = self._ask_each(endpoints, TIME_TO_LIVE, request)
+        connection, lease = self._connection, int.from_bytes(os.urandom(8)) >> 1 or 1
+        ttl = ceil(self._config.timeout + self._config.dial_timeout)
+        connection.call(_GRANT, _lease_request("Grant", ID=lease, TTL=ttl), connection.deadline())
+        replies = self._ask_each(endpoints, _TIME_TO_LIVE, _lease_request("TimeToLive", ID=lease))
         with suppress(errors.EtcdError):  # then it expires
-            leases.revoke(lease)
+            connection.call(_REVOKE, _lease_request("Revoke", ID=lease), connection.deadline())
         return {each for each, reply in replies if reply[1] and _granted_ttl(reply[1]) > 0}
 
     def _ask_each(
