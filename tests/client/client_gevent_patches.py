@@ -35,9 +35,18 @@ def main(url, unpatched, moment):
     gevent.joinall([spawn(work) for spawn in (pool.spawn, gevent.spawn) * 3], raise_error=True)
     assert client.count("pool/") == client.count("shared/") == 0
 
+    shared.acquire()  # greenlets of one thread each mean their own attempt
+    assert gevent.spawn(lambda: (shared.held, shared.try_acquire(), shared.held)).get() == (
+        True,
+        False,
+        False,
+    )
+    assert shared.held
+    shared.release()
+
     pool.apply(shared.acquire)  # its background work must go on while that thread is idle
-    gevent.spawn(client.delete, shared.key)
-    assert shared.wait_lost(PATIENCE)
+    gevent.spawn(lambda: client.delete(shared.key))
+    assert gevent.spawn(shared.wait_lost, PATIENCE).get()
     print("done")
 
 
