@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import TypeVar
@@ -73,10 +72,6 @@ def with_bar(work: Work[T]) -> Work[T]:
             bar.advance(step.done - done)
             done = step.done
             yield step
-
-
-def warn_restricted() -> None:
-    print("Warning: only the keys that you may read are included.", file=sys.stderr)
 
 
 def fail_if_restricted(is_restricted: bool) -> None:

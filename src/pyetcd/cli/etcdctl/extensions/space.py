@@ -10,7 +10,7 @@ from pyetcd import explore
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
-from pyetcd.cli.etcdctl.formats.output import emit
+from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.cli.gotext import bytes_size
@@ -29,14 +29,17 @@ def space(call: Invocation) -> None:
     with exploring.connected(call, "table") as (client, printer):
         work = explore.space(client, prefix, separator=separator, depth=depth, most=most, history=history)
         found = explore.finish(exploring.with_bar(work))
-    if found.restricted:
-        exploring.warn_restricted()
     if (read := found.replayed) and not read.is_whole:
         part = f"the latest {read.revisions} of {read.last - read.oldest} revisions"
         print(f"Warning: history is estimated from {part}; --history=all reads all.", file=sys.stderr)
     if isinstance(printer, JsonPrinter):
         printer.show(asdict(found))
-        return
+    else:
+        _show(found, printer)
+    exploring.fail_if_restricted(found.restricted)
+
+
+def _show(found: Space, printer: Printer) -> None:
     draw = table if isinstance(printer, TablePrinter) else _columns
     parts = [draw(["SIZE", "SHARE", "KEYS", "CHANGES", "CURRENT", "HISTORY", "PREFIX"], _prefix_rows(found))]
     if changed := [entry for entry in found.most_changed if entry.version > 1]:
