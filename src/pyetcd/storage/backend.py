@@ -102,6 +102,7 @@ class Backend:
         self.watch_log: Callable[[], Callable[[], bool]] = _watch_no_log
         self.on_commit: Callable[[CommitTimes], None] = lambda times: None  # for the metrics
         self.on_failure: Callable[[BaseException], None] = lambda error: None
+        self.size_max: Callable[[], int] = lambda: 0  # of the file, for which pins give way; 0 if none do
         self.on_committed: Callable[[WriteBuffer], None] | None = None  # `defrag` gets each durable buffer
         self.exchanging = asyncio.Lock()  # held while the database file is being replaced
         self.paging: Paging | None = None  # while pages are missing from memory: ask it before reading
@@ -180,6 +181,11 @@ class Backend:
     def size_in_use_bytes(self) -> int:
         """The size without free pages (etcd's dbSizeInUse)."""
         return self._database.size_in_use_bytes
+
+    @property
+    def pinned_size_bytes(self) -> int:
+        """The part of `size_in_use_bytes` that only pins keep in use."""
+        return self._database.pinned_pages * self._database.pages.page_size
 
     @property
     def packed_bytes(self) -> int:
@@ -295,12 +301,12 @@ class Backend:
         rows = rows[:limit] if limit else rows
         return leading(rows, bytes_max) if bytes_max else rows
 
-    def pin(self) -> Pinned:
+    def pin(self, gives_way: bool = False) -> Pinned:
         """Open a read transaction on the committed state. Await `commit()` first to see recent writes."""
-        return self._database.pin()
+        return self._database.pin(gives_way)
 
     async def pin_latest(self, patience_seconds: float) -> Pinned | Image:
-        """Return a file image that has all writes so far. Raises BackendFailed.
+        """Return a file image that has all writes so far, and gives way. Raises BackendFailed.
 
         That takes a commit. If the log holds it up for `patience_seconds`, it is built in memory instead.
         """
@@ -309,7 +315,7 @@ class Backend:
             if image is not None:
                 return image
         await self.commit()
-        return self.pin()
+        return self.pin(gives_way=True)
 
     async def _build_image(self) -> Image | None:
         """Return None if a commit ends meanwhile, which drops the rows of its buffer."""
@@ -502,6 +508,7 @@ class Backend:
             if self.paging is not None:
                 await self._have_pages(self.paging, self._frozen)
             commit = self._database.begin()
+            commit.size_max = self.size_max()
             rebalance, spill, written = await self._build(commit, self._frozen)
             built = loop.time()
             await log_synced()

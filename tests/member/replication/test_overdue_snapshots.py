@@ -22,6 +22,7 @@ def test_a_transfer_has_thirty_seconds_or_what_its_size_needs(
 ) -> None:
     async def work() -> None:
         pinned = SimpleNamespace(size=size, get=lambda *_: None, read=lambda *_: b"x", close=lambda: None)
+        pinned.has_given_way = False
         database = PinnedDatabase(pinned, InPlace(), lambda: None)
         await database.read(0, 1)
         await database.read(1, 1)

@@ -2,8 +2,9 @@
 
 The stream carries the file as of a freshly committed, pinned transaction, followed by its SHA-256.
 `etcdctl snapshot save` stores both, and `snapshot restore` checks them. The wire's backlog bounds memory use.
-The pin is held until the client has read everything or disconnects. Each page's checksum is verified before
-it is sent. Damage ends the stream with etcd's CORRUPT, and the data sent until then is not a valid snapshot.
+The pin is held until the client has read everything or disconnects, or until it would make the file grow past
+the quota, which ends the stream. Each page's checksum is verified before it is sent. Damage ends the stream
+with etcd's CORRUPT. After an error, the data sent until then is not a valid snapshot.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.member import Member
-from pyetcd.member.replication.snapshot_out import PinnedDatabase
+from pyetcd.member.replication.snapshot_out import GaveWay, PinnedDatabase
 from pyetcd.proto import errors, strict
 from pyetcd.proto.rpc_pb2 import SnapshotRequest
 from pyetcd.proto.splice import field_bytes, field_head, field_varint
@@ -64,6 +65,9 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
                 await self._send(database)
             finally:
                 database.close()
+        except GaveWay as error:
+            _log.warn("failed to send database snapshot to client", {"error": error})
+            self._outbox.finish(self._call, errors.UNAVAILABLE, f"etcdserver: {error}")
         except FAILURES as error:
             self._outbox.fail(self._call, error)
         else:

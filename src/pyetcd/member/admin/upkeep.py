@@ -67,9 +67,8 @@ class Upkeep:
         """Return the size of the pages in use, once all accepted compactions have freed theirs."""
         await self._store.compacted()
         await self._backend.commit()
-        database = self._backend.database
         # Compacting more would not release the pages that a snapshot or a defragmentation has pinned.
-        return database.size_in_use_bytes - database.pinned_pages * database.pages.page_size
+        return self._backend.size_in_use_bytes - self._backend.pinned_size_bytes
 
     @property
     def defrag_state(self) -> DefragState:

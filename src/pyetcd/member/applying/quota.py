@@ -70,8 +70,17 @@ class Quota:
         self.admit = admit
         self._backend = backend
         self._dearest = dearest(max_request_bytes)
+        self._max_request_bytes = max_request_bytes
         self._room = 0
         self._room_as_of = -1
+
+    def size_with_room(self, max_txn_ops: int) -> int:
+        """Return the size of the file up to which the largest request still fits, or 0 without a quota.
+
+        Where that request would take more than a quarter of the quota, a quarter is left instead.
+        """
+        limit = self.limit_bytes or 0
+        return limit - min(self._max_request_bytes + KEY_COST * max_txn_ops, limit // 4)
 
     def is_nearly_full(self) -> bool:
         """Whether any one request could exceed the quota. If not, nobody needs to compute a cost."""

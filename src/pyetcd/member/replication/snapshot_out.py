@@ -16,6 +16,7 @@ from concurrent.futures import Executor
 from typing import Protocol
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import decimal_size
@@ -40,6 +41,13 @@ class Transport(Protocol):
     def send_snapshot(self, message: Message, database: SnapshotSource) -> None: ...
 
 
+class GaveWay(OSError):
+    """A transfer has lost its pin, which would have made the database file grow past the quota."""
+
+    def __init__(self) -> None:
+        super().__init__("the snapshot was read so slowly that the database would have exceeded its quota")
+
+
 class PinnedDatabase:
     """Reads the database file of one pinned transaction, for sending over the network.
 
@@ -61,11 +69,18 @@ class PinnedDatabase:
         self._warning: asyncio.TimerHandle | None = None  # set by the first read
 
     async def read(self, offset: int, count: int) -> bytes:
-        """Read `count` bytes of the file, or fewer at its end."""
+        """Read `count` bytes of the file, or fewer at its end. Raises GaveWay."""
         loop = asyncio.get_running_loop()
         if self._warning is None and not self._closed:
             self._warn_later(loop, loop.time())
-        return await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
+        try:
+            data = await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
+        except FAILURES:
+            if not self._pinned.has_given_way:
+                raise
+        if self._pinned.has_given_way:
+            raise GaveWay
+        return data
 
     def _warn_later(self, loop: asyncio.AbstractEventLoop, began: float) -> None:
         seconds = max(_OVERDUE_SECONDS, self.size / _EXPECTED_BYTES_PER_SECOND)
@@ -122,7 +137,7 @@ class SnapshotSender:
         pinned: Pinned | None = None
         try:
             await self._backend.commit()
-            pinned = self._backend.pin()
+            pinned = self._backend.pin(gives_way=True)
             message.snapshot = self._snapshot_of(pinned)
         except BaseException:
             if pinned is not None:

@@ -12,11 +12,11 @@ from pyetcd.storage.bolt.free_pages import FreePages
 class Image:
     """Pins the database's state, and adds the pages of `commit` behind it.
 
-    Build `commit` to its end, and call `complete`. It then reads like a `Pin`, until `close`.
+    Build `commit` to its end, and call `complete`. It then reads like a `Pin` that gives way, until `close`.
     """
 
     def __init__(self, database: Database) -> None:
-        self._pin = database.pin()
+        self._pin = database.pin(gives_way=True)
         meta = database.state.meta
         self.commit = Commit(database, None, FreePages(b"\x01" * meta.high_water))
         self._page_size = meta.page_size
@@ -25,6 +25,10 @@ class Image:
     @property
     def size(self) -> int:
         return self.commit.state.size_bytes
+
+    @property
+    def has_given_way(self) -> bool:
+        return self._pin.has_given_way
 
     def complete(self) -> None:
         size, meta = self._page_size, self.commit.state.meta

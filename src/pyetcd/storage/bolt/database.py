@@ -2,7 +2,8 @@
 
 A **state** is everything that one meta page reaches. `Database.state` is the latest durable state. A `Pin`
 keeps a state readable during later commits. Its pages are not reused until it is closed, so a long-lived pin
-makes the file grow (`pinned_pages` counts those pages).
+makes the file grow (`pinned_pages` counts those pages). A pin that *gives way* is closed instead, before it
+makes the file grow beyond a commit's `size_max`.
 
 A `Commit` builds the next state in three phases, so that the loop never blocks:
 
@@ -104,6 +105,7 @@ class Database:
         # An estimate of the size after a defragmentation. It follows the items, whereas a page stays in use
         # until it is nearly empty. What the file held when it was opened is unknown, and counts as nothing.
         self.packed_bytes = 0
+        self.giving_way: list[Pin] = []  # the open pins that do, the oldest first
         self._bucket_values: dict[bytes, tuple[Bucket, bytes]] = {}
         self._count_size()
         if sums is not None:
@@ -168,8 +170,26 @@ class Database:
     def _count_size(self) -> None:
         self.size_in_use_bytes = self.state.size_bytes - self.free.count * self.state.meta.page_size
 
-    def pin(self) -> Pin:
-        return Pin(self)
+    def pin(self, gives_way: bool = False) -> Pin:
+        pin = Pin(self)
+        if gives_way:
+            self.giving_way.append(pin)
+        return pin
+
+    def avoid_growth(self, pages: int, size_max: int) -> bool:
+        """Close a pin that gives way, if only pinned pages make `pages` more exceed `size_max`.
+
+        Return whether one was closed.
+        """
+        if not self.giving_way or not self.free.are_pending_for(self.giving_way[0].txid):
+            return False
+        excess = len(self.free) + pages - size_max // self.state.meta.page_size
+        if not 0 < excess <= self.free.pending_count:
+            return False
+        oldest = self.giving_way[0]
+        oldest.has_given_way = True
+        oldest.close()
+        return True
 
     def unpin(self, txid: int) -> None:
         """Record that a pin of this transaction was closed."""
@@ -355,6 +375,7 @@ class Commit:
         self.page_count = 0
         self.added_bytes = 0  # of items in leaves
         self.removed_bytes = 0
+        self.size_max = 0  # if not 0, the size for which pins give way
         self._database = database
         self._free = database.free if free is None else free
         self._sums = sums
@@ -384,7 +405,10 @@ class Commit:
         return kind, count, data, overflow
 
     def allocate(self, pages: int) -> int:
-        start = self._free.allocate(pages, self._txid) or self._free.grow(pages, self._txid)
+        start = self._free.allocate(pages, self._txid)
+        while not start and self.size_max and self._database.avoid_growth(pages, self.size_max):
+            start = self._free.allocate(pages, self._txid)
+        start = start or self._free.grow(pages, self._txid)
         self.pages.forget(start)
         return start
 
@@ -503,6 +527,7 @@ class Pin:
         self._database = database
         self.pages = database.pages
         self.state = database.state
+        self.has_given_way = False  # if so it is closed, and a read that was under way may be wrong
         self._closed = False
         database.free.add_reader(self.state.meta.txid)
         first = replace(self.state.meta, seal=None)
@@ -571,6 +596,8 @@ class Pin:
         """Release the pinned pages. A second call does nothing."""
         if not self._closed:
             self._closed = True
+            if self in self._database.giving_way:
+                self._database.giving_way.remove(self)
             self._database.unpin(self.txid)
 
 

@@ -26,6 +26,7 @@ class FreePages:
     def __init__(self, used: bytes | bytearray) -> None:
         self.marks = bytearray(used.translate(bytes([_FREE]) + bytes(255)))
         self.count = self.marks.count(_FREE)
+        self.pending_count = 0  # of freed pages that a reader may still access
         self._hint = 0  # no free page lies below
         self._after_run = 0  # the end of the last run of several pages that was allocated
         self._no_run = 0  # if not 0, no free run has this length
@@ -38,10 +39,9 @@ class FreePages:
     def __len__(self) -> int:
         return len(self.marks)
 
-    @property
-    def pending_count(self) -> int:
-        """The number of freed pages that a reader may still access."""
-        return sum(length for _, runs in self._pending for _, length in runs)
+    def are_pending_for(self, txid: int) -> bool:
+        """Whether a reader of this transaction keeps freed pages from being reused."""
+        return bool(self._pending) and self._pending[-1][0] > txid
 
     @property
     def readers(self) -> int:
@@ -113,6 +113,7 @@ class FreePages:
             self._release(at_once)
             if waiting:
                 self._pending.append((txid, waiting))
+                self.pending_count += sum(pages for _, pages in waiting)
         self._release_pending()
 
     def add_reader(self, txid: int) -> None:
@@ -131,6 +132,7 @@ class FreePages:
             if oldest is not None and oldest < txid:
                 keep.append((txid, runs))
             else:
+                self.pending_count -= sum(pages for _, pages in runs)
                 self._release(runs)
         self._pending = keep
 
