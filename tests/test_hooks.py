@@ -14,7 +14,7 @@ EXCEPTIONS = {
     "storage/defrag.py": {"on_committed"},  # subscribes only during a defragmentation
     # A builder calls this method, which passes the hook on to a private part.
     "api/server.py": {"on_damage"},  # `report_to_autopilot`
-    "mvcc/store.py": {"on_change", "on_bulk"},  # `watch`
+    "mvcc/store.py": {"on_change", "on_bulk", "on_put"},  # `watch`, `watch_puts`
     # A released constructor subscribes to the part that it is given. Without that, its callers would lose:
     "lease/checkpointer.py": {"on_checkpoint"},  # checkpoints
     "lease/revoker.py": {"on_deadline"},  # the expiry of leases

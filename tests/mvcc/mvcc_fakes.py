@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 
 from pyetcd.storage.overlay import leading
 from pyetcd.storage.write_buffer import Rows
@@ -110,3 +110,10 @@ class Background:
     def run(self) -> None:
         while self.jobs:
             self.step()
+
+
+class FakeRoom:
+    """The room for a response, of which `has(size)` decides."""
+
+    def __init__(self, has: Callable[[int], bool]) -> None:
+        self.has = self.takes_now = has

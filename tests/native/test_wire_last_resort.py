@@ -58,6 +58,17 @@ def test_a_whole_reply_may_answer_a_write_so_it_ends_with_a_status_and_is_not_re
         assert raw.status(1) == ("14", "etcdserver: the stream was ended because its client stopped reading")
 
 
+def test_the_answer_to_a_write_is_not_refused_if_it_comes_in_parts_either():
+    with serving(LIMITS) as harness:
+        raw = Raw(harness.port)
+        widen(raw, 0)
+        raw.request(1, "/test.Echo/Hold")
+        (event,) = harness.wait("UNARY")
+        harness.server.reply_in_parts(event.call, 10 * MIB, True)
+        harness.server.send_many([(event.call, bytes(5 * MIB))])
+        assert raw.status(1) == ("14", "etcdserver: the stream was ended because its client stopped reading")
+
+
 def test_a_stream_without_room_is_full_early_and_writable_whatever_the_others_hold():
     with serving(LIMITS) as harness:
         raw, (holder, other) = unread_streams(harness, 2)

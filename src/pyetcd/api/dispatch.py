@@ -169,10 +169,10 @@ class Outbox:
         self._server.send_many([(call, parts)])
         self.finish_parts(call, parts)
 
-    def reply_in_parts(self, call: int, size: int, sender: Stream) -> None:
+    def reply_in_parts(self, call: int, size: int, sender: Stream, answers_write: bool) -> None:
         """Begin a unary response of `size` bytes. `sender` goes on as with a stream, up to `finish_parts`."""
         if call >= 0:
-            self._server.reply_in_parts(call, size)
+            self._server.reply_in_parts(call, size, answers_write)
         self.streams[call] = sender
 
     def finish_parts(self, call: int, told: Body) -> None:

@@ -21,6 +21,7 @@ from typing import Any, Final, Generic, TypeVar
 from pyetcd._native import Meta
 from pyetcd.auth.caller import Caller
 from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.splice import MORE, SMALL, varint, varint_end, varint_of
 
@@ -62,7 +63,7 @@ class RequestIds:
 class LoggedRequest:
     """The parsed request of a log entry, with the entry's `data`."""
 
-    __slots__ = ("caller", "data", "is_awaited", "kind", "request")
+    __slots__ = ("caller", "data", "is_awaited", "kind", "left_out", "request")
 
     def __init__(self, kind: int, request: Request, data: bytes) -> None:
         self.kind = kind  # field number within InternalRaftRequest
@@ -70,6 +71,7 @@ class LoggedRequest:
         self.data = data
         self.is_awaited = False  # if not, `caller` has not been read from the entry
         self.caller: Caller | None = None  # None: anonymous, or authentication was off
+        self.left_out: LeftOut | None = None  # set if its client takes the answer in pieces
 
 
 class Waiter(LoggedRequest, Generic[Token]):
@@ -138,6 +140,7 @@ class Waiters:
         caller: Caller | None = None,
         meta: Meta | None = None,
         sender: int = 0,
+        left_out: LeftOut | None = None,
     ) -> bytes:
         """Register a request and return the entry's data. `tag` is the encoded tag of its field."""
         header = _ID_TAG + self._ids.next_varint()
@@ -151,7 +154,9 @@ class Waiters:
             varint(len(payload)),
             payload,
         )
-        self._by_header[header] = Waiter(kind, request, data, done, token, now, caller, meta, sender)
+        waiter = Waiter(kind, request, data, done, token, now, caller, meta, sender)
+        waiter.left_out = left_out
+        self._by_header[header] = waiter
         self.bytes += len(data)
         return data
 

@@ -13,7 +13,7 @@ import asyncio
 from typing import Protocol
 
 from pyetcd._native import Meta
-from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES
 from pyetcd.member.memory_shares import MemoryShares
 
 STALLED_SECONDS = 5.0  # the wire's last resort may end a stream that has not moved for this long
@@ -101,3 +101,21 @@ class ResponseBudget:
 
     def begin_turn(self) -> None:
         self._spent_before = self.spent_bytes
+
+
+class RoomOf:
+    """The room of one connection (`mvcc.left_out.Room`)."""
+
+    def __init__(self, budget: ResponseBudget, meta: Meta) -> None:
+        self._budget = budget
+        self._meta = meta
+
+    def has(self, more_bytes: int) -> bool:
+        return self._budget.has_room(self._meta, more_bytes)
+
+    def takes_now(self, size_bytes: int) -> bool:
+        """The wire counts replies only after the turn, so large ones are bounded like the turn's reads."""
+        is_small = size_bytes <= SMALL_BYTES
+        return (is_small or self._budget.admits(self._meta)) and self._budget.has_room(
+            self._meta, 0, is_small
+        )

@@ -12,7 +12,7 @@ The steps follow etcd's order (server/etcdserver/txn/range.go), because clients 
   unless the sort target is VALUE.
 
 A range is one generator. Its first slices run immediately, so a small range never becomes a job. If its
-caller can send the response in pieces, a large range leaves its records out (see `listing`).
+caller can send the response in pieces, a large range leaves its records out (see `left_out`).
 """
 
 from __future__ import annotations
@@ -20,11 +20,13 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from pyetcd.mvcc.answer import Answer, Job, Work, started
-from pyetcd.mvcc.listing import LeftOut, Listing, Selection
+from pyetcd.mvcc.left_out import LeftOut, read_into
+from pyetcd.mvcc.listing import Listing, Selection
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
-from pyetcd.mvcc.sorting import SortedRows, TopRows
+from pyetcd.mvcc.sorting import ROW_BYTES, SortedRows, TopRows
+from pyetcd.mvcc.value_order import by_value
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint, view
@@ -32,7 +34,6 @@ from pyetcd.proto.splice import varint, view
 AT_ONCE_SLICES = 4  # 1,024 keys or 2 MiB, about 3 ms
 SHORT_BYTES = 64 << 10
 TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sorting
-ROW_BYTES: Final = 100  # of a row that is being sorted, without a copied value
 MAX_INT64: Final = (1 << 63) - 1
 
 Parts: TypeAlias = list[bytes]
@@ -109,51 +110,46 @@ class Ranges:
             return self._single(request, bound)
         return run_at_once(self._range(request, bound, left_out))
 
-    def body_if_short(self, request: RangeRequest, bound: int) -> Parts | Job[Parts]:
-        """Like `body`, but drop what was read and start over later if it is more than `SHORT_BYTES`."""
+    def body_within(
+        self, request: RangeRequest, bound: int, left_out: LeftOut | None, is_write: bool
+    ) -> Parts | Job[Parts]:
+        """Like `body`, for an operation of a transaction. Unless it ends at once, it starts over later.
+
+        So the lists that a transaction leaves out follow each other in order. A write does not wait for room,
+        but its job does, so it also starts over if it is longer than `SHORT_BYTES` or has no room.
+        """
         kept = self._reader.kept_bytes
         body = self.body(request, bound)
-        if self._reader.kept_bytes - kept <= SHORT_BYTES:
-            return body
+        size = self._reader.kept_bytes - kept
+        is_short = size <= SHORT_BYTES or not request.range_end
         if not isinstance(body, list):
             body.close()
+        elif not is_write or (is_short and (left_out is None or left_out.keeps_now(size))):
+            return body
         self._reader.kept_bytes = kept
-        return self.body_later(request, bound)
+        return self.body_later(request, bound, left_out)
 
-    def body_later(self, request: RangeRequest, bound: int) -> Job[Parts]:
+    def body_later(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Like `body`, but read nothing in this step."""
-        return started(self._later(request, bound))
+        return started(self._later(request, bound, left_out))
 
-    def _later(self, request: RangeRequest, bound: int) -> Job[Parts]:
+    def _later(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         reader = self._reader
         with reader.pins.at(whole_main(bound), "a range"):
             yield
             yield  # the operation before this one may have filled the slice
             if request.range_end:
-                return (yield from self._range(request, bound, None))
+                return (yield from self._range(request, bound, left_out))
             while (revision := reader.revision_of(request.key, bound)) and not reader.has([revision]):
                 yield
-            return self._single(request, bound)
-
-    def _add_all(self, request: RangeRequest, revisions: list[int], parts: Parts) -> Job[None]:
-        """Add up to `SLICE_KEYS` records of any size to a response."""
-        for at, some in enumerate(self._reader.index.large.sliced(revisions)):
-            if at:
-                yield
-            while not self._reader.has(some):
-                yield
-            parts += self._kept(request, self._reader.records(some))
-
-    def _add_keys(self, request: RangeRequest, rows: list[Row], parts: Parts) -> Job[None]:
-        """Like `_add_all`, for a keys-only read whose rows are sorted by key. It needs no records."""
-        keys = [key for key, _ in rows if isinstance(key, bytes)]
-        records = yield from self._reader.without_values(keys, [revision for _, revision in rows])
-        parts += self._kept(request, records)
-
-    def _kept(self, request: RangeRequest, records: list[bytes]) -> Parts:
-        parts = kvs(request, records)
-        self._reader.keep(parts)
-        return parts
+            if not revision or request.count_only:
+                return self._single(request, bound)
+            parts: Parts = []
+            if not has_filters(request) or _passes(request, reader.records([revision])[0]):
+                yield from read_into(
+                    parts, Selection(reader, bound, [revision], [], request.keys_only), left_out
+                )
+            return [*parts, COUNT_ONE]
 
     def _single(self, request: RangeRequest, bound: int) -> Parts:
         revision = self._reader.revision_of(request.key, bound)
@@ -164,7 +160,9 @@ class Ranges:
         records = self._reader.records([revision])
         if has_filters(request) and not _passes(request, records[0]):
             return [COUNT_ONE]
-        return [*self._kept(request, records), COUNT_ONE]
+        parts = kvs(request, records)
+        self._reader.keep(parts)
+        return [*parts, COUNT_ONE]
 
     def _range(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         reader = self._reader
@@ -174,7 +172,7 @@ class Ranges:
                 return [b"\x20" + varint(count)] if count else []
             if default_order(request) and request.sort_target == KEY and not has_filters(request):
                 return (yield from self._plain(request, bound, left_out))
-            last = yield from self._last(request, bound)
+            last = yield from self._last(request, bound, left_out)
             if last is not None:
                 return last
             return (yield from self._selected(request, bound, left_out))
@@ -189,7 +187,7 @@ class Ranges:
         wanted = MAX_ROWS if total is None else min(limit, total) if limit > 0 else total
         parts: Parts = []
         listing = Listing(reader, start, end, bound, wanted, request.keys_only)
-        yield from listing.read(parts) if left_out is None else left_out.read(listing, parts)
+        yield from read_into(parts, listing, left_out)
         found = listing.found
         if total is None:
             total = found
@@ -200,7 +198,7 @@ class Ranges:
             parts.append(b"\x20" + varint(total))
         return parts
 
-    def _last(self, request: RangeRequest, bound: int) -> Job[Parts | None]:
+    def _last(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts | None]:
         """Answer a request for the last few current keys without reading the keys before them.
 
         Return None for any other request.
@@ -219,7 +217,8 @@ class Ranges:
         keys = index.keys.slice_last(start, end, min(limit, total))
         keys.reverse()
         parts: Parts = []
-        yield from self._add_all(request, index.now(keys), parts)
+        listing = Selection(self._reader, bound, index.now(keys), keys, request.keys_only)
+        yield from read_into(parts, listing, left_out)
         if limit < total:
             parts.append(MORE)
         if total:
@@ -235,10 +234,15 @@ class Ranges:
         cut_early = default_order(request) and not filtered and 0 < limit < MAX_INT64
         descending = request.sort_order == DESCEND
         rows: TopRows[Row] | SortedRows[Row]
-        rows = TopRows(limit, descending) if 0 < limit <= TOP_ROWS else SortedRows(descending)
+        is_by_value = request.sort_target == VALUE  # its rows only select the keys, and stay in their order
+        rows = (
+            TopRows(limit, descending)
+            if 0 < limit <= TOP_ROWS and not is_by_value
+            else SortedRows(descending)
+        )
         wanted = limit + 1 if cut_early else MAX_ROWS
-        needs_fields = filtered or request.sort_target not in (KEY, MOD)
-        reads_records = needs_fields and (not request.keys_only or request.sort_target == VALUE)
+        needs_fields = filtered or request.sort_target in (CREATE, VERSION)
+        reads_records = needs_fields and not request.keys_only
         for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=reads_records):
             if keys:
                 records: list[bytes] = []
@@ -249,29 +253,29 @@ class Ranges:
                 found = _sort_rows(request, keys, revisions, records)
                 records = []  # a job that waits must not hold them
                 if isinstance(rows, SortedRows) or rows.added < limit:
-                    reader.kept_bytes += _size_of(found, request.sort_target)
+                    reader.kept_bytes += ROW_BYTES * len(found)
                 rows.add(found)
             yield
         more = 0 < limit < rows.added
-        left = limit if more else rows.added
+        count = limit if more else rows.added
+        left = rows.added if is_by_value else count
         parts: Parts = []
         chosen: list[int] = []
+        chosen_keys: list[bytes] = []
         while left:
             taken = rows.take(min(left, SLICE_KEYS))
-            revisions = [revision for _, revision in taken]
-            left -= len(revisions)
-            if request.keys_only and request.sort_target == KEY:
-                yield from self._add_keys(request, taken, parts)
-            elif left_out is None or request.keys_only:
-                yield from self._add_all(request, revisions, parts)
-            else:
-                chosen += revisions
-            taken = []  # their sort keys may be values
+            chosen += [revision for _, revision in taken]
+            if request.keys_only and request.sort_target == KEY:  # such a list needs no records
+                chosen_keys += [key for key, _ in taken if isinstance(key, bytes)]
+            left -= len(taken)
             yield
         while isinstance(rows, SortedRows) and rows.drop():
             yield
-        if left_out is not None and chosen:
-            yield from left_out.read(Selection(reader, bound, chosen), parts)
+        if is_by_value:
+            chosen = yield from by_value(reader, chosen, descending, count)
+        yield from read_into(
+            parts, Selection(reader, bound, chosen, chosen_keys, request.keys_only), left_out
+        )
         if more:
             parts.append(MORE)
         if total:
@@ -284,24 +288,19 @@ def _sort_rows(
 ) -> list[Row]:
     """Return (sort key, revision number) for each key that passes the filters.
 
-    `records` is empty if neither a filter nor the sort target needs them.
+    `records` is empty if neither a filter nor the sort target needs them. Values are sorted later.
     """
     target, filtered = request.sort_target, has_filters(request)
     if not records:
         if target == KEY:
             return list(zip(keys, revisions, strict=True))
-        return [(main_of(revision), revision) for revision in revisions]
+        return [(main_of(revision) if target == MOD else 0, revision) for revision in revisions]
     rows: list[Row] = []
     for key, revision, record in zip(keys, revisions, records, strict=True):
         if filtered and not _passes(request, record):
             continue
-        rows.append((sort_key(target, key, revision, record), revision))
+        rows.append((0 if target == VALUE else sort_key(target, key, revision, record), revision))
     return rows
-
-
-def _size_of(rows: list[Row], target: int) -> int:
-    values = [len(key) for key, _ in rows if isinstance(key, bytes)] if target == VALUE else []
-    return ROW_BYTES * len(rows) + sum(values)
 
 
 def sort_key(target: int, key: bytes, revision: int, record: bytes) -> bytes | int:

@@ -13,9 +13,10 @@ from collections.abc import Iterator
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 RUN = 4096  # about 2 ms
+ROW_BYTES: Final = 100  # of a row that is being sorted, without a copied value
 
 Row = TypeVar("Row", bound=tuple[object, object])
 

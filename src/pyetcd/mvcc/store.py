@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.mvcc.answer import Answer, Applied, Job, Work, ended, started
-from pyetcd.mvcc.change import UNKNOWN, Change, OnBulk, OnChange
+from pyetcd.mvcc.change import UNKNOWN, Change, OnBulk, OnChange, OnPut
 from pyetcd.mvcc.compaction import CompactionConfig, CompactionTimes, Compactor
 from pyetcd.mvcc.deletion import Deletions
 from pyetcd.mvcc.events import EventReader
@@ -23,7 +23,7 @@ from pyetcd.mvcc.existing import Existing
 from pyetcd.mvcc.hash import Hashes, KeyValueHash, hash_kv
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.large_records import SLICE_BYTES
-from pyetcd.mvcc.listing import LeftOut
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.mvcc.needs import needs
 from pyetcd.mvcc.ranges import Ranges, as_answer, has_filters, resolve
 from pyetcd.mvcc.reader import Reader
@@ -162,6 +162,10 @@ class Store:
         """A running total of what reads have set aside for their responses (see `Reader`)."""
         return self._reader.kept_bytes
 
+    def count_as_kept(self, size_bytes: int) -> None:
+        """Add to `kept_bytes`, for a job whose response comes from elsewhere."""
+        self._reader.kept_bytes += size_bytes
+
     @property
     def key_count(self) -> int:
         """The number of keys that exist now."""
@@ -179,6 +183,10 @@ class Store:
         self._writer.on_change = on_change
         self._writer.on_bulk = on_bulk
         self._on_replaced = on_replaced
+
+    def watch_puts(self, on_put: OnPut) -> None:
+        """Set the callback for each single put."""
+        self._writer.on_put = on_put
 
     def keep_history_for(self, watchers: Watchers) -> None:
         """Make compactions wait for these watchers."""
@@ -206,7 +214,10 @@ class Store:
         """Answer a read once its records are paged in."""
         while self.waits_for(request):
             yield
-        work = self.range(request, left_out) if isinstance(request, RangeRequest) else self.txn_read(request)
+        if isinstance(request, RangeRequest):
+            work = self.range(request, left_out)
+        else:
+            work = self.txn_read(request, left_out)
         return work if isinstance(work, Answer) else (yield from work)
 
     # Reads
@@ -259,11 +270,11 @@ class Store:
             self._ranges_run += 1
             raise
 
-    def txn_read(self, request: TxnRequest) -> Work:
+    def txn_read(self, request: TxnRequest, left_out: LeftOut | None = None) -> Work:
         """Answer a read-only transaction (`checks.is_read_only`)."""
         if self.waits_for(request):
-            return self._read_when_paged_in(request)
-        return self._transactions.read(request)
+            return self._read_when_paged_in(request, left_out)
+        return self._transactions.read(request, left_out)
 
     def existing(self, keys: Collection[bytes]) -> Existing:
         """Those of a lease's keys that exist."""
@@ -331,14 +342,14 @@ class Store:
 
     # Writes, in log order
 
-    def put(self, request: PutRequest | PlainPut) -> Answer:
+    def put(self, request: PutRequest | PlainPut, left_out: LeftOut | None = None) -> Work:
         """Apply a put. Raises LEASE_NOT_FOUND or KEY_NOT_FOUND."""
         if isinstance(request, PlainPut):
             return self.put_simple(request.key, request.value, request.lease)
         if request.prev_kv or request.ignore_value or request.ignore_lease:
-            body = self._transactions.put(request)
+            body = self._transactions.put(request, left_out)
             self._writer.end()
-            return Answer(self._writer.revision, body)
+            return as_answer(self._writer.revision, body)
         return self.put_simple(request.key, request.value, request.lease)
 
     def put_simple(self, key: bytes, value: bytes, lease: int = 0) -> Answer:
@@ -350,9 +361,9 @@ class Store:
         writer.end()
         return Answer(writer.revision, NOTHING)
 
-    def delete_range(self, request: DeleteRangeRequest) -> Work:
+    def delete_range(self, request: DeleteRangeRequest, left_out: LeftOut | None = None) -> Work:
         """Apply a deletion; the keys are gone at once, the answer may take longer when it lists them."""
-        body = self._transactions.delete(request)
+        body = self._transactions.delete(request, left_out)
         if request.prev_kv:
             self._transactions.transactions += 1
         self._writer.end()
@@ -377,16 +388,21 @@ class Store:
         self._writer.end()
         return count
 
-    def txn(self, request: TxnRequest | PlainUpdate | PlainPuts, answered: bool = True) -> Applied:
+    def txn(
+        self,
+        request: TxnRequest | PlainUpdate | PlainPuts,
+        answered: bool = True,
+        left_out: LeftOut | None = None,
+    ) -> Applied:
         """Apply a transaction. Raises EtcdError with nothing changed.
 
         `answered` says whether a client is waiting for the results of its ranges.
         """
         if isinstance(request, PlainUpdate):
-            return self._transactions.update(request, answered)
+            return self._transactions.update(request, answered, left_out)
         if isinstance(request, PlainPuts):
             return self._transactions.puts(request)
-        return self._transactions.write(request, answered)
+        return self._transactions.write(request, answered, left_out)
 
     # Compaction and hashes
 

@@ -10,18 +10,21 @@ The check also covers three failures that etcd meets only during execution, wher
 * a put with ignore_value or ignore_lease whose key an earlier operation of the transaction deleted;
 * a lease that no longer exists.
 
-`txn_answer` assembles the response.
+`txn_answer` assembles the response. With a `LeftOut`, records that find no room are read by a job, which may
+leave them out. That changes nothing that the transaction writes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, Work, started
+from pyetcd.mvcc.left_out import LeftOut, read_into
+from pyetcd.mvcc.listing import Listing, Selection
 from pyetcd.mvcc.ranges import Parts, Ranges, resolve, run_at_once, upper_end
 from pyetcd.mvcc.reader import Reader
-from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, value_of
+from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, Heads, value_of
 from pyetcd.mvcc.revision import bound_of, main_of, whole_main
 from pyetcd.mvcc.seams import LeaseBook
 from pyetcd.mvcc.txn_answer import (
@@ -48,6 +51,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proto.splice import varint, view
 
+DELETED_ONE: Final = b"\x10\x01"  # DeleteRangeResponse.deleted = 1
 AT_ONCE_SLICES = 4
 STEP_BYTES = 1 << 20  # once a step has read this much, further conditions and ranges follow in later ones
 
@@ -88,23 +92,23 @@ class Transactions:
         """Take over the counters of the previous instance."""
         self.transactions, self.range_operations = before.transactions, before.range_operations
 
-    def write(self, request: TxnRequest, answered: bool = True) -> Applied:
+    def write(self, request: TxnRequest, answered: bool, left_out: LeftOut | None) -> Applied:
         """Apply a transaction. Raises EtcdError with nothing changed.
 
         If `answered` is false, no client is waiting and the ranges are skipped.
         """
         self._step_began = self._reader.cost_bytes
-        steps = self._write_steps(request, answered)
+        steps = self._write_steps(request, answered, left_out)
         applied = _at_once(steps)
         return Unfinished(steps) if applied is None else applied
 
-    def update(self, request: PlainUpdate, answered: bool) -> Applied:
+    def update(self, request: PlainUpdate, answered: bool, left_out: LeftOut | None) -> Applied:
         """Do what `write` does with the same request, counts included, without protobuf objects."""
         writer, put = self._writer, request.put
         number = self._reader.revision_of(put.key, writer.bound)
         self.range_operations += 1
         pieces = Pieces(main_of(number) == request.mod_revision)
-        body: Parts = []
+        body: Body = []
         if pieces.succeeded:
             if put.lease and not self._leases.exists(put.lease):
                 raise errors.LEASE_NOT_FOUND
@@ -116,9 +120,12 @@ class Transactions:
             self.range_operations += 1
             if number:
                 record = self._reader.record(number)
-                body = [KVS(len(record)), record, COUNT_ONE]
+                if left_out is None or left_out.keeps_now(len(record)):
+                    body = [KVS(len(record)), record, COUNT_ONE]
+                else:
+                    body = self._record_later([], KVS, put.key, [COUNT_ONE], left_out)
             pieces.pieces.append((RANGE_TAG, self._header(writer.revision), body))
-        return answer_of(writer.revision, pieces)
+        return answer_of(writer.revision, pieces, left_out)
 
     def puts(self, request: PlainPuts) -> Answer:
         """Do what `write` does with the same request, counts included, without protobuf objects."""
@@ -134,11 +141,11 @@ class Transactions:
         return answer_of_puts(writer.revision, self._header(writer.revision), len(puts))
 
     def _write_steps(
-        self, request: TxnRequest, answered: bool
+        self, request: TxnRequest, answered: bool, left_out: LeftOut | None
     ) -> Generator[None, None, Answer | Job[Answer]]:
-        return self._write((yield from self._path(request, self._writer.bound)), answered)
+        return self._write((yield from self._path(request, self._writer.bound)), answered, left_out)
 
-    def _write(self, path: Path, answered: bool) -> Answer | Job[Answer]:
+    def _write(self, path: Path, answered: bool, left_out: LeftOut | None) -> Answer | Job[Answer]:
         before = self._operations()
         self.range_operations += path.compared
         try:
@@ -146,10 +153,10 @@ class Transactions:
         finally:
             self._count_transaction(before)
         before = self._operations()
-        pieces = self._execute(path, None, answered)
+        pieces = self._execute(path, None, answered, left_out)
         self._count_transaction(before)
         self._writer.end()
-        return answer_of(self._writer.revision, pieces)
+        return answer_of(self._writer.revision, pieces, left_out)
 
     def _operations(self) -> int:
         return self.range_operations + self._writer.puts + self._writer.deletes
@@ -158,14 +165,14 @@ class Transactions:
         if self._operations() - operations_before > 1:
             self.transactions += 1
 
-    def read(self, request: TxnRequest) -> Work:
+    def read(self, request: TxnRequest, left_out: LeftOut | None) -> Work:
         """Answer a read-only transaction, all of it at the current revision."""
         self._step_began = self._reader.cost_bytes
-        job = self._read_steps(request)
+        job = self._read_steps(request, left_out)
         answer = _at_once(job)
         return job if answer is None else answer
 
-    def _read_steps(self, request: TxnRequest) -> Job[Answer]:
+    def _read_steps(self, request: TxnRequest, left_out: LeftOut | None) -> Job[Answer]:
         revision = self._writer.revision
         with self._reader.pins.at(revision, "a transaction"):
             path = yield from self._path(request, bound_of(revision))
@@ -173,10 +180,10 @@ class Transactions:
             self.range_operations += path.compared
             try:
                 self._check(path, [])
-                pieces = self._execute(path, revision)
+                pieces = self._execute(path, revision, True, left_out)
             finally:
                 self._count_transaction(before)
-            work = answer_of(revision, pieces)
+            work = answer_of(revision, pieces, left_out)
             return work if isinstance(work, Answer) else (yield from work)
 
     @property
@@ -269,19 +276,20 @@ class Transactions:
 
     # Execute
 
-    def _execute(self, path: Path, read_at: int | None, answered: bool = True) -> Pieces:
+    def _execute(self, path: Path, read_at: int | None, answered: bool, left_out: LeftOut | None) -> Pieces:
         """Execute a checked path. `read_at` is the revision of a read-only transaction, otherwise None."""
         pieces = Pieces(path.succeeded)
         for operation in path.operations:
             body: Parts | Job[Parts] | Pieces
             if isinstance(operation, PutRequest):
-                tag, body = PUT_TAG, self._put_body(operation)
+                tag, body = PUT_TAG, self._put_body(operation, answered, left_out)
             elif isinstance(operation, RangeRequest):
-                tag, body = RANGE_TAG, self._range_body(operation, read_at) if answered else []
+                tag, body = RANGE_TAG, self._range_body(operation, read_at, left_out) if answered else []
             elif isinstance(operation, DeleteRangeRequest):
-                tag, body = DELETE_TAG, self.delete_body(operation)
+                tag, body = DELETE_TAG, self._delete_body(operation, answered, left_out)
             else:
-                pieces.pieces.append((TXN_TAG, EMPTY_HEADER, self._execute(operation, read_at, answered)))
+                inner = self._execute(operation, read_at, answered, left_out)
+                pieces.pieces.append((TXN_TAG, EMPTY_HEADER, inner))
                 continue
             header = self._header(self._writer.seen_revision if read_at is None else read_at)
             pieces.pieces.append((tag, header, body))
@@ -295,7 +303,7 @@ class Transactions:
             self._header_bytes = b"\x0a%b\x18%b" % (varint(len(number) + 1), number)
         return self._header_bytes
 
-    def _range_body(self, request: RangeRequest, read_at: int | None) -> Body:
+    def _range_body(self, request: RangeRequest, read_at: int | None, left_out: LeftOut | None) -> Body:
         self.range_operations += 1
         if read_at is None:
             seen, bound = self._writer.seen_revision, self._writer.bound
@@ -304,90 +312,110 @@ class Transactions:
         revision = resolve(request.revision, seen, self._reader.compact_revision)
         if revision != seen:
             bound = bound_of(revision)
-        ranges = self._ranges
         if self._is_step_full:
-            return ranges.body_later(request, bound)
-        if read_at is None and request.range_end:  # a write does not wait for room, but its job does
-            return ranges.body_if_short(request, bound)
-        return ranges.body(request, bound)
+            return self._ranges.body_later(request, bound, left_out)
+        return self._ranges.body_within(request, bound, left_out, read_at is None)
 
-    def put(self, request: PutRequest) -> Parts:
+    def put(self, request: PutRequest, left_out: LeftOut | None) -> Body:
         """Check and write a put with flags, and return the PutResponse without its header.
 
         etcd counts such a put as a transaction. Raises LEASE_NOT_FOUND or KEY_NOT_FOUND with nothing changed.
         """
         self.check_put(request)
         self.transactions += 1
-        return self._put_over(request)
+        return self._put_over(request, True, left_out)
 
-    def _put_body(self, request: PutRequest) -> Parts:
+    def _put_body(self, request: PutRequest, answered: bool, left_out: LeftOut | None) -> Body:
         """Write a checked put, and return the PutResponse without its header."""
         if not (request.prev_kv or request.ignore_value or request.ignore_lease):
             self._writer.put(request.key, request.value, request.lease)
             return []
         self.range_operations += 1
-        return self._put_over(request)
+        return self._put_over(request, answered, left_out)
 
-    def _put_over(self, request: PutRequest) -> Parts:
+    def _put_over(self, request: PutRequest, answered: bool, left_out: LeftOut | None) -> Body:
         """Like `_put_body`, for a put that depends on the key's current record."""
         writer = self._writer
         value, lease = request.value, request.lease
-        parts: Parts = []
+        body: Body = []
         record = self._reader.record_at(request.key, writer.bound)
         if record is not None:
             if request.ignore_value:
                 value = value_of(record)
             if request.ignore_lease:
                 lease = view(record).lease
-            if request.prev_kv:
-                parts = PREV_KV.pack([record])
+            if request.prev_kv and answered:
+                if left_out is None or left_out.keeps_now(len(record)):
+                    body = PREV_KV.pack([record])
+                else:
+                    body = self._record_later([], PREV_KV, request.key, [], left_out)
         writer.put(request.key, value, lease)
-        return parts
+        return body
 
-    def delete_body(self, request: DeleteRangeRequest) -> Body:
+    def _delete_body(self, request: DeleteRangeRequest, answered: bool, left_out: LeftOut | None) -> Body:
         """Execute a deletion, and return the DeleteRangeResponse without its header."""
         writer = self._writer
         before = writer.bound
         key = request.key
         if request.prev_kv:
             self.range_operations += 1
+        lists = request.prev_kv and answered
         if not request.range_end:
-            record = self._reader.record_at(key, before) if request.prev_kv else None
-            if not writer.delete(key):
-                return []
-            parts = [b"\x10\x01"]
+            body: Body = [DELETED_ONE]
+            record = self._reader.record_at(key, before) if lists else None
             if record is not None:
-                parts += PREV_KVS.pack([record])
-            return parts
+                if left_out is None or left_out.keeps_now(len(record)):
+                    body = [DELETED_ONE, *PREV_KVS.pack([record])]
+                else:
+                    body = self._record_later([DELETED_ONE], PREV_KVS, key, [], left_out)
+            return body if writer.delete(key) else []
         end = upper_end(request.range_end)
-        if not request.prev_kv:
-            count = writer.delete_range(key, end)
-            return [b"\x10" + varint(count)] if count else []
-        previous = started(self._previous(key, end, before))
         count = writer.delete_range(key, end)
-        if count > AT_ONCE_KEYS or self._is_step_full:
-            return previous
-        return run_at_once(previous)  # it may have to wait for pages
+        if not count:
+            return []
+        if not lists:
+            return [b"\x10" + varint(count)]
+        if count <= AT_ONCE_KEYS and not self._is_step_full:
+            kept = self._reader.kept_bytes
+            body = run_at_once(self._previous(key, end, before, count, None))  # it may have to wait for pages
+            if not isinstance(body, list):
+                body.close()
+            elif left_out is None or left_out.keeps_now(self._reader.kept_bytes - kept):
+                return body
+            self._reader.kept_bytes = kept
+        return started(self._previous(key, end, before, count, left_out))
 
-    def delete(self, request: DeleteRangeRequest) -> Body:
-        """Like `delete_body`, for a deletion outside a transaction."""
+    def delete(self, request: DeleteRangeRequest, left_out: LeftOut | None) -> Body:
+        """Like `_delete_body`, for a deletion outside a transaction."""
         self._step_began = self._reader.cost_bytes
-        return self.delete_body(request)
+        return self._delete_body(request, True, left_out)
 
-    def _previous(self, start: bytes, end: bytes | None, bound: int) -> Job[Parts]:
-        """Encode the response to a deletion with prev_kv: the key count and the records at `bound`."""
+    def _previous(
+        self, start: bytes, end: bytes | None, bound: int, count: int, left_out: LeftOut | None
+    ) -> Job[Parts]:
+        """Encode the response to a deletion of `count` keys with prev_kv. It has their records at `bound`."""
         reader = self._reader
         with reader.pins.at(whole_main(bound), "a deletion that lists its keys"):
             yield
-            records: Parts = []
-            count = 0
-            for _, revisions in reader.rows(start, end, bound):
-                packed = PREV_KVS.pack(reader.records(revisions))
-                reader.keep(packed)
-                records += packed
-                count += len(revisions)
-                yield
-            return [b"\x10" + varint(count), *records] if count else []
+            parts = [b"\x10" + varint(count)]
+            yield from read_into(parts, Listing(reader, start, end, bound, count, False, PREV_KVS), left_out)
+            return parts
+
+    def _record_later(
+        self, before: Parts, heads: Heads, key: bytes, after: Parts, left_out: LeftOut
+    ) -> Job[Parts]:
+        """Return a job that encodes the record that `key` has now, between the other parts of a response."""
+        reader, bound = self._reader, self._writer.bound
+        listing = Selection(reader, bound, [reader.revision_of(key, bound)], [], False, heads)
+        return started(_between(before, listing, after, left_out))
+
+
+def _between(parts: Parts, listing: Listing, after: Parts, left_out: LeftOut) -> Job[Parts]:
+    with listing.reader.pins.at(whole_main(listing.bound), "a write that returns a value"):
+        yield
+        yield  # the operation before this one may have filled the slice
+        yield from left_out.read(listing, parts)
+        return parts + after
 
 
 def _check_not_deleted(key: bytes, deleted: list[DeleteRangeRequest]) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.mvcc.answer import Answer, Job
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.mvcc.ranges import Parts
 from pyetcd.proto.splice import varint
 
@@ -35,6 +36,12 @@ def _waits(pieces: Pieces) -> bool:
     return False
 
 
+def _head(tag: bytes, header: bytes, length: int) -> bytes:
+    """A ResponseOp up to the body of its response, which has `length` bytes with its header."""
+    head = tag + varint(length)
+    return b"\x1a%b%b%b" % (varint(len(head) + length), head, header)
+
+
 def _assemble(pieces: Pieces) -> Parts:
     """Fields 2 and 3 of the TxnResponse, once every body is there."""
     parts: Parts = [SUCCEEDED] if pieces.succeeded else []
@@ -42,16 +49,15 @@ def _assemble(pieces: Pieces) -> Parts:
         inner = _assemble(body) if isinstance(body, Pieces) else body
         assert isinstance(inner, list), "jobs have been run"
         length = len(header) + sum(map(len, inner)) if inner else len(header)
-        head = tag + varint(length)
-        parts.append(b"\x1a%b%b%b" % (varint(len(head) + length), head, header))
+        parts.append(_head(tag, header, length))
         if inner:
             parts += inner
     return parts
 
 
-def answer_of(revision: int, pieces: Pieces) -> Answer | Job[Answer]:
+def answer_of(revision: int, pieces: Pieces, left_out: LeftOut | None) -> Answer | Job[Answer]:
     if _waits(pieces):
-        return _assemble_later(revision, pieces)
+        return _answer_later(revision, pieces, left_out)
     return Answer(revision, _assemble(pieces))
 
 
@@ -63,14 +69,28 @@ def answer_of_puts(revision: int, header: bytes, count: int) -> Answer:
     return Answer(revision, [succeeded, response * count])
 
 
-def _assemble_later(revision: int, pieces: Pieces) -> Job[Answer]:
-    yield from _run_jobs(pieces)
-    return Answer(revision, _assemble(pieces))
+def _answer_later(revision: int, pieces: Pieces, left_out: LeftOut | None) -> Job[Answer]:
+    if left_out is not None:
+        left_out.has_several_lists = True
+    parts = yield from _assemble_later(pieces, left_out)
+    return Answer(revision, parts)
 
 
-def _run_jobs(pieces: Pieces) -> Job[None]:
-    for at, (tag, header, body) in enumerate(pieces.pieces):
-        if isinstance(body, Pieces):
-            yield from _run_jobs(body)
-        elif not isinstance(body, list):
-            pieces.pieces[at] = (tag, header, (yield from body))
+def _assemble_later(pieces: Pieces, left_out: LeftOut | None) -> Job[Parts]:
+    """Like `_assemble`, but run the jobs in turn. The lengths include what they leave out."""
+    parts: Parts = [SUCCEEDED] if pieces.succeeded else []
+    for tag, header, body in pieces.pieces:
+        gaps, gap_bytes = (0, 0) if left_out is None else (len(left_out.gaps), left_out.size_bytes)
+        if isinstance(body, list):
+            inner = body
+        elif isinstance(body, Pieces):
+            inner = yield from _assemble_later(body, left_out)
+        else:
+            inner = yield from body
+        length = len(header) + sum(map(len, inner))
+        if left_out is not None:
+            length += left_out.size_bytes - gap_bytes
+            left_out.move(gaps, len(parts) + 1)
+        parts.append(_head(tag, header, length))
+        parts += inner
+    return parts

@@ -11,9 +11,15 @@ pub struct Backlog {
     passed: AtomicUsize,
     stalled_ms: AtomicU64,
     dead: AtomicBool,
+    /// The stream answers a write, so its client must never be told that the call had no effect.
+    pub answers_write: bool,
 }
 
 impl Backlog {
+    pub fn of_reply(answers_write: bool) -> Self {
+        Self { answers_write, ..Self::default() }
+    }
+
     /// Python queued `bytes`. Returns the unsent bytes.
     pub fn add(&self, bytes: usize) -> usize {
         self.unsent.fetch_add(bytes, Ordering::SeqCst) + bytes

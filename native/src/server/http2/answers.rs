@@ -134,7 +134,9 @@ impl Session {
     pub fn break_off(&mut self, id: u32, status: &Status) {
         match self.streams.get(&id).and_then(|stream| stream.flow.as_ref()) {
             Some(flow) if flow.is_plain => self.reset(id, Reason::Cancel),
-            Some(flow) if flow.backlog.is_some() => self.reset(id, Reason::RefusedStream),
+            Some(flow) if flow.backlog.as_ref().is_some_and(|backlog| !backlog.answers_write) => {
+                self.reset(id, Reason::RefusedStream);
+            }
             Some(_) => {
                 self.put_trailers(id, status);
                 self.finish(id);

@@ -1,20 +1,17 @@
 """Serves gateway requests whose response is a single message.
 
-A large list comes in parts: its header, runs of records, and its count. Each leaves as a chunk of one object.
+A response with a large list comes in parts. Each leaves as a chunk of one object.
 """
 
 from __future__ import annotations
 
 from pyetcd._native import UNARY, WRITABLE, Meta
-from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message, joined
+from pyetcd.api.gateway.json_parts import JsonParts
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local.calls import Body
-from pyetcd.mvcc.answer import finish
 from pyetcd.proto.errors import OK, EtcdError
-
-_RECORDS = b'{"kvs":['
 
 
 class Unary(Exchange):
@@ -24,7 +21,7 @@ class Unary(Exchange):
         self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
     ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
-        self._parts_sent = 0
+        self._json: JsonParts | None = None  # of a response that has begun in parts
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)
 
     def _ask(self, payload: bytes) -> None:
@@ -33,7 +30,8 @@ class Unary(Exchange):
 
     def replied(self, body: Body) -> None:
         self._call = 0
-        if self._parts_sent:
+        if self._json is not None:
+            self._parts.server.send_many([(self._http, self._json.end())])
             self._end_body(OK)
         else:
             self._run_json(body, self._answer)
@@ -49,7 +47,7 @@ class Unary(Exchange):
         self.refuse(error)
 
     def refuse(self, error: EtcdError) -> None:
-        if self._parts_sent:
+        if self._json is not None:
             self._end_body(error.code)
         else:
             super().refuse(error)
@@ -64,17 +62,11 @@ class Unary(Exchange):
             self._tell(WRITABLE)
 
     def sent(self, body: Body) -> int:
-        text = b"".join(finish(json_of(self._rpc.response, joined(body))))
-        self._parts_sent += 1
-        if self._parts_sent == 1:
+        if self._json is None:
+            self._json = JsonParts(self._rpc.response)
             if self._timer is not None:  # as in etcd, the timeout does not cover the download
                 self._timer.cancel()
             self._parts.server.http_reply(
                 self._http, 200, (*self._headers, *FROM_GRPC, *JSON), b"", end=False
             )
-            chunk = [text[:-1], b",", _RECORDS[1:]]
-        elif text.startswith(_RECORDS):
-            chunk = [b"," if self._parts_sent > 2 else b"", text[len(_RECORDS) : -len(b"]}")]]
-        else:
-            chunk = [b"],", text[1:]]
-        return self._parts.server.send_many([(self._http, chunk)])[0]
+        return self._parts.server.send_many([(self._http, self._json.add(joined(body)))])[0]

@@ -1,5 +1,5 @@
 """Serves the gateway's paths over a websocket. The client's messages form the request body, and each line of
-the response is sent as one text message.
+the response is sent as one text message. A unary response that comes in parts has a frame for each.
 
 wsproto handles the frames, except our texts, and `handshake` the upgrade; the wire carries the raw bytes.
 
@@ -22,10 +22,11 @@ from wsproto.events import BytesMessage, CloseConnection, Event, Ping, TextMessa
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
-from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, UNARY, HttpRequest, Meta
+from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, UNARY, WRITABLE, HttpRequest, Meta
 from pyetcd.api.gateway import decode
-from pyetcd.api.gateway.exchanges import ExchangeParts, check_size
+from pyetcd.api.gateway.exchanges import ExchangeParts, check_size, joined
 from pyetcd.api.gateway.handshake import acceptance
+from pyetcd.api.gateway.json_parts import JsonParts
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod
@@ -37,6 +38,7 @@ from pyetcd.proto.errors import INVALID_ARGUMENT, OK, EtcdError
 
 PARTS_MAX: Final = 64
 CHUNK_BYTES: Final = 2_048
+_CONTINUATION, _TEXT, _FINAL = 0x00, 0x01, 0x80  # of a frame's first byte (RFC 6455, section 5.2)
 
 
 class WebSocket(ResponseHalf):
@@ -54,6 +56,7 @@ class WebSocket(ResponseHalf):
         self._is_deaf = False  # further input is ignored
         self._has_spoken = False  # a message has ended since the text was last read
         self._is_listening = False
+        self._json: JsonParts | None = None  # of a unary response that has begun in parts
         parts.server.http_reply(http, 101, acceptance(request), b"", end=False)
         if rpc.takes_several:
             self._open_call()
@@ -155,7 +158,7 @@ class WebSocket(ResponseHalf):
                 self._tell(MESSAGE, payload)
             return
         self._is_deaf = True
-        self._open_call()
+        self._open_call(takes_parts=not self._rpc.gives_several)
         if not self._rpc.gives_several:
             self._tell(UNARY, payload)
             return
@@ -175,9 +178,38 @@ class WebSocket(ResponseHalf):
 
     # To the client
 
+    def sent(self, body: Body) -> int:
+        if self._rpc.gives_several:
+            return super().sent(body)
+        kind = _TEXT if self._json is None else _CONTINUATION
+        if self._json is None:
+            self._json = JsonParts(self._rpc.response)
+            if self._timer is not None:  # the timeout does not cover the download
+                self._timer.cancel()
+        self._put_frame(kind, self._json.add(joined(body)))
+        return self._unsent
+
+    def on_writable(self) -> None:
+        if self._json is None:
+            super().on_writable()
+        elif self._call:
+            self._tell(WRITABLE)
+
     def replied(self, body: Body) -> None:
         self._call = 0
-        self._run_json(body, self._answer)
+        if self._json is None:
+            self._run_json(body, self._answer)
+        else:
+            self._put_frame(_FINAL | _CONTINUATION, [self._json.end()])
+            self._let_go()
+            self._over()
+
+    def ended(self, code: int, message: str) -> None:
+        if self._json is None:
+            super().ended(code, message)
+        else:
+            self._call = 0
+            self.refuse(EtcdError(code, message))
 
     def _answer(self, pieces: list[bytes]) -> None:
         self._put(pieces)
@@ -185,7 +217,9 @@ class WebSocket(ResponseHalf):
         self._over()
 
     def refuse(self, error: EtcdError) -> None:
-        if self._is_open:
+        if self._is_open and self._json is not None:  # no other message may follow half a message
+            self._close(CloseConnection(CloseReason.INTERNAL_ERROR, error.message))
+        elif self._is_open:
             self._put([status_json(error.code, error.message)])
             self._let_go()
             self._over()
@@ -194,10 +228,12 @@ class WebSocket(ResponseHalf):
         """Do nothing: the handshake has already sent the status and headers."""
 
     def _put(self, line: list[bytes]) -> None:
-        """wsproto would copy the line several times in one step, which holds the loop if it is long."""
+        self._put_frame(_FINAL | _TEXT, [*line[:-1], line[-1].removesuffix(b"\n")])
+
+    def _put_frame(self, first_byte: int, text: list[bytes]) -> None:
+        """wsproto would copy the text several times in one step, which holds the loop if it is long."""
         if self._frames.state is ConnectionState.OPEN:
-            text = [*line[:-1], line[-1].removesuffix(b"\n")]
-            frame = [_text_header(sum(map(len, text))), *text]
+            frame = [_frame_header(first_byte, sum(map(len, text))), *text]
             self._unsent = self._parts.server.send_many([(self._http, frame)])[0]
 
     def _over(self) -> None:
@@ -218,13 +254,13 @@ class WebSocket(ResponseHalf):
         self._parts.server.finish_many([(self._http, OK, "")])
 
 
-def _text_header(length: int) -> bytes:
-    """The header of an unmasked frame that is a whole text message (RFC 6455, section 5.2)."""
+def _frame_header(first_byte: int, length: int) -> bytes:
+    """The header of an unmasked frame (RFC 6455, section 5.2)."""
     if length < 126:
-        return bytes((0x81, length))
+        return bytes((first_byte, length))
     if length < 1 << 16:
-        return b"\x81\x7e" + length.to_bytes(2, "big")
-    return b"\x81\x7f" + length.to_bytes(8, "big")
+        return bytes((first_byte, 126)) + length.to_bytes(2, "big")
+    return bytes((first_byte, 127)) + length.to_bytes(8, "big")
 
 
 def refuse_path(parts: ExchangeParts, http: int, request: HttpRequest, error: EtcdError) -> None:

@@ -91,9 +91,6 @@ class LocalCalls:
         self._open[self._last] = _Open(caller, http, takes_parts)
         return self._last
 
-    def takes_parts(self, call: int) -> bool:
-        return call in self._open and self._open[call].takes_parts
-
     def is_sending_parts(self) -> bool:
         return any(known.parts_bytes for known in self._open.values())
 

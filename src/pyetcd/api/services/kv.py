@@ -4,13 +4,12 @@ Writes go through the raft log. Range and read-only Txn are answered from the st
 waits until this member has applied every acknowledged write. A small read is answered in the turn in which it
 arrives. A read of many keys runs as a job, and a large list is sent in pieces. If the turn has read enough, a
 read waits for its connection's turn. A response's size shows only by reading it. So one that finds no room is
-dropped, and read again by a job that waits for memory.
+dropped, and read again by a job that waits for memory. The same holds for the records that a write returns.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -19,17 +18,17 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.services.range_stream import RangeStream
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
-from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, SMALL_BYTES
 from pyetcd.member.applying.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.member import Member
 from pyetcd.member.requests import Done
+from pyetcd.member.response_budget import RoomOf
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer, Job, Work
-from pyetcd.mvcc.listing import LeftOut
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.proto import deep, errors, strict
-from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
+from pyetcd.proto.plain_put import PlainGet, Request, plain_get, plain_put, plain_puts, plain_update
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.runtime.compiler_hints import mypyc_attr
@@ -108,7 +107,7 @@ class Read:
             return
         kept = member.store.kept_bytes - kept
         if kept <= LIGHT_BYTES or member.responses.has_room(meta, kept):
-            is_whole = self._left_out is None
+            is_whole = self._left_out is None or isinstance(self._request, TxnRequest)
             member.jobs.start(
                 work,
                 self._after_job,
@@ -133,10 +132,11 @@ class Read:
         if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
             work = store.range(request)
         elif isinstance(request, TxnRequest):
-            work = store.txn_read(request)
+            self._left_out = LeftOut(RoomOf(member.responses, self._meta))
+            work = store.txn_read(request, self._left_out)
         else:
-            if request.range_end and (self._call >= 0 or self._outbox.local.takes_parts(self._call)):
-                self._left_out = LeftOut(partial(member.responses.has_room, self._meta))
+            if request.range_end:
+                self._left_out = LeftOut(RoomOf(member.responses, self._meta))
             work = store.range(request, self._left_out)
         member.responses.spend(store.cost_bytes - cost)
         return work
@@ -197,9 +197,7 @@ class Read:
         if left_out is None or not left_out.size_bytes:
             self._outbox.reply_to_read(self._call, [member.header(answer.revision), *answer.body])
         else:
-            outbox, readers = self._outbox, SlowReaders(member, self._outbox)
-            reply = ReplyInPieces(member.jobs, outbox, self._call, self._meta, left_out, answer.body, readers)
-            reply.begin(member.header(answer.revision))
+            ReplyInPieces(member, self._outbox, self._call, self._meta, answer, left_out).begin()
 
     def _message(self) -> RangeRequest | TxnRequest:
         return self._request.message() if isinstance(self._request, PlainGet) else self._request
@@ -209,6 +207,37 @@ class Read:
             self._left_out.close()
         self._member.times.read(self._message(), self._asked, self._begun, None, error)
         self._outbox.fail(self._call, error)
+
+
+@mypyc_attr(free_list_len=1)
+class Write:
+    """One write under way whose answer may have records."""
+
+    def __init__(self, member: Member, outbox: Outbox, meta: Meta) -> None:
+        self._member = member
+        self._outbox = outbox
+        self._meta = meta
+        self._left_out = LeftOut(RoomOf(member.responses, meta))
+
+    def propose(self, kind: int, payload: bytes, request: Request, call: int, cost: int) -> None:
+        self._member.writes.propose(
+            kind, payload, request, self._finish, call, cost, self._meta, self._left_out
+        )
+
+    def _finish(self, call: int, answer: Answer | None, error: Exception | None) -> None:
+        member, left_out = self._member, self._left_out
+        if answer is None:
+            assert error is not None, "a request ends with an answer or an error"
+            left_out.close()
+            self._outbox.fail(call, error)
+        elif left_out.size_bytes:
+            ReplyInPieces(
+                member, self._outbox, call, self._meta, answer, left_out, answers_write=True
+            ).begin()
+        else:
+            if left_out.kept_bytes > FREE_BYTES:
+                member.responses.spend(left_out.kept_bytes)
+            self._outbox.reply(call, member.encode(answer))
 
 
 class KV:
@@ -259,19 +288,19 @@ class KV:
             return None
         request, payload = strict.parse_logged(PutRequest, payload)
         checks.check_put(request)
-        self._writes.propose(PUT, payload, request, self._done, call, put_cost(request), meta)
+        Write(self._member, self._outbox, meta).propose(PUT, payload, request, call, put_cost(request))
         return None
 
     def delete_range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(DeleteRangeRequest, payload)
         checks.check_delete_range(request)
-        self._writes.propose(DELETE_RANGE, payload, request, self._done, call, meta=meta)
+        Write(self._member, self._outbox, meta).propose(DELETE_RANGE, payload, request, call, 0)
         return None
 
     def txn(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         update = plain_update(payload, 0, len(payload))
         if update is not None and self._max_txn_ops > 0:
-            self._writes.propose(TXN, payload, update, self._done, call, put_cost(update.put), meta)
+            Write(self._member, self._outbox, meta).propose(TXN, payload, update, call, put_cost(update.put))
             return None
         puts = plain_puts(payload, 0, len(payload))
         if puts is not None and len(puts.puts) <= self._max_txn_ops:
@@ -289,7 +318,8 @@ class KV:
             Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
         else:
             cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
-            self._writes.propose(TXN, deep.loggable(request, payload), request, self._done, call, cost, meta)
+            payload = deep.loggable(request, payload)
+            Write(self._member, self._outbox, meta).propose(TXN, payload, request, call, cost)
         return None
 
     def compact(self, call: int, payload: bytes, meta: Meta) -> Body | None:

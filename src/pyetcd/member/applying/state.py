@@ -40,6 +40,7 @@ from pyetcd.member.requests import LoggedRequest
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.existing import Existing
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.mvcc.restore import Restored, restore, take_indexer
 from pyetcd.mvcc.store import Store
 from pyetcd.proto import deep, errors
@@ -212,6 +213,7 @@ class ReplicatedState:
         self._callers = EntryCallers()
         self._caller = NOBODY  # of the current entry; valid only while authentication is on
         self._is_awaited = False  # a client of this member waits for the current entry's answer
+        self._left_out: LeftOut | None = None  # of that answer
         request = InternalRaftRequest
         self._handlers: Mapping[int, Callable[[Any], Outcome]] = {
             request.RANGE_FIELD_NUMBER: self._range,
@@ -243,6 +245,7 @@ class ReplicatedState:
                 return self._change(entry)
             return Answer(self.store.revision, NOTHING) if entry.data else NewTerm()
         self._is_awaited = command.is_awaited
+        self._left_out = command.left_out
         if self.auth.enabled:
             self._caller = (command.caller or NOBODY) if command.is_awaited else self._callers.of(entry.data)
         request = command.request
@@ -296,20 +299,20 @@ class ReplicatedState:
         self._check_space(request)
         if self.auth.enabled:
             self.checks.put(self._caller, request)
-        return self.store.put(request)
+        return self.store.put(request, self._left_out)
 
     def _delete_range(self, request: DeleteRangeRequest) -> Applied:
         self._check_healthy()
         if self.auth.enabled:
             self.checks.delete_range(self._caller, request)
-        return self.store.delete_range(request)
+        return self.store.delete_range(request, self._left_out)
 
     def _txn(self, request: TxnRequest | PlainUpdate | PlainPuts) -> Applied:
         self._check_healthy()
         self._check_space(request)
         if self.auth.enabled:
             self.checks.txn(self._caller, request)
-        return self.store.txn(request, self._is_awaited)
+        return self.store.txn(request, self._is_awaited, self._left_out)
 
     def _compact(self, request: CompactionRequest) -> Applied:
         self._check_healthy()

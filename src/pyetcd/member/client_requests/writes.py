@@ -40,6 +40,7 @@ from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.peer.transport import Transport
 from pyetcd.proto import _replicas, errors, shadows
 from pyetcd.proto.errors import EtcdError
@@ -146,6 +147,7 @@ class Writes:
         token: Token,
         cost: int = 0,
         meta: Meta | None = None,
+        left_out: LeftOut | None = None,
     ) -> bytes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
         called later with the answer or error. `meta` identifies the caller and has its deadline."""
@@ -181,7 +183,9 @@ class Writes:
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
-        data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta, sender)
+        data = self._waiters.add(
+            kind, tag, payload, request, done, token, now, caller, meta, sender, left_out
+        )
         if self._consensus.contact.is_lost and self._can_go_elsewhere(token, meta):
             self._held.append(data)
         else:
@@ -419,13 +423,13 @@ class Writes:
     async def send_alarm(self, alarm: AlarmRequest) -> None:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
 
-    def _may_raise_alarms(self) -> bool:
+    def may_raise_alarms(self) -> bool:
         """Return False for a shadow and a replica, whose faults must not stop the cluster."""
         is_replica = self._config.replica and self._id not in self._node.config.voters
         return not self._config.shadow and not is_replica
 
     def raise_no_space(self) -> None:
-        if self._raising_alarm or self._alarms.no_space or not self._may_raise_alarms():
+        if self._raising_alarm or self._alarms.no_space or not self.may_raise_alarms():
             return
         if self._config.autopilot and self._id not in self._node.config.voters:
             return  # a new member replays history that the voters have compacted, and will free it too
@@ -447,7 +451,7 @@ class Writes:
         self._turn.soon()
 
     def raise_corrupt(self, member_id: int) -> None:
-        if not self._may_raise_alarms():
+        if not self.may_raise_alarms():
             return
         alarm = AlarmRequest(memberID=member_id, action=AlarmRequest.ACTIVATE, alarm=CORRUPT)
 
