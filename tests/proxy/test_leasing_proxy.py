@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import grpc
@@ -167,3 +168,24 @@ def test_held_keys_are_read_without_the_cluster(tmp_path: Path) -> None:
             client.close()
     finally:
         server.close()
+
+
+@pytest.mark.parametrize("is_in_txn", [False, True])
+def test_a_deletion_from_a_key_on_leaves_the_leasing_keys(tmp_path: Path, is_in_txn: bool) -> None:
+    flag = f"{FLAG}m/"
+    with (
+        closing(Etcd(tmp_path)) as member,
+        proxy("grpc-proxy", tmp_path, f"--endpoints=127.0.0.1:{member.port}", flag) as started,
+        closing(Client(started, flag)) as client,
+    ):
+        for key in (b"a", b"c", b"z"):
+            client.put(key, b"1")
+        assert client.get(b"a") == [(b"1", 1)]
+        if is_in_txn:
+            deletion = {"request_delete_range": {"key": b"b", "range_end": b"\0", "prev_kv": True}}
+            (nested,) = client.txn(TxnRequest(success=[{"request_txn": {"success": [deletion]}}])).responses
+            answer = nested.response_txn.responses[0].response_delete_range
+            assert ([kv.key for kv in answer.prev_kvs], answer.deleted) == ([b"c", b"z"], 2)
+        else:
+            assert client.delete(b"b", b"\0") == 2
+        assert [kv.key for kv in member.range(b"\0", b"\0").kvs] == [b"a", b"m/a"]

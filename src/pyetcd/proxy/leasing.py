@@ -8,6 +8,7 @@ The protocol is that of clientv3's leasing package, so our proxies and etcd's ca
 * A write is conditional on no other proxy holding its keys. If one does, it is asked to release them and the
   write is retried. A write with an unknown outcome is not retried.
 * Any write other than a plain put or single-key delete releases the key.
+* The deletion of a range leaves the leasing keys in place (see `sparing`).
 * Reads with a token go to the cluster, so one user's data never reaches another.
 * No key is held longer than the session's lease lives.
 """
@@ -45,6 +46,7 @@ from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
 from pyetcd.proxy.leased_keys import REVOKE, HeldKey, LeasedKeys
 from pyetcd.proxy.members import GRANT
 from pyetcd.proxy.namespace import prefixed_span
+from pyetcd.proxy.sparing import rejoin, sparing
 from pyetcd.proxy.upstream import Upstream, status_text
 
 TTL_SECONDS: Final = 60
@@ -293,13 +295,14 @@ class LeasingKv:
                     held = keys.get(each)
                     if held is not None:
                         self._let_go(keys, each, held)
-            txn = TxnRequest(success=operations)
+            txn = TxnRequest(success=sparing(operations, self._span))
             for key, end in spans:
                 owned = self._leasing_span(key, end)
                 txn.compare.append(self._unleased(key, 1, owned[1]))
                 txn.failure.add().request_range.CopyFrom(RangeRequest(key=owned[0], range_end=owned[1]))
             answer = await self._commit(txn, caller)
             if answer.succeeded:
+                rejoin(operations, answer.responses)
                 return answer
             held_by = {kv.key for response in answer.responses for kv in response.response_range.kvs}
             for leasing_key in sorted(held_by):
