@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from google.protobuf.message import DecodeError
@@ -32,6 +33,7 @@ from pyetcd._native import (
 from pyetcd.api.dispatch import BAD_MESSAGE, BAD_REQUEST, Outbox, Stream
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto.errors import INTERNAL
+from pyetcd.proxy.admission import Admission, returns_of
 from pyetcd.proxy.calls import CallContext, Done, Handle
 
 EVENTS_PER_TURN: Final = 512
@@ -70,7 +72,9 @@ class Front:
         self._server = server
         self._outbox = outbox
         self._loop = loop
+        self._paths = list(unary)
         self._unary = list(unary.values())
+        self._admission = Admission(loop, server.unsent_bytes)
         self._streams = list(streams.values())
         self._http = http
         self._replied = replied
@@ -91,30 +95,36 @@ class Front:
                 if kind == UNARY:
                     assert isinstance(payload, bytes)
                     assert meta is not None
-                    self._begin(call, method, payload, meta)
+                    self._admit(call, method, payload, meta)
                 else:
                     self._other(kind, call, method, payload, meta)
-            except DecodeError as error:
-                self._undecodable(kind, call, method, error)
             except FAILURES as error:
-                self._drop_stream(call)
-                self._outbox.fail(call, error)
+                self._failed(kind, call, method, error)
         return len(events) == EVENTS_PER_TURN
 
     def caller(self, meta: Meta) -> CallContext:
         seconds = meta.timeout_seconds
         return CallContext(meta.token or "", None if seconds is None else self._loop.time() + seconds)
 
-    def _begin(self, call: int, method: int, payload: bytes, meta: Meta) -> None:
+    def _admit(self, call: int, method: int, payload: bytes, meta: Meta) -> None:
+        if self.watcher is not None:
+            self.watcher.came(method, payload, meta.peer)
+        begin = partial(self._begin, call, method, payload, meta, self.caller(meta))
+        returns = returns_of(self._paths[method], payload)
+        if returns is None:
+            begin()
+        else:
+            self._admission.enter(call, meta, returns, begin)
+
+    def _begin(self, call: int, method: int, payload: bytes, meta: Meta, caller: CallContext) -> None:
         watcher = self.watcher
-        if watcher is not None:
-            watcher.came(method, payload, meta.peer)
         ended = False
 
         def done(message: bytes | None, code: int, text: str) -> None:
             nonlocal ended
             ended = True
             self._pending.pop(call, None)
+            self._admission.leave(call)
             if watcher is not None:
                 watcher.left(method, message, meta.peer, text)
             if message is None:
@@ -122,9 +132,14 @@ class Front:
             else:
                 self._outbox.reply(call, message)
 
-        handle = self._unary[method](payload, self.caller(meta), done)
-        if not ended:
-            self._pending[call] = handle
+        try:
+            handle = self._unary[method](payload, caller, done)
+        except FAILURES as error:
+            self._admission.leave(call)
+            self._failed(UNARY, call, method, error)
+        else:
+            if not ended:
+                self._pending[call] = handle
 
     def _other(
         self,
@@ -157,6 +172,7 @@ class Front:
             handle = self._pending.pop(call, None)
             if handle is not None:
                 handle.cancel()
+            self._admission.leave(call)
             self._drop_stream(call)
         elif kind == REJECTED:
             assert isinstance(payload, bytes)
@@ -176,8 +192,11 @@ class Front:
         if stream is not None:
             self._outbox.failures.contain(stream.on_cancel)
 
-    def _undecodable(self, kind: int, call: int, method: int, error: DecodeError) -> None:
+    def _failed(self, kind: int, call: int, method: int, error: BaseException) -> None:
         self._drop_stream(call)
+        if not isinstance(error, DecodeError):
+            self._outbox.fail(call, error)
+            return
         utf8 = "UTF-8" in str(error)
         text = (
             "string field contains invalid UTF-8" if utf8 else "proto: cannot parse invalid wire-format data"
