@@ -10,11 +10,11 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from dataclasses import dataclass
 
 from pyetcd.autopilot import decisions
 from pyetcd.autopilot.decisions import Sample, Write
 from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.autopilot.prefix_quota import STEP_KEYS, PrefixQuota, key_and_value_bytes
 from pyetcd.config.checks import prefix_quotas
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import decimal_size
@@ -37,22 +37,8 @@ ROOMY_BYTES = 256 << 20  # so much cannot be written between two commits
 FREE_PAGES_SHARE = 0.1  # of the quota; more free pages count as used, because the quota bounds the file
 SAMPLES = 2048
 RECORD_OVERHEAD_BYTES = 40  # in a page
-STEP_KEYS = 32  # their values may be large
 
 Put = PutRequest | PlainPut
-
-
-@dataclass(slots=True)
-class _PrefixQuota:
-    """A `--prefix-quota`. `admitted_bytes` is the growth that has passed here since the measurement began."""
-
-    prefix: bytes
-    limit_bytes: int
-    measured_bytes: int = 0
-    admitted_bytes: int = 0
-
-    def forbids(self, growth: int) -> bool:
-        return self.measured_bytes + self.admitted_bytes + growth > self.limit_bytes
 
 
 class Gate:
@@ -70,8 +56,11 @@ class Gate:
         self._quota_bytes = 0  # then only prefix quotas are checked
         if member.config.autopilot:
             self._quota_bytes = member.config.quota_limit_bytes or 0
-        self._prefix_quotas = [_PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
+        self._prefix_quotas = [PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
+        if self._prefix_quotas:
+            self._store.watch_puts(self._count_put)
         self._filling_prefix: bytes | None = None  # by the latest survey
+        self._live_bytes = 0  # likewise
         # Writes that were admitted in the last two periods of POLL_SECONDS may not be committed yet.
         self._period = 0
         self._period_bytes = 0
@@ -98,7 +87,7 @@ class Gate:
         if is_near:
             self._check_space(puts)
         for bound, growth in growths:
-            bound.admitted_bytes += growth
+            bound.note_admitted(growth)
 
     def _describe_put(self, put: Put) -> Write:
         """Work out how much a put would add to the live data."""
@@ -110,17 +99,19 @@ class Gate:
         if record is None:
             growth = size
         else:
-            growth = max(size - _key_and_value_bytes(record), 0)
+            growth = max(size - key_and_value_bytes(record), 0)
         return Write(key=put.key, growth_bytes=growth, is_new=record is None, is_leased=bool(put.lease))
 
     # Prefix quotas
 
-    def _checked_growth(self, bound: _PrefixQuota, puts: list[Put]) -> int:
-        """Return the bytes that the puts add under a prefix. Raise NO_SPACE if they exceed its quota."""
+    def _checked_growth(self, bound: PrefixQuota, puts: list[Put]) -> dict[bytes, int]:
+        """Return the bytes that the puts add to each key under a prefix. Raise NO_SPACE beyond its quota."""
         # Both branches of a transaction may put the same key. Sorting lets the larger growth count.
-        writes = sorted(self._describe_put(put) for put in puts if put.key.startswith(bound.prefix))
-        growth = sum({write.key: write.growth_bytes for write in writes}.values())
+        under = [put for put in puts if put.key.startswith(bound.prefix)]
+        growths = dict(sorted((put.key, self._growth_at_most(put)) for put in under))
+        growth = sum(growths.values())
         if growth and bound.forbids(growth):
+            bound.has_refused = True
             self._logbook.refusals.note("prefix-quota", _quoted(bound.prefix), lambda: bound.forbids(growth))
             self._logbook.note_lasting(
                 Action.REFUSE,
@@ -128,28 +119,36 @@ class Gate:
                 f"--prefix-quota of {decimal_size(bound.limit_bytes)}",
             )
             raise errors.NO_SPACE
-        return growth
+        return growths
 
-    async def _measure_for_ever(self, bound: _PrefixQuota) -> None:
+    def _growth_at_most(self, put: Put) -> int:
+        """Return a put's growth. Its whole value counts while the one that it replaces is on the disk."""
+        return len(put.value) if self._store.waits_for(put) else self._describe_put(put).growth_bytes
+
+    def _count_put(self, key: bytes, before: bytes, record: bytes) -> None:
+        for bound in self._prefix_quotas:
+            if key.startswith(bound.prefix):
+                bound.note_applied(key, key_and_value_bytes(record) - key_and_value_bytes(before))
+
+    async def _measure_for_ever(self, bound: PrefixQuota) -> None:
         """Keep the size of a prefix up to date: often while it changes near its quota, otherwise rarely."""
         store = self._store
         while True:
             began = self._clock()
-            admitted = bound.admitted_bytes
             revision = store.revision
-            put_bytes = store.counts.put_bytes
             try:
-                bound.measured_bytes = await self._member.jobs.run(_measure(store, bound.prefix))
-                bound.admitted_bytes -= admitted
+                await self._member.jobs.run(bound.measure(store))
             except EtcdError:  # a snapshot has replaced the database
                 began -= MEASURE_SECONDS
             else:
                 await asyncio.sleep(REST_FACTOR * (self._clock() - began))
             await asyncio.sleep(POLL_SECONDS)
             while self._clock() < began + MEASURE_SECONDS:
-                grown = max(store.counts.put_bytes - put_bytes, bound.admitted_bytes)
                 is_stale = store.revision != revision or bound.admitted_bytes
-                if is_stale and bound.measured_bytes + grown > decisions.CROWDED_LEVEL * bound.limit_bytes:
+                is_crowded = (
+                    bound.held_bytes + bound.admitted_bytes > decisions.CROWDED_LEVEL * bound.limit_bytes
+                )
+                if is_stale and (is_crowded or bound.has_refused):
                     break
                 await asyncio.sleep(POLL_SECONDS)
 
@@ -171,8 +170,10 @@ class Gate:
         fillers = []
         if self._filling_prefix and (is_packed or level >= decisions.FULL_LEVEL):
             fillers.append(self._filling_prefix)
+        # Nothing is compacted for a replica, so no deletion would end a refusal that its history has caused.
+        may_refuse = not self._member.is_learner or self._live_bytes >= SURVEYING_LEVEL * self._quota_bytes
         for put in puts:
-            prefix = decisions.refused_prefix(self._describe_put(put), level, fillers)
+            prefix = decisions.refused_prefix(self._describe_put(put), level, fillers) if may_refuse else None
             if prefix is not None:
                 self._refuse(prefix, is_packed)
             if decisions.is_throttled(level, self._written[put.key]):
@@ -189,6 +190,8 @@ class Gate:
         self._expire_counts()
         backend = self._backend
         used = max(backend.size_in_use_bytes, backend.size_bytes - FREE_PAGES_SHARE * self._quota_bytes)
+        if backend.database.giving_way:  # a snapshot gives up its pages before the quota is reached
+            used -= backend.pinned_size_bytes
         recent = self._previous_period_bytes + self._period_bytes
         return (used + recent) / self._quota_bytes
 
@@ -224,22 +227,30 @@ class Gate:
         raise errors.NO_SPACE
 
     async def _survey_for_ever(self) -> None:
-        """Sample the keys whenever a large database has changed in size, to find a prefix that fills it."""
+        """Sample the keys whenever a large database has changed in size, to find a prefix that fills it.
+
+        A crowded replica samples them after any change, because a deletion may not change its size.
+        """
         quota = self._quota_bytes
-        surveyed = 0
+        surveyed = surveyed_revision = 0
         while True:
             await asyncio.sleep(POLL_SECONDS)
             used = self._backend.size_in_use_bytes
             began = self._clock()
+            is_due = (
+                self._member.is_learner and self._store.revision != surveyed_revision and self._is_crowded()
+            )
             if used < SURVEYING_LEVEL * quota:
                 self._filling_prefix = None
-                surveyed = 0
-            elif abs(used - surveyed) >= SURVEY_STEP * quota:
+                self._live_bytes = surveyed = 0
+            elif is_due or abs(used - surveyed) >= SURVEY_STEP * quota:
+                surveyed_revision = self._store.revision
                 try:
                     samples = await self._member.jobs.run(_sample(self._store, self._random))
                 except EtcdError:  # a snapshot has replaced the database
                     continue
                 self._filling_prefix = decisions.filler(samples, used)
+                self._live_bytes = sum(sample.size_bytes for sample in samples)
                 surveyed = used
                 await asyncio.sleep(min(REST_FACTOR * (self._clock() - began), 1.0))
 
@@ -259,22 +270,6 @@ def _puts(request: Request) -> Iterator[Put]:
                 yield from _puts(getattr(operation, kind))
 
 
-def _measure(store: Store, prefix: bytes) -> Job[int]:
-    """Add up the live keys and values under a prefix."""
-    total = 0
-    start = prefix
-    while keys := [key for key in store.keys_from(start, STEP_KEYS) if key.startswith(prefix)]:
-        total += yield from _measure_keys(store, keys)
-        start = keys[-1] + b"\0"
-        yield
-    return total
-
-
-def _measure_keys(store: Store, keys: list[bytes]) -> Job[int]:
-    records = yield from store.latest_records(keys)
-    return sum(map(_key_and_value_bytes, records))
-
-
 def _sample(store: Store, chance: random.Random) -> Job[list[Sample]]:
     """Draw one key from each of at most SAMPLES runs of live keys."""
     samples = []
@@ -290,11 +285,6 @@ def _sample(store: Store, chance: random.Random) -> Job[list[Sample]]:
         if len(samples) % STEP_KEYS == 0:
             yield
     return samples
-
-
-def _key_and_value_bytes(record: bytes) -> int:
-    found = view(record)
-    return found.key_end - found.key_start + found.value_end - found.value_start
 
 
 def _quoted(prefix: bytes) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd.member._stranding import PROBE
-from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, DeleteRangeResponse, MemberAddRequest, MemberAddResponse
 from pyetcd.raft import MessageType, ReadState
 from tests.simulator.schedules.stage import ELECTION_SECONDS, MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world.machine import Machine
@@ -106,7 +106,29 @@ async def no_write_waits_for_replicas_that_are_the_majority(stage: Stage) -> Non
     assert await write() < 1.5 * beside_sound_ones
 
 
+async def a_replica_refuses_no_write_for_history_that_the_voters_keep(stage: Stage) -> None:
+    """Its quota is smaller than theirs. It refuses growth while live keys fill it, and no longer."""
+    leader = await stage.leader()
+    for machine in stage.cluster.pool:
+        if machine.is_out:
+            machine.own_settings = {"quota_backend_bytes": 400_000}
+    [replica] = await _add_replicas(stage, leader, 1)
+    for number in range(40):
+        await stage.put(leader, b"large/%d" % number, bytes(10_000))
+    await asyncio.sleep(3.0)
+    assert await failure_of(stage.put(replica, b"large/more", bytes(2000))), "it admits growth"
+    deletion = DeleteRangeRequest(key=b"large/", range_end=b"large0")
+    await stage.ask(leader, "/etcdserverpb.KV/DeleteRange", deletion, DeleteRangeResponse)
+    await asyncio.sleep(3.0)
+    await stage.put(replica, b"large/more", bytes(2000))
+
+
 SCHEDULES = (
+    Schedule(
+        a_replica_refuses_no_write_for_history_that_the_voters_keep,
+        size=1,
+        settings={**SETTINGS, "autopilot": True},
+    ),
     Schedule(a_replica_that_is_cut_off_answers_no_linearizable_read, settings=SETTINGS),
     Schedule(a_replica_takes_no_read_index_from_before_the_first_commit, size=1, settings=SETTINGS),
     Schedule(a_leader_and_its_replicas_are_no_quorum, settings=SETTINGS),
