@@ -248,6 +248,15 @@ def test_deleting_is_advised_unless_history_fills_the_database(
     assert "compaction --physical 50 " in cure[-2]
 
 
+@pytest.mark.parametrize(("history", "is_named"), [(1500 * MB, True), (0, False)])
+def test_a_retention_is_named_if_history_fills_the_database_despite_the_autopilot(
+    history: int, is_named: bool
+) -> None:
+    members = three('pyetcd_autopilot_actions_total{action="compact"} 0', **CROWDED)
+    cure = problems(*members, space=scanned(MB, history))["size"].cure
+    assert any("--auto-compaction-retention" in line for line in cure) == is_named
+
+
 def test_history_that_was_only_sampled_is_called_an_estimate() -> None:
     space = scanned(MB, 1500 * MB, read=100, whole=False)
     assert problems(*three(**CROWDED), space=space)["size"].evidence[3:] == (

@@ -470,7 +470,8 @@ _CLUSTERING_FLAGS: Final = (
         field="auto_compaction_retention",
         shown="0",
         help="History to keep: a time, in hours where no unit is given, or a number of revisions. 0 keeps "
-        "all. In size mode: a size such as 500MB or a share of the quota, by default 50%.",
+        "all, unless --autopilot is set. In size mode: a size such as 500MB or a share of the quota, by "
+        "default 50%.",
     ),
     Flag(
         "auto-compaction-mode",

@@ -254,6 +254,9 @@ def _steps_to_free_space(observed: Observed) -> Iterator[str]:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
             yield "# After deleting, compact at the new revision instead."
+        elif any(_has_autopilot(seen) for seen, _ in observed.responding):
+            yield "# History fills the database. The autopilot does not compact it while the leader has"
+            yield "# --auto-compaction-retention, or runs Go etcd. Remove that flag, or shorten its value."
         yield from _compaction_commands(observed, max(status.revision for _, status in observed.responding))
     yield DEFRAGMENT
     missed = names(seen for seen in observed.voters if not seen.serves)
