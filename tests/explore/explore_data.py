@@ -3,6 +3,8 @@
 from pyetcd import explore
 from pyetcd.client import txn
 from pyetcd.client.blocking.client import Client
+from pyetcd.client.results import KeyValue
+from pyetcd.proto import kv_pb2
 
 CONFIG_MAP = b"k8s\0\n\x0f\n\x02v1\x12\x09ConfigMap\x12\x08\n\x06\n\x04menu"
 
@@ -15,6 +17,11 @@ def fill(client: Client, items: dict[bytes, bytes]) -> int:
 
 def contents(client: Client) -> dict[bytes, bytes]:
     return {kv.key: kv.value for kv in client.list("")}
+
+
+def stored(*kvs: KeyValue) -> int:
+    """Return the bytes of these versions in bbolt: each has a header, a revision and a message."""
+    return sum(16 + 17 + kv_pb2.KeyValue(**kv._asdict()).ByteSize() for kv in kvs)
 
 
 def listed(client: Client, prefix: bytes, separator: bytes, limit: int = 100) -> list[tuple[bytes, int]]:

@@ -14,7 +14,7 @@ from pyetcd.client.blocking.client import Client, connect
 from tests.archive.archive_tools import archived
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.cluster import until
-from tests.explore.explore_data import CONFIG_MAP, contents, fill
+from tests.explore.explore_data import CONFIG_MAP, contents, fill, stored
 from tests.interop.servers import Etcd
 
 PATIENT = {"ETCDCTL_COMMAND_TIMEOUT": "50s"}
@@ -31,8 +31,9 @@ def test_listings_escape_keys_and_say_what_they_leave_out(client: Client, ctl: E
     tree = ["a/  (3 keys)", "├── \\x1b\\x0a  (1 B)", "├── b/  (1 key)", "└── …", "b  (0 B)"]
     assert ctl("keys", "--tree", "--depth=2", "--limit=2").text.splitlines() == tree
     others = ctl("space", "--limit=1", "--history=none").text.splitlines()[2]
-    assert " ".join(others.split()) == "1 B 7% 1 1 1 B - (others)"
-    assert json.loads(ctl("space", "-w", "json").out)["total"]["size"] == 14
+    size, total = stored(client.get("b")), stored(*client.list(""))
+    assert " ".join(others.split()) == f"{size} B {size / total:.0%} 1 1 {size} B - (others)"
+    assert json.loads(ctl("space", "-w", "json").out)["total"]["size"] == total
 
 
 def test_put_grants_a_lease_of_whole_seconds(client: Client, ctl: Etcdctl) -> None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import random
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,12 +15,14 @@ import pytest
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client, connect
 from pyetcd.client.errors import PermissionDenied, Unavailable
-from pyetcd.client.results import RangeResult
-from pyetcd.explore import Usage, cursor, finish
+from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.explore import cursor, finish, replay
 from pyetcd.explore.metrics import fetch
+from pyetcd.explore.overview import overview_of
+from pyetcd.net.dialing import Deadline
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import OURS
-from tests.explore.explore_data import fill, listed
+from tests.explore.explore_data import fill, listed, stored
 from tests.interop.servers import Etcd
 
 
@@ -85,8 +88,13 @@ def test_space_is_added_up_by_prefix(client: Client) -> None:
     fill(client, {b"/a/m/%02d" % n: b"..." for n in range(40)} | {b"/a/a": b"", b"/a/z": b"12345", b"b": b""})
     client.put("b", "")
     found = finish(explore.space(client, depth=2, most=2))
-    assert found.total == Usage(b"", 43, 414, 44)
-    assert found.prefixes == [Usage(b"/a/m/", 40, 400, 40), Usage(b"/a/", 2, 13, 2)]
+    rows = [(row.prefix, row.keys, row.changes) for row in (found.total, *found.prefixes)]
+    assert rows == [(b"", 43, 44), (b"/a/m/", 40, 40), (b"/a/", 2, 2)]
+    assert [row.size for row in (found.total, *found.prefixes)] == [
+        stored(*client.list("")),
+        stored(*client.list("/a/m/")),
+        stored(client.get("/a/a"), client.get("/a/z")),
+    ]
     assert (found.most_changed[0].key, found.largest[0].key) == (b"b", b"/a/z")
 
 
@@ -95,8 +103,11 @@ def test_space_accounts_for_history_and_the_whole_file(
 ) -> None:
     fill(client, {b"/big/%d" % n: bytes(994) for n in range(10)} | {b"/gone/a": bytes(20_000)})
     client.compact(client.put("/jobs/a", bytes(993)).revision, physical=True)
+    gone = stored(client.get("/gone/a"), KeyValue(b"/gone/a", b"", 0, 0, 0, 0)) + 1  # with its tombstone
     client.delete("/gone/a")
+    replaced = 0
     for _ in range(99):
+        replaced += stored(client.get("/jobs/a"))
         client.put("/jobs/a", bytes(993))
 
     def measured(prefix: bytes = b"") -> explore.Space:
@@ -105,16 +116,66 @@ def test_space_accounts_for_history_and_the_whole_file(
     until(lambda: measured().database.other > 0, "the member has committed the writes to its file", 60)
     found = measured()
     rows = [(row.prefix, row.size, row.history) for row in found.prefixes]
-    assert rows == [(b"/jobs/", 1000, 99_000), (b"/gone/", 0, 20_014), (b"/big/", 10_000, 0)]
-    assert found.most_history[0] == explore.KeyHistory(b"/jobs/a", 99_000)
+    assert rows == [
+        (b"/jobs/", stored(client.get("/jobs/a")), replaced),
+        (b"/gone/", 0, gone),
+        (b"/big/", stored(*client.list("/big/")), 0),
+    ]
+    assert found.most_history[0] == explore.KeyHistory(b"/jobs/a", replaced)
     assert found.total.taken + found.database.other + found.database.free == found.database.size
     assert (found.replayed.is_whole, found.database.quota) == (True, 2 << 30)
-    assert measured(b"/gone/").total.history == 20_014
+    assert measured(b"/gone/").total.history == gone
 
     monkeypatch.setattr("pyetcd.explore.replay.REVISIONS_MAX", 10)
     estimate = measured()
-    assert (estimate.replayed.is_whole, estimate.total.history) == (False, 100_000)
+    assert (estimate.replayed.is_whole, estimate.total.history) == (
+        False,
+        100 * stored(client.get("/jobs/a")),
+    )
     assert finish(explore.space(client, history="all")).prefixes == found.prefixes
+
+
+@pytest.fixture
+def impatient_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every silence of a watch outlasts the client's timeout."""
+    monkeypatch.setattr(replay, "SILENCE_SECONDS", 0)
+    monkeypatch.setattr(replay, "Deadline", lambda _: Deadline(0))
+
+
+@pytest.mark.usefixtures("impatient_replay")
+def test_history_waits_for_a_large_revision_while_the_member_responds(client: Client) -> None:
+    client.compact(fill(client, {b"/k/%04d" % number: b"" for number in range(5000)}))
+    client.delete("/k/", prefix=True)
+    assert finish(explore.space(client, history="latest")).total.history > 5000 * 2 * len("/k/0000")
+
+
+@pytest.mark.usefixtures("impatient_replay")
+def test_history_does_not_wait_for_a_member_that_has_gone(tmp_path: Path) -> None:
+    with closing(Etcd(tmp_path)) as server, connect(server.client_url, timeout=5) as client:
+        events = replay.events_between(client, b"k", None, 1, 100)
+        next(events)
+        server.close()
+        with pytest.raises(Unavailable):
+            list(events)
+
+
+@pytest.mark.parametrize("read", [explore.moments, explore.deleted_keys])
+def test_a_compaction_that_overtakes_a_reading_of_history_only_shortens_it(
+    client: Client, monkeypatch: pytest.MonkeyPatch, read: Callable[..., explore.Work[explore.Moments]]
+) -> None:
+    fill(client, {b"a": b"", b"b": b""})
+    compacted = client.delete("a").revision
+    client.delete("b")
+    pending, real = [compacted], replay.stretch
+
+    def overtaken(*args: object, **options: object) -> explore.Stretch:
+        chosen = real(*args, **options)
+        while pending:
+            client.compact(pending.pop())
+        return chosen
+
+    monkeypatch.setattr(replay, "stretch", overtaken)
+    assert finish(read(client, b"")).replayed == explore.Stretch(compacted, compacted, compacted + 1)
 
 
 def test_history_crosses_deletions_and_ends_at_the_compaction(client: Client) -> None:
@@ -240,6 +301,23 @@ def test_the_overview_finds_all_members_and_outlives_one(tmp_path: Path) -> None
             assert monitor.client_of(id).maintenance.status().member_id == id
             killed.kill()
             until(lambda: roles() == ["follower", "leader", "unreachable"], "one is missed", 60)
+
+
+@pytest.mark.clusters
+def test_a_member_does_not_lag_because_another_was_sampled_later(tmp_path: Path) -> None:
+    with (
+        Cluster(tmp_path, [OURS] * 2, unsafe_no_fsync=True) as cluster,
+        connect(cluster.members[0].client_url, timeout=60) as client,
+        closing(explore.Monitor(client)) as monitor,
+    ):
+        early, _ = monitor.watch(0).members
+        for _ in range(50):
+            client.put("k", "")
+        observed = monitor.watch(0)
+    _, late = observed.members
+    assert late.status.raft_index >= early.status.raft_applied_index + 49
+    overview = overview_of(replace(observed, members=(early, replace(late, first=early.first))))
+    assert [member.raft_lag for member in overview.members] == [0, 0]
 
 
 def test_the_example_in_the_docs_runs(server: Etcd) -> None:

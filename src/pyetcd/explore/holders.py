@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from heapq import nsmallest
 from itertools import groupby
 from typing import Literal
@@ -42,6 +43,8 @@ class Queue:
 
     A lock whose holder has given its name has the keys of an election, and counts as one. A semaphore may
     have `size` holders, of which `holder` is the oldest.
+
+    Contenders wait for every older key under `name/`. So the `holder` of `/db` may be that of `/db/users`.
     """
 
     name: bytes
@@ -77,19 +80,33 @@ def locks(client: Client, prefix: bytes = b"") -> Work[list[Queue]]:
 
     etcd's recipes name a contender's key NAME/LEASE, and attach it to that lease. The oldest key wins.
     """
-    queues: dict[bytes, Queue] = {}
+    queues: dict[bytes, Queue] = {}  # as if each had only its own contenders
+    found: dict[bytes, Queue] = {}
     cursor = Cursor(client, prefix)
     for page in cursor.pages():
         contenders = (kv for kv in page if is_contender(kv))
         for name, kvs in groupby(contenders, lambda kv: kv.key.rpartition(b"/")[0]):
             if name in queues or len(queues) < QUEUES_MAX:
                 queues[name] = _joined(name, queues.get(name), list(kvs))
-        yield cursor.progress(list(queues.values()))
+                found[name] = _behind_older_keys(client, queues[name])
+        yield cursor.progress(list(found.values()))
 
 
 def is_contender(kv: KeyValue) -> bool:
     """Return whether a key holds or waits for a lock or an election."""
     return kv.lease != 0 and kv.key.endswith(b"/%x" % kv.lease)
+
+
+def _behind_older_keys(client: Client, queue: Queue) -> Queue:
+    """Return the queue with the oldest key under its name as the holder, even if that is no contender."""
+    if queue.kind == "semaphore":  # it admits no other keys
+        return queue
+    with suppress(PermissionDenied):
+        oldest = client.range(queue.name + b"/", prefix=True, limit=1, sort_by="create_revision").first
+        if oldest and oldest.create_revision < queue.holder.create_revision:
+            waiters = [queue.holder, *queue.waiters][:KEYS_MAX]
+            return replace(queue, holder=oldest, waiters=waiters, waiting=queue.waiting + 1)
+    return queue
 
 
 def _joined(name: bytes, queue: Queue | None, kvs: list[KeyValue]) -> Queue:

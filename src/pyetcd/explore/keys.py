@@ -9,6 +9,7 @@ from itertools import groupby
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import KeyValue
 from pyetcd.explore.cursor import Cursor
+from pyetcd.explore.values import parse_key
 from pyetcd.explore.work import Refused, Work
 
 PAGE_SECONDS = 0.4  # this long after its first keys, a listing returns the entries that it has
@@ -97,11 +98,18 @@ def list_keys(
 def search(
     client: Client, text: str, prefix: bytes = b"", *, in_values: bool = True, start: bytes = b""
 ) -> Work[list[Entry]]:
-    """Find the keys whose name or value contains `text`, ignoring case. Each step has the new matches."""
-    wanted = text.casefold()
+    """Find the keys whose name or value contains `text`, ignoring case. Each step has the new matches.
+
+    The text counts both as it is, and with the escapes of `key_text`.
+    """
+
+    def folded(data: bytes) -> str:
+        return data.decode("utf-8", "surrogateescape").casefold()
+
+    wanted = {text.casefold(), folded(parse_key(text))}
 
     def contains(data: bytes) -> bool:
-        return wanted in data.decode("utf-8", "surrogateescape").casefold()
+        return any(map(folded(data).__contains__, wanted))
 
     cursor = Cursor(client, prefix, start=start)
     for page in cursor.pages():

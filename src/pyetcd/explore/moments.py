@@ -7,7 +7,8 @@ even if other folders were written meanwhile.
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from heapq import nlargest
 from itertools import groupby
 
@@ -16,7 +17,7 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import Event
 from pyetcd.explore.changes import READS_MAX
 from pyetcd.explore.cursor import Cursor
-from pyetcd.explore.replay import Stretch, replay, stretch
+from pyetcd.explore.replay import Stretch, over_kept_history, replay
 from pyetcd.explore.work import Progress, Work
 
 GAP_REVISIONS = 20  # a run ends after so many revisions elsewhere
@@ -80,7 +81,11 @@ class Deleted:
 def moments(client: Client, prefix: bytes, *, separator: bytes = b"/", whole: bool = False) -> Work[Moments]:
     """Read the latest part of the history, or the `whole`. Each step has the moments so far."""
     cursor = Cursor(client, prefix)
-    found = Moments([], [], stretch(client, cursor, whole=whole))
+    yield from over_kept_history(client, cursor, partial(_moments, client, cursor, separator), whole=whole)
+
+
+def _moments(client: Client, cursor: Cursor, separator: bytes, chosen: Stretch) -> Work[Moments]:
+    found = Moments([], [], chosen)
     yield Progress(0, found.replayed.revisions, found)
     running: dict[bytes, Moment] = {}  # by folder
     for done, events in replay(client, cursor, found.replayed):
@@ -103,20 +108,26 @@ def moments(client: Client, prefix: bytes, *, separator: bytes = b"/", whole: bo
 def deleted_keys(client: Client, prefix: bytes, *, whole: bool = False) -> Work[Deleted]:
     """Read the latest part of the history, or the `whole`. Only the last step has keys."""
     cursor = Cursor(client, prefix)
-    found = Deleted([], False, stretch(client, cursor, whole=whole))
-    latest: list[Deletion] = []
-    for done, events in replay(client, cursor, found.replayed, only="delete"):
-        revisions = {each.key: each.revision for each in latest} | {e.key: e.revision for e in events}
-        kept = nlargest(DELETED_KEYS_MAX, revisions, key=revisions.__getitem__)
-        latest = [Deletion(key, revisions[key]) for key in kept]
-        found = replace(found, more=found.more or len(revisions) > len(kept))
-        yield Progress(done, found.replayed.revisions, found)
-    gone = []
+    yield from over_kept_history(client, cursor, partial(_deleted_keys, client, cursor), whole=whole)
+
+
+def _deleted_keys(client: Client, cursor: Cursor, chosen: Stretch) -> Work[Deleted]:
+    nothing = Deleted([], False, chosen)
+    revisions: dict[bytes, int] = {}
+    for done, events in replay(client, cursor, chosen, only="delete"):
+        revisions |= {event.key: event.revision for event in events}
+        yield Progress(done, chosen.revisions, nothing)
+    latest = sorted(revisions, key=revisions.__getitem__, reverse=True)
+    gone: list[Deletion] = []
     for at in range(0, len(latest), READS_MAX):
-        reads = {each: txn.get(each.key, count_only=True) for each in latest[at : at + READS_MAX]}
+        reads = {key: txn.get(key, count_only=True) for key in latest[at : at + READS_MAX]}
         result = client.txn(txn.when().then(*reads.values()))
-        gone += [each for each, read in reads.items() if not result[read].total]
-    yield Progress(found.replayed.revisions, found.replayed.revisions, replace(found, keys=gone))
+        gone += [Deletion(key, revisions[key]) for key, read in reads.items() if not result[read].total]
+        if len(gone) > DELETED_KEYS_MAX:
+            break
+        yield Progress(chosen.revisions, chosen.revisions, nothing)
+    found = Deleted(gone[:DELETED_KEYS_MAX], len(gone) > DELETED_KEYS_MAX, chosen)
+    yield Progress(chosen.revisions, chosen.revisions, found)
 
 
 def change_of(event: Event) -> str:

@@ -78,7 +78,7 @@ def overview_of(observed: Observed) -> Overview:
         sample = observed.endpoints[0].last
         raise sample.failure or Unavailable(sample.error or "no member responds")
     newest = max(statuses, key=lambda status: (status.raft_term, status.raft_index, status.leader))
-    members = [_state(seen, observed.presence(seen), newest.raft_index) for seen in observed.members]
+    members = [_state(observed, seen) for seen in observed.members]
     puts = [each.puts_per_second for each in members if each.puts_per_second is not None]
     reads = [each.reads_per_second for each in members if each.reads_per_second is not None]
     return Overview(
@@ -95,8 +95,8 @@ def overview_of(observed: Observed) -> Overview:
     )
 
 
-def _state(seen: Seen, presence: Presence, commit_index: int) -> MemberState:
-    member, status = seen.member, seen.status
+def _state(observed: Observed, seen: Seen) -> MemberState:
+    member, status, presence = seen.member, seen.status, observed.presence(seen)
     who = member.id, member.name, seen.endpoint or next(iter(member.client_urls), "")
     if status is None:
         return MemberState(
@@ -109,7 +109,8 @@ def _state(seen: Seen, presence: Presence, commit_index: int) -> MemberState:
         db_size=status.db_size,
         db_size_in_use=status.db_size_in_use,
         quota=seen.quota or None,
-        raft_lag=max(0, commit_index - status.raft_applied_index),
+        # Another member's latest sample may be younger than this one, so its commit index proves no lag.
+        raft_lag=max(status.raft_index - status.raft_applied_index, observed.entries_behind(seen)),
         read_seconds=seen.last.read_seconds,
         fsync_seconds=seen.fsync_seconds,
         puts_per_second=seen.rate(PUTS),

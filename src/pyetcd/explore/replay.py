@@ -8,9 +8,10 @@ asks for all of it.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, TypeVar
 
 from pyetcd.client.admin_results import Status
 from pyetcd.client.blocking.client import Client
@@ -25,6 +26,9 @@ BYTES_MAX = 64_000_000
 EVENT_BYTES = 300  # of memory, besides the key and the value
 SILENCE_SECONDS = 0.25  # a watch that is silent this long gets a progress request
 REPLY_SECONDS = 0.02
+
+Step = TypeVar("Step")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +76,15 @@ def stretch(client: Client, cursor: Cursor, *, whole: bool = False) -> Stretch:
     return Stretch(oldest, max(oldest, last - affordable), last)
 
 
+def over_kept_history(
+    client: Client, cursor: Cursor, read: Callable[[Stretch], Generator[Step, None, T]], *, whole: bool
+) -> Generator[Step, None, T]:
+    """Run `read` on a stretch, and start again with what is left whenever a compaction overtakes it."""
+    while True:
+        with suppress(Compacted):
+            return (yield from read(stretch(client, cursor, whole=whole)))
+
+
 def replay(
     client: Client,
     cursor: Cursor,
@@ -102,9 +115,16 @@ def events_between(
         while watch.revision < last:
             if not (events := watch.batch(SILENCE_SECONDS)):
                 if deadline.passed():
-                    raise Unavailable(TOO_LATE, UNAVAILABLE)
+                    if not (watch.connected and _reaches_a_member(client)):
+                        raise Unavailable(TOO_LATE, UNAVAILABLE)
+                    deadline = Deadline(client.config.timeout)  # a large revision arrives all at once
                 watch.request_progress()
                 events = watch.batch(REPLY_SECONDS)
             patience = deadline.left()  # the caller's time does not count
             yield min(watch.revision, last), [event for event in events if event.revision <= last]
             deadline = Deadline(client.config.timeout if events else patience)
+
+
+def _reaches_a_member(client: Client) -> bool:
+    """Return False for a proxy, which lists itself without an ID, and may never report a watch's progress."""
+    return all(member.id for member in client.cluster.members(serializable=True))

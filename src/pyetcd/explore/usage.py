@@ -3,6 +3,8 @@
 Keys arrive in order, so a prefix is complete once a key lacks it. Only the largest complete prefixes are
 kept, which gives exact results in constant memory.
 
+A version counts with its whole record in the file. For a small value, most of that is neither key nor value.
+
 History arrives in the order of revisions, so it is read first. Each event adds the version that it replaced.
 If only the latest part of a long history is read, the sums are scaled up to all revisions.
 """
@@ -12,26 +14,27 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from heapq import nlargest
 from itertools import groupby, islice
 from typing import Literal
 
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import Compacted
 from pyetcd.client.results import Event, KeyValue
 from pyetcd.explore import metrics
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.keys import Entry
-from pyetcd.explore.replay import Stretch, replay, status_of, stretch
+from pyetcd.explore.replay import Stretch, over_kept_history, replay, status_of
 from pyetcd.explore.work import Progress, Refused, Work
 
 TALLIED_MAX = 50_000  # prefixes, and keys, whose history is remembered; then the smaller half is forgotten
 METRICS_SECONDS = 2.0
+_ENTRY_BYTES = 16 + 17  # a record's header in its page, and the revision by which it is stored
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """`size` is the bytes of the current keys and values. `changes` counts their puts since creation.
+    """`size` is the bytes of the current keys' records. `changes` counts their puts since creation.
 
     `history` is the bytes of the replaced and deleted ones, which a compaction would free.
     """
@@ -47,7 +50,7 @@ class Usage:
         return self.size + self.history
 
     def plus(self, kvs: list[KeyValue]) -> Usage:
-        size, changes = sum(len(kv.key) + len(kv.value) for kv in kvs), sum(kv.version for kv in kvs)
+        size, changes = sum(map(_record_bytes, kvs)), sum(kv.version for kv in kvs)
         return Usage(
             self.prefix, self.keys + len(kvs), self.size + size, self.changes + changes, self.history
         )
@@ -125,7 +128,8 @@ def space(
     cursor, past = Cursor(client, prefix), _History(group_of)
     found = Space(Usage(prefix), [], [], [], cursor.revision, cursor.restricted)
     if history != "none":
-        past = yield from _read_history(client, cursor, group_of, found, whole=history == "all")
+        read = partial(_read_history, client, cursor, group_of, found)
+        past = yield from over_kept_history(client, cursor, read, whole=history == "all")
         keys = [KeyHistory(*each) for each in past.keys.most_common(most)]
         found = replace(found, most_history=keys, replayed=past.replayed)
     file = None if history == "none" else _file_of(client)
@@ -156,6 +160,18 @@ def space(
         yield Progress(revisions + cursor.done, revisions + cursor.total, found)
 
 
+def _record_bytes(kv: KeyValue) -> int:
+    """Return the size of a version in the file, where it is a protobuf message without its empty fields."""
+    numbers = len(kv.key), len(kv.value), kv.create_revision, kv.mod_revision, kv.version, kv.lease % 2**64
+    tags_and_varints = sum(1 + (number.bit_length() + 6) // 7 for number in numbers if number)
+    return _ENTRY_BYTES + tags_and_varints + len(kv.key) + len(kv.value)
+
+
+def _tombstone_bytes(key: bytes) -> int:
+    """Return the size of a deletion in the file: a record with only the key, and a mark."""
+    return _record_bytes(KeyValue(key, b"", 0, 0, 0, 0)) + 1
+
+
 def _file_of(client: Client) -> Database | None:
     status = status_of(client)
     if status is None:
@@ -180,7 +196,7 @@ class _History:
     def add(self, events: list[Event]) -> None:
         for event in events:
             if old := event.previous:
-                size = len(old.key) + len(old.value) + (len(old.key) if event.type == "delete" else 0)
+                size = _record_bytes(old) + (_tombstone_bytes(old.key) if event.type == "delete" else 0)
                 self.total += size
                 self.groups[self._group_of(old.key)] += size
                 self.keys[old.key] += size
@@ -197,23 +213,18 @@ class _History:
 
 
 def _read_history(
-    client: Client, cursor: Cursor, group_of: Callable[[bytes], bytes], nothing: Space, *, whole: bool
+    client: Client, cursor: Cursor, group_of: Callable[[bytes], bytes], nothing: Space, chosen: Stretch
 ) -> Generator[Progress[Space], None, _History]:
-    while True:
-        chosen = stretch(client, cursor, whole=whole)
-        past = _History(group_of, chosen)
-        try:
-            for done, events in replay(client, cursor, chosen, previous=True):
-                past.add(events)
-                yield Progress(done, chosen.revisions + cursor.total, nothing)
-        except Compacted:
-            continue  # what was added up is gone
-        if past.total and not chosen.is_whole:
-            factor = (chosen.last - chosen.oldest) / chosen.revisions
-            if status := status_of(client):
-                factor = min(factor, status.db_size_in_use / past.total)
-            past.scale(factor)
-        return past
+    past = _History(group_of, chosen)
+    for done, events in replay(client, cursor, chosen, previous=True):
+        past.add(events)
+        yield Progress(done, chosen.revisions + cursor.total, nothing)
+    if past.total and not chosen.is_whole:
+        factor = (chosen.last - chosen.oldest) / chosen.revisions
+        if status := status_of(client):
+            factor = min(factor, status.db_size_in_use / past.total)
+        past.scale(factor)
+    return past
 
 
 class _Top:

@@ -77,7 +77,7 @@ def _file_rows(found: Space, file: Database) -> list[list[str]]:
     parts = (
         (found.total.size, "current keys and values"),
         (found.total.history, "history, which a compaction frees"),
-        (file.other, "overhead of records and pages" if has_all_keys else "other keys, and overhead"),
+        (file.other, "overhead of pages" if has_all_keys else "other keys, and overhead"),
         (file.free, "free pages, which a defragmentation returns"),
         (file.size, f"the file{quota}"),
     )
