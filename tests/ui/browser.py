@@ -7,9 +7,9 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
-from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Locator, Page, Request, expect, sync_playwright
 
 from tests.ui.ui_harness import SECONDS, Ui
 
@@ -96,6 +96,25 @@ class Tab:
 
     def sees(self, text: str) -> None:
         expect(self.page.locator("body")).to_contain_text(text)
+
+    def undo(self, phrase: str) -> None:
+        """Confirm the open dialog of an undo."""
+        self.field(f"Type {phrase} to confirm").fill(phrase)
+        self.confirm("Undo")
+
+    @contextmanager
+    def requests(self) -> Iterator[list[str]]:
+        """Collect the names of the actions that the page starts because of the block."""
+        sent: list[str] = []
+
+        def note(request: Request) -> None:
+            sent.append(urlsplit(request.url).path.removeprefix("/api/"))
+
+        self.page.on("request", note)
+        yield sent
+        with self.page.expect_response("**/logo.svg"):  # the earlier requests are reported before it
+            self.page.evaluate("fetch('logo.svg')")
+        self.page.remove_listener("request", note)
 
     def download(self) -> Path:
         with self.page.expect_download() as download:

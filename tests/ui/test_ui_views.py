@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -82,7 +83,7 @@ def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
                 tab.sees("what you see may be out of date")
                 tab.press(button, tab.dialog)
             for tab, _ in work:
-                expect(tab.dialog.get_by_role("alert")).to_contain_text("The cluster refuses connections")
+                expect(tab.dialog.get_by_role("alert")).to_contain_text(f"{member.client_url} refuses")
             cluster.restart(member)
             for tab, button in work:
                 expect(tab.page.locator(".status")).to_contain_text("Healthy")
@@ -452,7 +453,7 @@ def test_space_ranks_prefixes_and_leads_to_them(tab: Tab, root: Client) -> None:
     for _ in range(11):
         root.put("busy/counter", "x" * 20_000)
     tab.visit("space")
-    tab.sees("busy/ takes the most, 220 kB of 270 kB, and that is mostly history")
+    tab.sees("busy/ takes the most, 221 kB of 271 kB, and that is mostly history")
     tab.sees("of the quota")
     tab.follow("large/")
     tab.follow("Browse large/files/")
@@ -509,12 +510,29 @@ def test_a_prefix_is_copied_without_its_locks_and_leased_keys(tab: Tab, root: Cl
     tab.field("Prefix to add").fill("/b/")
     tab.compare("keys.json", exported)
     tab.sees("would never be released")
-    tab.sees("/a/session had a lease")
-    tab.field("Skip leased keys").check()
+    tab.sees("skipped /a/session, which had a lease")
+    tab.field("Include leased keys").check()
+    tab.press("Compare")
+    tab.sees("2 new")
+    tab.field("Include leased keys").uncheck()
     tab.press("Compare")
     tab.press("Write 1 key")
     tab.confirm("Write")
     assert [kv.key for kv in root.list("/b/")] == [b"/b/color"]
+
+
+def test_an_export_leaves_out_leased_keys_if_its_format_would_lose_their_leases(
+    tab: Tab, root: Client
+) -> None:
+    root.put("color", "blue")
+    root.put("session", "", ttl=600)
+    tab.visit("keys")
+    tab.press("Export")
+    tab.field("Format").select_option("json")
+    with tab.page.expect_download() as download:
+        tab.press("Download", tab.dialog)
+    tab.sees("left out session")
+    assert json.loads(download.value.path().read_bytes()) == {"color": "blue"}
 
 
 def test_an_export_warns_if_the_page_cannot_import_it(tab: Tab, root: Client) -> None:

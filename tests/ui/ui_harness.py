@@ -78,3 +78,13 @@ class Ui:
 
     def act(self, action: str, /, **parameters: object) -> Answer:
         return self.request("POST", f"/api/{action}", json.dumps(parameters), Authorization=self.token)
+
+    def result(self, action: str, /, **parameters: object) -> Any:
+        """Return the last result of an action that must succeed."""
+        *_, last, end = [{}, *self.act(action, **parameters).lines]
+        assert end == {"end": True}
+        return last["result"]
+
+    def error(self, action: str, /, **parameters: object) -> str:
+        """Return the message of an action that must fail."""
+        return self.act(action, **parameters).lines[-1]["error"]

@@ -22,6 +22,7 @@ def about(context: Context) -> object:
         "endpoints": context.client.endpoints,
         "write": context.may_write,
         "has_archive": context.has_archive,
+        "event_bytes_max": following.VALUE_BYTES_MAX,
         "import_bytes_max": explore.IMPORT_BYTES_MAX,
     }
 
@@ -40,6 +41,7 @@ READS: Final = _by_name(
     cluster.lease,
     cluster.locks,
     editor.check,
+    editor.convert,
     editor.tidy,
     editor.conflict,
     files.snapshot,
@@ -53,6 +55,7 @@ READS: Final = _by_name(
     keys.count_keys,
     keys.search,
     keys.get,
+    keys.show,
     keys.history,
     keys.deleted_keys,
     keys.space,
@@ -93,4 +96,5 @@ def start_action(context: Context, name: str, body: bytes) -> Generator[bytes, N
     action = READS.get(name) or WRITES.get(name)
     if action is None:
         raise NotServed(HTTPStatus.NOT_FOUND, "There is no such action.")
-    return messages.response_lines(lambda: action(context, **messages.arguments_for(action, body)))
+    endpoints = context.client.endpoints
+    return messages.response_lines(lambda: action(context, **messages.arguments_for(action, body)), endpoints)

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from pyetcd import doctor, explore
+from pyetcd.client._semaphores import queue_of
+from pyetcd.client.errors import Compacted, EtcdError
 from pyetcd.client.results import KeyValue
+from pyetcd.doctor.checks.data import size
 from pyetcd.doctor.checks.members import outage_of
 from pyetcd.doctor.observing import unhashed
 from pyetcd.explore.facts import Seen
+from pyetcd.explore.holders import is_contender
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.overview import overview_of
 from pyetcd.ui.context import Context
@@ -17,11 +23,11 @@ from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
 from pyetcd.ui.outages import cause_of
 from pyetcd.ui.values import preview
 
-DEFRAGMENT_SECONDS: Final = 600.0
+MAINTENANCE_SECONDS: Final = 600.0  # for a compaction or a defragmentation
 LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 FAILURE_SECONDS: Final = 60.0  # a failed check warns this long, and is then only named in the verdict
-THOROUGH_FACTS: Final = ("hashes", "space", "certificates", "unchecked", "failed", "unreadable", "roles")
+THOROUGH_FACTS: Final = ("hashes", "certificates", "unchecked", "failed", "unreadable", "roles")
 
 
 def latest(context: Context) -> doctor.Observed:
@@ -32,14 +38,34 @@ def latest(context: Context) -> doctor.Observed:
 
 def report_on(context: Context, observed: doctor.Observed) -> dict[str, object]:
     """Judge the latest samples, together with what only the latest thorough examination has seen."""
-    if context.thorough is None:
-        observed = unhashed(observed)
-    else:
-        observed = replace(observed, **{name: getattr(context.thorough, name) for name in THOROUGH_FACTS})
-        if observed.now - context.thorough.now > FAILURE_SECONDS:
-            observed = replace(observed, failed=(), unchecked=observed.unchecked + observed.failed)
-    thorough_at = context.thorough and context.thorough.now
-    return doctor.judge(observed, context.variables).as_dict() | {"thorough_at": thorough_at}
+    thorough = context.thorough
+    if thorough is None:
+        return doctor.judge(unhashed(observed), context.variables).as_dict() | {"thorough_at": None}
+    observed = replace(observed, **{name: getattr(thorough, name) for name in THOROUGH_FACTS})
+    if observed.now - thorough.now > FAILURE_SECONDS:
+        observed = replace(observed, failed=(), unchecked=observed.unchecked + observed.failed)
+    observed, notes = _with_space(observed, thorough)
+    report = doctor.judge(observed, context.variables)
+    return replace(report, notes=report.notes + notes).as_dict() | {"thorough_at": thorough.now}
+
+
+def _with_space(
+    observed: doctor.Observed, thorough: doctor.Observed
+) -> tuple[doctor.Observed, tuple[doctor.Finding, ...]]:
+    """Add the scan of the keys while it is current. After a write it is a dated note, until a compaction."""
+    if thorough.space is None or _compact_revision(observed) > _compact_revision(thorough):
+        return observed, ()
+    revision = thorough.space.result.revision
+    if all(status.revision <= revision for _, status in observed.responding):
+        return replace(observed, space=thorough.space), ()
+    summary = f"This filled the database at revision {revision}. Keys have changed since."
+    return observed, tuple(
+        doctor.Finding("contents", "note", summary, then.evidence, ()) for then in size(thorough)
+    )
+
+
+def _compact_revision(observed: doctor.Observed) -> int:
+    return max(seen.metrics.whole("etcd_debugging_mvcc_compact_revision") for seen in observed.members)
 
 
 def overview(context: Context) -> object:
@@ -60,7 +86,7 @@ def overview(context: Context) -> object:
         "members": members,
         "trouble": outage and {"state": outage.state, "text": outage.summary},
         "report": report_on(context, observed),
-        "serves": bool(observed.serving_endpoints),
+        "serves": any(seen.serves for seen in observed.endpoints),
         "has_archive": context.has_archive,
     }
 
@@ -74,15 +100,38 @@ def move_leader(context: Context, *, member: Id) -> None:
 
 
 def defragment(context: Context, *, member: Id) -> None:
-    context.monitor.client_of(member).maintenance.defragment(timeout=DEFRAGMENT_SECONDS)
+    context.monitor.client_of(member).maintenance.defragment(timeout=MAINTENANCE_SECONDS)
 
 
-def compact(context: Context, *, revision: int) -> None:
-    context.client.compact(revision)
+def compact(context: Context, *, revision: int) -> bool:
+    """Compact, and wait until each member that serves is done. Return False if it was compacted already.
+
+    A defragmentation keeps the history that its member has not removed yet. A physical compaction waits only
+    for the member that is asked, but also if the revision is compacted already.
+    """
+    is_new = False
+    with suppress(Compacted):
+        context.client.compact(revision, physical=True, timeout=MAINTENANCE_SECONDS)
+        is_new = True
+    for seen in latest(context).members:
+        try:
+            if seen.serves:
+                member = context.monitor.client_at(seen.endpoint)
+                member.compact(revision, physical=True, timeout=MAINTENANCE_SECONDS)
+        except Compacted:
+            pass
+        except EtcdError as error:
+            problem = f"{seen.name} {cause_of(str(error))}"
+            raise explore.Refused(f"The history is compacted, but may still take space: {problem}.") from None
+    return is_new
 
 
-def disarm(context: Context) -> None:
-    context.client.maintenance.disarm()
+def disarm(context: Context, *, kind: str) -> None:
+    """Clear the alarms of one kind, such as NOSPACE."""
+    maintenance = context.client.maintenance
+    for alarm in maintenance.alarms():
+        if alarm.type == kind:
+            maintenance.disarm(alarm)
 
 
 def leases(context: Context, *, start: Id | None = None) -> object:
@@ -94,29 +143,52 @@ def lease(context: Context, *, id: Id, with_keys: bool = False) -> object:
     info = context.client.leases.info(id, keys=with_keys)
     if info is None:
         return None
-    return {"ttl": info.ttl, "keys": sorted(info.keys)[:LEASE_KEYS_MAX], "key_count": len(info.keys)}
+    keys = sorted(info.keys)
+    return {"ttl": info.ttl, "keys": keys[:LEASE_KEYS_MAX], "key_count": len(keys), "digest": _digest(keys)}
 
 
-def revoke_lease(context: Context, *, id: Id, typed: str = "") -> None:
-    """Revoking deletes the lease's keys, so the rules for deleting apply."""
+def revoke_lease(context: Context, *, id: Id, digest: str, typed: str = "") -> bool:
+    """Revoke a lease, or return False if its keys are no longer those of `digest`, which the user has seen.
+
+    Revoking deletes the lease's keys, so the rules for deleting apply.
+    """
     client = context.client
-    info = client.leases.info(id, keys=True)
-    keys = [] if info is None else info.keys
+
+    def attached() -> list[bytes]:
+        info = client.leases.info(id, keys=True)
+        if info is None:
+            raise explore.Refused("The lease has ended.")
+        return sorted(info.keys)
+
+    keys = attached()
+    if _digest(keys) != digest:
+        return False
     if len(keys) > 1 and typed != id_text(id):
         raise explore.Refused(f"The lease has {len(keys)} keys. Type its ID to confirm.")
     for key in keys:
         if (kv := client.get(key)) and explore.is_kubernetes(key, kv.value):
             raise explore.Refused(f"The lease holds {explore.key_text(key)}, a read-only Kubernetes object.")
+    if attached() != keys:  # reading many keys takes long, and etcd has no condition for a revocation
+        return False
     client.leases.revoke(id)
+    return True
 
 
-def locks(context: Context) -> Steps:
-    for step in paced(explore.locks(context.client)):
+def _digest(keys: list[bytes]) -> str:
+    return hashlib.sha256(repr(keys).encode()).hexdigest()
+
+
+def locks(context: Context, *, prefix: bytes = b"") -> Steps:
+    for step in paced(explore.locks(context.client, prefix)):
         yield explore.Progress(step.done, step.total, [_queue(queue) for queue in step.result])
 
 
 def _queue(queue: explore.Queue) -> object:
+    """Describe a queue. It `is_blocked` if the oldest key under its `prefix` is none of its contenders."""
+    prefix = (queue_of(queue.name, queue.size) if queue.kind == "semaphore" else queue.name) + b"/"
     return fields(queue) | {
+        "prefix": prefix,
+        "is_blocked": not is_contender(queue.holder) or b"/" in queue.holder.key[len(prefix) :],
         "holder": _claim(queue.holder),
         "other_holders": [_claim(kv) for kv in queue.other_holders],
         "waiters": [kv.key for kv in queue.waiters],

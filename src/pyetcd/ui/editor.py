@@ -20,6 +20,11 @@ def check(context: Context, *, source: Source) -> int:
     return len(source.value())
 
 
+def convert(context: Context, *, source: Source, form: str) -> Source:
+    """Return the same value in another form."""
+    return source.in_form(form)
+
+
 def tidy(context: Context, *, text: str, form: str) -> str:
     if form not in ("json", "yaml"):
         raise explore.Refused("Only JSON and YAML can be formatted.")
@@ -47,7 +52,7 @@ def conflict(context: Context, *, key: bytes, original: Source | None, yours: So
     current = context.client.get(key)
     old, new = original.value() if original else None, yours.value()
     return {
-        "current": current and described(current, None),
+        "current": current and described(current),
         "theirs": explore.diff(old, current.value if current else None),
         "yours": explore.diff(old, new),
         "merged": _merged(old, current.value, yours) if old and current else None,

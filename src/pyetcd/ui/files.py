@@ -14,10 +14,11 @@ from pyetcd.ui.messages import Id, Steps, fields, file_part
 from pyetcd.ui.values import preview
 
 
-def snapshot(context: Context, *, member: Id) -> Steps:
+def snapshot(context: Context, *, member: Id, serializable: bool = False) -> Steps:
+    """Yield the parts of a backup. With `serializable` it needs no quorum, but may lack the latest writes."""
     maintenance = context.monitor.client_of(member).maintenance
     done, total = 0, maintenance.status().db_size
-    for part in maintenance.snapshot():
+    for part in maintenance.snapshot(serializable=serializable):
         done += len(part)
         yield file_part(done, max(done, total), part)
 
@@ -45,7 +46,7 @@ def compare(
     prefix: bytes,
     separator: bytes,
     strip_prefix: bytes = b"",
-    skip_leased: bool = False,
+    skip_leased: bool = True,
 ) -> Steps:
     """Compare a file with the cluster. Later actions refer to the result by its plan ID and row numbers."""
     content = base64.b64decode(data, validate=True)

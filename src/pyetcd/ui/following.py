@@ -17,6 +17,7 @@ from pyetcd.ui.values import difference
 
 STEP_SECONDS: Final = 0.25  # a watch yields this often, so that it can be stopped
 EVENTS_MAX: Final = 500  # the page keeps no more
+VALUE_BYTES_MAX: Final = 32_000_000  # nor more of their values, which its filter searches
 COMPARING_SECONDS: Final = 0.5  # in each step; the newest events come first, and the rest get no fields
 
 
@@ -47,10 +48,15 @@ def changes(context: Context, *, prefix: bytes) -> Steps:
 def _described(events: list[Event]) -> list[object]:
     until = time.monotonic() + COMPARING_SECONDS
     rows: list[object] = []
+    room = VALUE_BYTES_MAX
     for event in reversed(events):
         old = event.previous.value if event.previous else None
         new = None if event.type == "delete" else event.value
         about = {"change": change_of(event), "key": event.key, "revision": event.revision}
+        values = b"\n".join(value for value in (old, new) if value)
+        if (room := room - len(values)) < 0 and rows:
+            break
+        about |= {"values": values.decode(errors="ignore")}
         rows.append(about | difference(old, new, by_fields=time.monotonic() < until))
     return rows[::-1]
 

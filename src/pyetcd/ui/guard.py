@@ -70,7 +70,7 @@ class Guard:
     def check_session(self, headers: Mapping[str, str]) -> None:
         """Refuse a request without the session's token."""
         if not _bears(headers, self._token):
-            raise NotServed(HTTPStatus.UNAUTHORIZED, "This browser has no session.")
+            raise NotServed(HTTPStatus.UNAUTHORIZED, "This tab has no session.")
 
 
 def _bears(headers: Mapping[str, str], secret: str) -> bool:

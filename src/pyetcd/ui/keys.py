@@ -11,10 +11,11 @@ from pyetcd.client.errors import PermissionDenied
 from pyetcd.explore import past
 from pyetcd.ui.cluster import latest
 from pyetcd.ui.context import Context
-from pyetcd.ui.messages import Steps, fields, paced
-from pyetcd.ui.values import described, preview
+from pyetcd.ui.messages import Steps, fields, id_text, paced
+from pyetcd.ui.values import Source, described, preview
 
 EVERYTHING: Final = "all keys"  # what the user types in place of the empty prefix
+NAMED_KEYS_MAX: Final = 8  # of one kind of change, in a confirmation
 _SCANNED_BYTES_MAX: Final = 4_000_000  # Go etcd takes no write while it scans its history
 
 
@@ -35,37 +36,51 @@ def _all_start_with_a_slash(client: Client) -> bool:
 
 
 def count_keys(context: Context, *, prefix: bytes) -> object:
-    """Count what `delete_prefix` would delete, and say what must be typed to confirm it."""
-    count = explore.count_keys(context.client, prefix)
-    return {"keys": count.keys, "revision": count.revision, "phrase": phrase_for(prefix)}
+    """Describe what `delete_prefix` would delete, and say what must be typed to confirm it."""
+    page = explore.list_keys(context.client, prefix, limit=NAMED_KEYS_MAX)
+    return {
+        "keys": page.total,
+        "first": [entry.key for entry in page.entries],
+        "restricted": page.restricted,
+        "revision": page.revision,
+        "phrase": phrase_for(prefix),
+    }
 
 
 def search(context: Context, *, text: str, prefix: bytes, start: bytes) -> Steps:
     yield from explore.search(context.client, text, prefix, start=start)
 
 
-def get(context: Context, *, key: bytes, revision: int = 0, form: str | None = None) -> object:
-    """`read_at` finds the same version again, even where its own revision has been compacted."""
-    found = context.client.range(key, revision=revision)
-    if found.first is None:
-        return None
-    return described(found.first, form) | {"read_at": revision or found.revision}
+def get(context: Context, *, key: bytes, revision: int = 0) -> object:
+    kv = context.client.get(key, revision=revision)
+    return kv and described(kv)
+
+
+def show(context: Context, *, source: Source, form: str) -> object:
+    """Show a value that the page holds in another form. The cluster may have compacted it by now."""
+    return explore.decode(source.value(), form)
 
 
 def history(context: Context, *, key: bytes, before: int, limit: int, whole: bool = True) -> Steps:
-    """Yield the key's versions. Unless `whole`, end with `needs_scan` where the rest could stall a member."""
+    """Yield the key's versions. Unless `whole`, end with `needs_scan` where the rest could stall a member.
+
+    `read_at` is the last revision known to have a version. A compaction may have passed its own.
+    """
     versions = past.Past(context.client, key, may_scan=whole or _is_scan_harmless(context)).revisions(before)
     try:
         for revision in islice(versions, limit):
             old, new = (None if kv is None else kv.value for kv in (revision.before, revision.kv))
             yield {
                 "revision": revision.number,
+                "read_at": before - 1 if before else revision.number,
                 "change": revision.change,
                 "cut": revision.cut,
                 "size": None if new is None else len(new),
                 "restorable": new is not None and not explore.is_kubernetes(key, new),
                 "diff": explore.diff(old, new),
+                "leases": [id_text(kv.lease) for kv in (revision.before, revision.kv) if kv],
             }
+            before = revision.number
     except past.NeedsScan:
         yield {"needs_scan": True}
 

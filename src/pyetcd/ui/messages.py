@@ -15,13 +15,13 @@ import dataclasses
 import inspect
 import json
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from typing import Final, NewType, TypeVar, get_args, get_origin, get_type_hints
 
 from pyetcd import explore
 from pyetcd.client import errors
-from pyetcd.ui.outages import cause_of
+from pyetcd.ui.outages import outage_at
 
 T = TypeVar("T")
 Id = NewType("Id", int)
@@ -33,8 +33,8 @@ ID_FIELDS: Final = frozenset({"id", "lease", "leader", "cluster_id"})
 FAILURES: Final[tuple[tuple[type[Exception], str, str], ...]] = (
     (explore.Conflict, "conflict", "The key has changed since you opened it. Nothing was written."),
     (errors.PermissionDenied, "denied", "Your etcd user has no permission for this."),
-    (errors.Unavailable, "unavailable", "The cluster {cause}."),
-    (errors.OutcomeUnknown, "unknown", "The change may or may not have been made: the cluster {cause}."),
+    (errors.Unavailable, "unavailable", "{outage}"),
+    (errors.OutcomeUnknown, "unknown", "The change may or may not have been made. {outage}"),
     (errors.NoSpace, "failed", "The database or the prefix is full. Space shows what fills it."),
     (errors.Compacted, "compacted", "The revision that this needs has been compacted."),
     (errors.LeaseNotFound, "failed", "The lease has ended."),
@@ -72,8 +72,8 @@ def _parsed(name: str, value: object, kind: object) -> object:
     raise ValueError(f"invalid request: {name} cannot be {value!r:.40}")
 
 
-def response_lines(run: Callable[[], object]) -> Generator[bytes, None, None]:
-    """Run an action, which returns one result or yields several."""
+def response_lines(run: Callable[[], object], endpoints: Sequence[str]) -> Generator[bytes, None, None]:
+    """Run an action, which returns one result or yields several. It asks the cluster at `endpoints`."""
     try:
         outcome = run()
         if isinstance(outcome, Generator):
@@ -84,7 +84,8 @@ def response_lines(run: Callable[[], object]) -> Generator[bytes, None, None]:
             yield _line(result=outcome)
     except (errors.EtcdError, explore.Conflict, ValueError) as error:
         kind, text = next((kind, text) for failure, kind, text in FAILURES if isinstance(error, failure))
-        yield _line(error=text.format(error, cause=cause_of(str(error))), kind=kind, detail=str(error))
+        outage = outage_at(endpoints, str(error))
+        yield _line(error=text.format(error, outage=outage), kind=kind, detail=str(error))
     else:
         yield _line(end=True)
 

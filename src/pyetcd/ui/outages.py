@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.proto.retries import TURNED_AWAY
@@ -24,3 +26,14 @@ CAUSES: Final = (
 def cause_of(error: str) -> str:
     """Return the rest of a sentence that begins with the member."""
     return next((words for text, words in CAUSES if text in error.lower()), "does not respond")
+
+
+def outage_at(endpoints: Sequence[str], error: str) -> str:
+    """Return a sentence for each endpoint that a client's error names, or else for all of them.
+
+    A failure says nothing about the members that were not asked, so no sentence is about the cluster.
+    """
+    parts = error.split("; ")
+    named = {url: part for url in endpoints for part in parts if re.search(re.escape(url) + "[: ]", part)}
+    causes = named or dict.fromkeys(endpoints, error)
+    return " ".join(f"The endpoint {url} {cause_of(part)}." for url, part in causes.items())

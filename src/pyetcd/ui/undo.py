@@ -8,12 +8,13 @@ from __future__ import annotations
 import secrets
 import shlex
 from collections import Counter
+from dataclasses import replace
 from typing import Final
 
 from pyetcd import explore
 from pyetcd.ui.cluster import latest
 from pyetcd.ui.context import Context
-from pyetcd.ui.keys import phrase_for
+from pyetcd.ui.keys import NAMED_KEYS_MAX, phrase_for
 from pyetcd.ui.messages import Steps, paced
 from pyetcd.ui.values import difference
 
@@ -26,8 +27,15 @@ def moments(context: Context, *, prefix: bytes, separator: bytes, whole: bool = 
     yield from paced(explore.moments(context.client, prefix, separator=separator, whole=whole))
 
 
-def plan_undo(context: Context, *, prefix: bytes, revision: int, only_archived: bool = False) -> Steps:
-    """Only the last step has a result. Later actions refer to it by its plan ID."""
+def plan_undo(
+    context: Context, *, prefix: bytes, revision: int, one_key: bool = False, only_archived: bool = False
+) -> Steps:
+    """Plan for the keys under `prefix`, or with `one_key` for only the key of that name.
+
+    Only the last step has a result. Later actions refer to it by its plan ID.
+    """
+    if one_key and not prefix:
+        raise explore.Refused("Name the key.")
     command = f"etcdctl revert {shlex.quote(explore.key_text(prefix))} --to-revision {revision}"
     latest(context)  # the members tell whether they keep an archive
     archived = context.archived if context.has_archive else None
@@ -35,7 +43,7 @@ def plan_undo(context: Context, *, prefix: bytes, revision: int, only_archived: 
         raise explore.Refused("This session has no archive. Name one with etcdctl ui --from.")
     work = explore.prepare_revert(context.client, prefix, revision, archived, only_archived=only_archived)
     try:
-        for step in paced(work):
+        for step in paced(_of_one_key(prefix, work) if one_key else work):
             if len(step.result.changes) + len(step.result.expired) > CHANGES_MAX:
                 flags = " with this session's archive flags" * step.result.from_archive
                 raise explore.Refused(f"More than {CHANGES_MAX:,} keys differ. Use {command}{flags}")
@@ -53,9 +61,26 @@ def plan_undo(context: Context, *, prefix: bytes, revision: int, only_archived: 
         "expired": len(plan.expired),
         "read_only": sum(change.read_only for change in plan.changes + plan.expired),
         "phrase": phrase_for(prefix),
-        "command": command,
+        "command": None if one_key else command,  # it takes only prefixes
+        "first": {
+            action: [each.key for each in plan.changes if each.action == action][:NAMED_KEYS_MAX]
+            for action in ("create", "update", "delete")
+        }
+        | {"expired": [each.key for each in plan.expired[:NAMED_KEYS_MAX]]},
     }
     yield explore.Progress(step.total, step.total, summary)
+
+
+def _of_one_key(key: bytes, work: explore.Work[explore.RevertPlan]) -> explore.Work[explore.RevertPlan]:
+    """Narrow the plan for a prefix to the key of that name. It comes first, so any other ends the work."""
+    for step in work:
+        plan = step.result
+        changes, expired = (
+            [each for each in some if each.key == key] for some in (plan.changes, plan.expired)
+        )
+        yield replace(step, result=replace(plan, changes=changes, expired=expired))
+        if (changes, expired) != (plan.changes, plan.expired):
+            return
 
 
 def undo_rows(context: Context, *, plan: str, start: int) -> object:

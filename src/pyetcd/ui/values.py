@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from pyetcd import explore
@@ -53,10 +53,27 @@ class Source:
         text = self.text if self.gap is None or self.form != "json" else one_line_json(self.text, self.gap)
         return explore.encode(text.replace("\n", "\r\n") if self.crlf else text, self.form)
 
+    def in_form(self, form: str) -> Source:
+        """Return a source with the same bytes in another form. Raises Refused."""
+        try:
+            value = self.value()
+        except explore.Refused:
+            if self.form == "bytes":
+                raise
+            value = replace(self, form="text").value()  # the user may be changing the form to mend this
+        if form == "bytes":
+            return Source.of(value, [])
+        found = Source.of(value, [each for each in explore.decode(value).forms if each == "text"])
+        if found.form == "bytes":
+            raise explore.Refused(
+                "These bytes can be edited only as bytes: they are no text, or have mixed line endings."
+            )
+        return replace(found, form=form)
 
-def described(kv: KeyValue, form: str | None) -> dict[str, object]:
-    """Describe one version of a key, with its value in `form` or in the form that fits best."""
-    decoded = explore.decode(kv.value, form)
+
+def described(kv: KeyValue) -> dict[str, object]:
+    """Describe one version of a key, with its value in the form that fits best."""
+    decoded = explore.decode(kv.value)
     return {
         **kv._asdict(),
         "value": decoded,

@@ -5,6 +5,17 @@ export const session = {};
 
 const IDLE_MS = 150;
 
+// A tab keeps the token with which it has started. Another tab may store that of a new process on the same port,
+// whose cluster is not the one that this tab shows.
+let token;
+
+/** End this tab's session. All its further requests are refused, and `app.js` shows the reason. */
+export function signOut(reason) {
+  if (!token) return;
+  token = undefined;
+  dispatchEvent(new CustomEvent("signedout", { detail: reason }));
+}
+
 /** A failure with a message for the user. `kind` is "session", "offline", or one that `messages.py` names. */
 export class Failure extends Error {
   constructor(kind, message, detail) {
@@ -26,23 +37,25 @@ async function post(name, secret, body) {
   const response = await fetch(`/api/${name}`, request).catch(offline);
   const text = await response.text().catch(offline);
   if (response.ok) return text;
-  throw new Failure(response.status === 401 ? "session" : "refused", text);
+  if (response.status !== 401) throw new Failure("refused", text);
+  if (secret === token) signOut("The etcdctl ui that this tab belongs to has ended.");
+  throw new Failure("session", text);
 }
 
 /** Open the session with the code from the address, or resume the one that this browser has. */
 export async function signIn(code) {
   let refusal;
   try {
-    if (code) localStorage.token = await post("session", code);
+    token = code ? (localStorage.token = await post("session", code)) : localStorage.token;
   } catch (error) {
-    refusal = error;
+    [token, refusal] = [localStorage.token, error];
   }
   Object.assign(session, await call("about").catch((error) => Promise.reject(refusal ?? error)));
 }
 
 /** Return the next messages of an action. No request lasts, because all tabs share six connections. */
 async function slice(name, body) {
-  const lines = (await post(`${name}?sliced`, localStorage.token, body)).split("\n");
+  const lines = (await post(`${name}?sliced`, token, body)).split("\n");
   return lines.filter(Boolean).map((line) => JSON.parse(line));
 }
 
@@ -74,7 +87,7 @@ export async function* steps(name, parameters = {}, signal = undefined) {
       pending = slice("more", ticket);
     }
   } finally {
-    const stop = (ticket) => ticket && post("stop", localStorage.token, ticket);
+    const stop = (ticket) => ticket && post("stop", token, ticket);
     pending.then((messages) => stop(messages.at(-1)?.more)).catch(() => {}); // reported above, or of no interest
   }
 }

@@ -16,10 +16,25 @@ import { withProgress } from "./work.js";
 export function dialog({ title, content, confirm, run, danger, phrase, stopped, unsaved, other }) {
   const closed = new AbortController();
   const status = h("div");
-  const submit = run && h(`button.primary${danger ? ".danger" : ""}`, { disabled: Boolean(phrase) }, confirm);
+  const submit = run && h(`button.primary${danger ? ".danger" : ""}`, { disabled: Boolean(phrase), onclick }, confirm);
   const cancel = button(run ? "Cancel" : "Close", () => mayClose() && element.close());
-  const mayClose = () => !cancel.disabled && (!unsaved?.() || window.confirm("Discard your changes?"));
+  const mayClose = () => !unsaved?.() || window.confirm("Discard your changes?");
   const oninput = (event) => (submit.disabled = event.target.value !== phrase);
+
+  // A confirmation may open the next dialog, so neither a double click nor a held key may confirm that one too.
+  function onclick(event) {
+    if (event.detail > 1) event.preventDefault();
+  }
+
+  // The page handles Esc itself, because a browser lets it refuse only every other request to close a dialog.
+  function onkeydown(event) {
+    if (event.isComposing || element !== [...document.querySelectorAll("dialog[open]")].at(-1)) return;
+    const isShortcut = event.key === "Enter" && (event.ctrlKey || event.metaKey);
+    if (isShortcut || event.key === "Escape") {
+      event.preventDefault();
+      if (!event.repeat) (isShortcut ? submit : cancel)?.click();
+    } else if (event.key === "Enter" && event.repeat && !event.target.matches("textarea")) event.preventDefault();
+  }
 
   async function onSubmit(values, chosen = run) {
     if (submit.ariaBusy) return;
@@ -39,13 +54,10 @@ export function dialog({ title, content, confirm, run, danger, phrase, stopped, 
     "dialog",
     {
       "aria-label": title,
-      oncancel: (event) => mayClose() || event.preventDefault(),
+      closedby: "none",
       onclose() {
         closed.abort();
         element.remove();
-      },
-      onkeydown(event) {
-        if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) submit?.click();
       },
     },
     form(
@@ -58,6 +70,7 @@ export function dialog({ title, content, confirm, run, danger, phrase, stopped, 
       h("div.row.end", cancel, other && button(other[0], () => onSubmit({}, other[1]), { look: ".danger" }), submit),
     ),
   );
+  addEventListener("keydown", onkeydown, { signal: closed.signal });
   addEventListener("beforeunload", (event) => unsaved?.() && event.preventDefault(), { signal: closed.signal });
   document.body.appendChild(element).showModal();
   return element;

@@ -49,12 +49,20 @@ async function save(change, original, seen = original) {
   }
 }
 
+/** Say what becomes of the lease of `current` when `change` is written over it. */
+function fateOfLease({ ttl, lease }, current) {
+  if (!current?.lease) return null;
+  const fate = ttl || lease ? ". Your version takes the key off that lease." : ". Your version keeps it, and expires with it.";
+  return notice("warn", ["The key has the lease ", h("code", current.lease), fate]);
+}
+
 async function showConflict(change, original) {
   const question = { key: change.key, original: original?.source ?? null, yours: change.source };
   const { current, theirs, yours, merged } = await call("conflict", question);
   const [aboutLease, leaseOptions] = await returningLease(!current && original);
   const overwrite = async (values) => void (await save({ ...change, ...leaseOptions(values) }, original, current));
   const saveBoth = async () => void (await save({ ...change, source: merged.source }, current));
+  const leases = [original, current].filter(Boolean).map((kv) => kv.lease);
   const clashes = merged?.clashes.map((path, index) => [index > 0 && ", ", h("code", path)]) ?? [];
   dialog({
     title: original ? `Someone else ${current ? "changed" : "deleted"} this key` : "This key already exists",
@@ -62,12 +70,12 @@ async function showConflict(change, original) {
       notice("warn", "Nothing was overwritten. Cancel to return to your version."),
       h(
         "div.columns",
-        card("Their change", current && h("small", `revision ${current.mod_revision}`), diffBlock(theirs)),
+        card("Their change", current && h("small", `revision ${current.mod_revision}`), diffBlock(theirs, leases)),
         card("Your change", null, diffBlock(yours)),
         merged && card("Both together", null, diffBlock(merged.diff)),
       ),
       clashes.length > 0 && notice("warn", ["You both changed ", clashes, ". Saving both takes your value there."]),
-      aboutLease,
+      aboutLease ?? fateOfLease(change, current),
     ],
     ...(merged
       ? { confirm: "Save both changes", run: saveBoth, other: ["Overwrite with yours", overwrite] }
@@ -89,7 +97,10 @@ function editor(title, key, source, original, ttlHint) {
     ],
     confirm: "Save",
     unsaved: () => value.source().text !== source.text,
-    run: ({ ttl }) => save({ key: name.value, source: value.source(), ttl: Number(ttl) || null }, original),
+    async run({ ttl }) {
+      await value.settled();
+      return save({ key: name.value, source: value.source(), ttl: Number(ttl) || null }, original);
+    },
   });
 }
 
@@ -110,9 +121,9 @@ export const setTimeToLive = (kv) =>
     run: ({ ttl }) => write({ key: kv.key, source: kv.source, ttl: Number(ttl) }, kv),
   });
 
-/** Save the value that `key` had at `revision` over `current`, which is null if the key is deleted. */
-export async function putBack(key, revision, current) {
-  const old = await call("get", { key, revision });
+/** Save the value of the version `old` over `current`, which is null if the key is deleted. */
+export async function putBack(old, current) {
+  const { key } = old;
   const [aboutLease, leaseOptions] = await returningLease(!current && old);
   dialog({
     title: `Put back revision ${old.mod_revision}?`,

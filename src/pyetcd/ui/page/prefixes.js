@@ -29,6 +29,8 @@ export function crumbs(view, key) {
   return h("nav.row.crumbs", { "aria-label": "Path" }, link("", "All keys"), steps);
 }
 
+export const scope = (prefix) => (prefix ? ["every key that starts with ", h("code", prefix)] : "every key");
+
 /** Describe the keys that a permission covers. */
 export function grantRange({ key, range_end, prefix }) {
   if (prefix === "") return "all keys";

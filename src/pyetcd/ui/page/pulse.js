@@ -1,6 +1,6 @@
 // Asks about the cluster once a second, so that every view knows whether what it shows is current.
 
-import { call, session } from "./api.js";
+import { call, session, signOut } from "./api.js";
 import { h, update } from "./dom.js";
 import { clock, plural } from "./format.js";
 import { badge, notice } from "./widgets.js";
@@ -23,6 +23,8 @@ export const statusLine = h("small.status");
 
 const beats = new EventTarget();
 let servedAt; // when the cluster last worked
+let clusterId; // of the cluster that this tab shows
+let isServed = true; // at the endpoints that the views ask
 
 export const isUp = (member) => member.presence === "up";
 export const works = (member) => isUp(member) && member.takes_part;
@@ -57,10 +59,15 @@ function blind(error) {
 }
 
 async function beat() {
+  const wasServed = isServed;
+  isServed = false;
   try {
     pulse.samples.push(await call("overview", {}, AbortSignal.timeout(PATIENCE_MS)));
     pulse.samples.splice(0, pulse.samples.length - SAMPLES_MAX);
-    const { trouble, has_archive } = pulse.samples.at(-1);
+    const { trouble, has_archive, serves, cluster_id } = pulse.samples.at(-1);
+    clusterId ??= cluster_id;
+    if (cluster_id && cluster_id !== clusterId) signOut("The endpoints now serve another cluster. Reload to see it.");
+    isServed = serves;
     session.has_archive = has_archive;
     Object.assign(pulse, { trouble, refusal: null });
   } catch (error) {
@@ -77,6 +84,7 @@ async function beat() {
   const counts = members && !trouble?.isBlind && `, ${members.filter(works).length} of ${plural(members.length, "member")}`;
   update(statusLine, !refusal && [h(`span.dot.${tone}`), state, counts]);
   beats.dispatchEvent(new Event("beat"));
+  if (isServed && !wasServed) dispatchEvent(new Event("recovered"));
 }
 
-export const startPulse = () => every(POLL_MS, new AbortController().signal, beat);
+export const startPulse = (signal) => every(POLL_MS, signal, beat);

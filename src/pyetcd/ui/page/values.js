@@ -46,7 +46,13 @@ export function valueBlock({ form, text }) {
 
 const LINE_TAGS = { "+": "ins", "-": "del", " ": "span" };
 
-export function diffBlock(diff) {
+/** `leases` are those of both versions, if both exist. */
+export function diffBlock(diff, leases = []) {
+  if (leases.length === 2 && leases[0] !== leases[1]) {
+    const [old, now] = leases.map((id) => (id ? h("code", id) : "none"));
+    const words = diff.length ? "The lease changed too" : "Only the lease changed";
+    return [h("p.padded", words, ", from ", old, " to ", now, "."), diff.length > 0 && diffBlock(diff)];
+  }
   if (!diff.length) return empty("No difference in the value.");
   return block(".diff", diff, (lines) => lines.map((line) => h(LINE_TAGS[line[0]] ?? "span.muted", line)));
 }

@@ -2,6 +2,7 @@
 
 import { session } from "./api.js";
 import { h, icon } from "./dom.js";
+import { number } from "./format.js";
 import { href } from "./routes.js";
 
 const TOAST_MS = 5000;
@@ -13,7 +14,7 @@ export const heading = (title, detail, ...actions) =>
 export const card = (title, actions, ...content) =>
   h("section.card", h("header.row.spread", h("h2", title), h("div.row", actions)), content);
 
-export const option = (name, text) => h("label.row.whole", h("input", { type: "checkbox", name }), text);
+export const option = (name, text, checked) => h("label.row.whole", h("input", { type: "checkbox", name, checked }), text);
 
 export const warningNotices = (warnings) => warnings.map((text) => notice("warn", `Warning: ${text}.`));
 
@@ -53,6 +54,15 @@ export function button(text, action, { look = "", symbol, label } = {}) {
     symbol && icon(symbol),
     text,
   );
+  return element;
+}
+
+/** A button that repeats a read. If an outage caused the `error`, it presses itself when `pulse.js` sees the end. */
+export function tryAgain(error, action) {
+  if (error.kind === "denied") return null;
+  const element = button("Try again", action);
+  if (error.kind === "unavailable" || error.kind === "offline")
+    addEventListener("recovered", () => element.isConnected && element.click(), { once: true });
   return element;
 }
 
@@ -154,6 +164,11 @@ export function bar(parts, whole) {
 
 /** `deleted` is the revision that deleted the key, if that is known. */
 export const keyLink = (key, deleted) => h("a", { href: href("key", { key, deleted }) }, h("code", key));
+
+/** Name the keys that a confirmation is about. `first` are the first of `count` keys. */
+export const namedKeys = (what, first, count) =>
+  count > 0 &&
+  h("div.named", h("b", what), h("pre", first.join("\n")), count > first.length && h("small", `and ${number(count - first.length)} more`));
 
 const CHANGES = { create: ["created", "good"], put: ["changed", "accent"], delete: ["deleted", "bad"] };
 

@@ -3,7 +3,7 @@
 import { sleep, steps } from "./api.js";
 import { fill, h } from "./dom.js";
 import { number } from "./format.js";
-import { button, failure, notice, toast } from "./widgets.js";
+import { button, failure, notice, toast, tryAgain } from "./widgets.js";
 
 const DOWNLOAD_KEPT_MS = 60_000;
 
@@ -42,7 +42,7 @@ export function loader(signal, work, label) {
       if (!(await withProgress(place, signal, work, { label })) || signal.aborted) return;
       observer.observe(fill(place, h("div.working", button("Load more", load))));
     } catch (error) {
-      const again = error.kind !== "denied" && button("Try again", load);
+      const again = tryAgain(error, load);
       fill(place, failure(error, again) || notice("warn", "Stopped. The result is incomplete.", again));
     }
   }

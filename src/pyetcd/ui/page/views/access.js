@@ -22,7 +22,8 @@ import {
 } from "../widgets.js";
 
 const ACCESS = { read: "Read", write: "Write", readwrite: "Read and write" };
-const SCOPES = { prefix: "All keys with this prefix", key: "Only this key", range: "A range from this key" };
+const SCOPES = { prefix: "All keys with this prefix", key: "Only this key", range: "A range from this key", all: "All keys" };
+const NO_WILDCARD = "A * is no wildcard. Leave it out, or write \\x2a for keys that have a star there.";
 const ROOT_ONLY = "Only users with the root role can see other users and their roles.";
 const AUTH_OFF = "Authentication is off, so every client may read and write.";
 
@@ -46,7 +47,7 @@ export async function accessView(_, signal) {
     top,
     !auth_enabled && notice("warn", [AUTH_OFF, " To turn it on, run ", h("code", "etcdctl auth enable"), "."]),
     usersCard(Object.entries(users), Object.keys(roles)),
-    rolesCard(Object.entries(roles)),
+    rolesCard(Object.entries(roles), Object.entries(users)),
     card(
       "Who may read a key?",
       null,
@@ -141,25 +142,26 @@ function usersCard(users, allRoles) {
   );
 }
 
-function rolesCard(roles) {
+function rolesCard(roles, users) {
+  function losers(role) {
+    const names = users.filter(([, held]) => held.includes(role)).map(([user]) => user);
+    return names.length ? `Users with this role: ${names.join(", ")}.` : "No user has this role.";
+  }
   function permission(grant) {
     const { role, key, range_end: end } = grant;
+    const consequence = ["The role loses ", accessBadge(grant), " on ", grantRange(grant), ". ", losers(role)];
     return h(
       "div.row",
       accessBadge(grant),
       grantRange(grant),
-      removal("Revoke", `${key} from role ${role}`, "The role's users lose this permission.", "revoke_permission", {
-        role,
-        key,
-        end,
-      }),
+      removal("Revoke", `${grant.prefix === "" ? "all keys" : key} from role ${role}`, consequence, "revoke_permission", { role, key, end }),
     );
   }
   const actions = ([role]) =>
     h(
       "div.row.end",
       role !== "root" && writeButton("Grant permission", () => grantPermission(role), { look: ".quiet" }),
-      removal("Delete", `role ${role}`, "Its users lose its permissions.", "delete_role", { role }),
+      removal("Delete", `role ${role}`, `Its users lose its permissions. ${losers(role)}`, "delete_role", { role }),
     );
   const columns = [
     ["Role", ([role]) => h("b", role)],
@@ -196,7 +198,11 @@ const setPassword = (user) =>
     title: `Set the password of ${user}`,
     content: passwordFields(true, "If you are signed in with the old one, restart etcdctl ui afterwards."),
     confirm: "Save",
-    run: ({ password }) => apply("change_password", { user, password }),
+    async run({ password }) {
+      if (await call("change_password", { user, password })) return toast(`${user} can log in with the new password`);
+      const why = "No login could be tried, which needs authentication to be on. etcd ignores the password of a user that was created without one.";
+      dialog({ title: `The password of ${user} is not verified`, content: notice("warn", why) });
+    },
   });
 
 function grantRole(user, roles) {
@@ -219,20 +225,24 @@ const addRole = () =>
   });
 
 function grantPermission(role) {
-  const scope = select("scope", SCOPES);
+  const key = input("key", "", { required: true, oninput: () => key.setCustomValidity(key.value.endsWith("*") ? NO_WILDCARD : "") });
   const end = input("end", "", { required: true, disabled: true });
+  const keyField = field("Key or prefix", key);
   const endField = Object.assign(field("End of the range", end, "This key is not included."), { hidden: true });
-  scope.onchange = () => (endField.hidden = end.disabled = scope.value !== "range");
+  const scope = select("scope", SCOPES);
+  scope.onchange = () => {
+    keyField.hidden = key.disabled = scope.value === "all";
+    endField.hidden = end.disabled = scope.value !== "range";
+  };
   dialog({
     title: `Grant a permission to ${role}`,
     content: [
-      field("Key or prefix", input("key"), "The empty prefix covers all keys."),
+      keyField,
       field("Covers", scope),
       endField,
-      field("Access", select("access", ACCESS)),
+      field("Access", select("access", ACCESS), "It replaces the access that the role has for exactly these keys."),
     ],
     confirm: "Grant",
-    run: ({ key, access, scope, end = "" }) =>
-      apply("grant_permission", { role, access, key, end, prefix: scope === "prefix" }),
+    run: (values) => apply("grant_permission", { role, ...values }),
   });
 }

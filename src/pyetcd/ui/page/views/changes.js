@@ -2,13 +2,13 @@
 //
 // The feed outlives the view, so that the user can look at a key and come back.
 
-import { call, sleep, steps } from "../api.js";
+import { call, session, sleep, steps } from "../api.js";
 import { showDiff } from "../dialogs.js";
 import { arrange, h, update } from "../dom.js";
 import { clock, plural } from "../format.js";
 import { rightsNotice } from "../prefixes.js";
 import { liveBadge } from "../pulse.js";
-import { go, reload } from "../routes.js";
+import { go } from "../routes.js";
 import { difference } from "../values.js";
 import { badge, button, card, changeBadge, empty, failure, field, form, heading, input, keyLink, table, tableRows } from "../widgets.js";
 import { every } from "../work.js";
@@ -34,11 +34,26 @@ export function stopChanges() {
   feed = undefined;
 }
 
+/** The parameters of the address that leads back to the feed. */
+export const followed = () => ({ prefix: feed?.prefix });
+
+/** `text` is what the filter searches: all that the table shows, and both whole values. */
+function arrived({ values, ...event }, time) {
+  const { key, old, new: value, fields } = event;
+  return { ...event, time, text: [key, old, value, ...fields.flatMap(Object.values), values].join("\n").toLowerCase() };
+}
+
+function latest(events) {
+  let room = session.event_bytes_max;
+  const kept = events.slice(-EVENTS_MAX);
+  return kept.slice(kept.findLastIndex((event) => (room -= event.text.length) < 0) + 1);
+}
+
 async function listen(own) {
   try {
     for await (const { events, count, connected } of steps("changes", { prefix: own.prefix }, own.stop.signal)) {
       const time = clock();
-      if (count) own.events = [...own.events, ...events.map((event) => ({ ...event, time }))].slice(-EVENTS_MAX);
+      if (count) own.events = latest([...own.events, ...events.map((event) => arrived(event, time))]);
       Object.assign(own, { connected, count: own.count + count });
       if (!count) await sleep(IDLE_MS);
     }
@@ -52,8 +67,11 @@ function startChanges(prefix) {
   listen((feed = { prefix, since: clock(), events: [], count: 0, filter: "", stop: new AbortController() }));
 }
 
-const textOf = ({ key, old, new: value, fields }) =>
-  (fields.length ? [key, ...fields.flatMap(Object.values)] : [key, old, value]).join(" ").toLowerCase();
+/** The table is drawn several times a second, so each event remembers its last verdict. */
+function matches(event, wanted) {
+  if (event.wanted !== wanted) Object.assign(event, { wanted, isMatch: event.text.includes(wanted) });
+  return event.isMatch;
+}
 
 export function changesView({ prefix = "" }, signal) {
   if (feed?.prefix !== prefix) startChanges(prefix);
@@ -69,14 +87,14 @@ export function changesView({ prefix = "" }, signal) {
     draw();
   }
 
-  function again() {
-    stopChanges();
-    reload();
+  function watch({ prefix }) {
+    if (own.error) stopChanges();
+    go("changes", { prefix });
   }
 
   function draw() {
     const wanted = own.filter.toLowerCase();
-    const shown = (own.frozen ?? own.events).filter((event) => !wanted || textOf(event).includes(wanted));
+    const shown = (own.frozen ?? own.events).filter((event) => matches(event, wanted));
     const before = rows;
     rows = new Map(shown.reverse().map((event) => [event, before.get(event) ?? tableRows(COLUMNS, [event])[0]]));
     arrange(list.tBodies[0], [...rows.values()]);
@@ -84,7 +102,7 @@ export function changesView({ prefix = "" }, signal) {
     update(nothing, own.count ? "No event matches." : "No change has been seen yet.");
     update(pause, own.frozen ? "Resume" : "Pause");
     update(state, h("small", plural(own.count, "event")), own.frozen && badge("Paused", "warn"), liveBadge(own.connected));
-    update(problem, own.error && failure(own.error, button("Start again", again)));
+    update(problem, own.error && failure(own.error, button("Start again", () => watch(own))));
   }
 
   every(DRAW_MS, signal, draw);
@@ -93,7 +111,7 @@ export function changesView({ prefix = "" }, signal) {
     rightsNotice(signal),
     form(
       ".toolbar",
-      ({ prefix }) => go("changes", { prefix }),
+      watch,
       field("Prefix", input("prefix", prefix)),
       h("button", "Watch"),
       field("Filter", filter),

@@ -115,7 +115,7 @@ function overview(samples, isBlind) {
     ),
     h(
       "div.stack",
-      raised.map(({ summary }) => notice("bad", summary, writeButton("Disarm", disarm))),
+      raised.map(({ summary }) => alarmNotice(summary)),
       absences.map((sentence) => notice("warn", sentence)),
     ),
     figures(
@@ -130,6 +130,12 @@ function overview(samples, isBlind) {
     ),
     card("Members", null, h("div.scrolls", table(COLUMNS, members, ".stacked"))),
   ];
+}
+
+/** `update` keeps an equal button with its old handler, so its parent names the alarm. */
+function alarmNotice(summary) {
+  const [kind] = summary.match(/NOSPACE|CORRUPT/);
+  return notice("bad", summary, h("div", { "data-alarm": kind }, writeButton("Disarm", () => disarm(kind))));
 }
 
 function rates(samples) {
@@ -200,20 +206,25 @@ const compact = (latest) =>
     ],
     confirm: "Compact",
     danger: true,
-    run: ({ revision }) =>
-      call("compact", { revision: Number(revision) }).then(() => toast(`Compacted up to revision ${revision}`)),
+    stopped: "Stopped waiting. A defragmentation frees the history's space only once the members are done.",
+    async run({ revision }, { signal }) {
+      const isNew = await call("compact", { revision: Number(revision) }, signal);
+      toast(isNew ? `Compacted up to revision ${revision}` : `The history before revision ${revision} was compacted already`);
+    },
   });
 
-const disarm = () =>
+const disarm = (kind) =>
   dialog({
-    title: "Disarm all alarms?",
-    content: h("p", "An alarm returns if its cause remains. For NOSPACE, compact and defragment first."),
+    title: `Disarm the alarm ${kind}?`,
+    content: h("p", "It returns if its cause remains.", kind === "NOSPACE" && " Compact and defragment first."),
     confirm: "Disarm",
-    run: () => call("disarm").then(() => toast("Disarmed")),
+    run: () => call("disarm", { kind }).then(() => toast(`Disarmed ${kind}`)),
   });
 
 function snapshot({ members, leader }) {
-  const names = Object.fromEntries(members.filter(isInReach).map((member) => [member.id, nameOf(member)]));
+  const stale = new Set(members.filter((member) => member.read_seconds === null).map((member) => member.id));
+  const label = (member) => nameOf(member) + (stale.has(member.id) ? ", which may lack the latest writes" : "");
+  const names = Object.fromEntries(members.filter(isInReach).map((member) => [member.id, label(member)]));
   const fileName = `snapshot-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}.db`;
   dialog({
     title: "Save a snapshot",
@@ -223,6 +234,6 @@ function snapshot({ members, leader }) {
     ],
     confirm: "Download",
     stopped: "Stopped. No file was saved.",
-    run: (values, work) => download(fileName, "snapshot", values, work, size),
+    run: ({ member }, work) => download(fileName, "snapshot", { member, serializable: stale.has(member) }, work, size),
   });
 }

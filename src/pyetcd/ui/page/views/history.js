@@ -1,6 +1,6 @@
 // The versions of a key that are not compacted, newest first, each with what it changed.
 
-import { steps } from "../api.js";
+import { call, steps } from "../api.js";
 import { fill, h } from "../dom.js";
 import { putBack } from "../editing.js";
 import { size } from "../format.js";
@@ -40,9 +40,8 @@ export function historyList(key, current, signal) {
 
 function versionCard(key, version, current) {
   const { revision } = version;
-  const restore =
-    version.restorable &&
-    writeButton("Put back", () => putBack(key, revision, current), { label: `Put back revision ${revision}` });
+  const ask = async () => putBack(await call("get", { key, revision: version.read_at }), current);
+  const restore = version.restorable && writeButton("Put back", ask, { label: `Put back revision ${revision}` });
   return card(
     h(
       "span.row",
@@ -51,6 +50,6 @@ function versionCard(key, version, current) {
       version.size !== null && h("small.optional", size(version.size)),
     ),
     revision === current?.mod_revision ? badge("current") : restore,
-    diffBlock(version.diff),
+    diffBlock(version.diff, version.leases),
   );
 }

@@ -14,7 +14,7 @@ import {
   form,
   heading,
   input,
-  keyLink,
+  namedKeys,
   notice,
   option,
   select,
@@ -23,9 +23,10 @@ import {
   warningNotices,
 } from "../widgets.js";
 import { loader } from "../work.js";
+import { outcome, writePlan } from "../writing.js";
 
 const ROWS_PER_LOAD = 200;
-const CONFLICTS_SHOWN = 20;
+const NAMED_KEYS_MAX = 8;
 const FORMATS = { "": "Detect", json: "JSON", yaml: "YAML", env: "KEY=value", etcd: "etcd export" };
 const STATES = { create: ["new", "good"], update: ["different", "warn"], same: ["same"] };
 
@@ -38,7 +39,14 @@ export function importView(_, leaving) {
   );
   let replaced;
 
-  function compare({ file, format, strip, prefix, skip }) {
+  /** A comparison holds only for the choices that it was made with. */
+  function oninput() {
+    if (!replaced) return;
+    replaced.abort();
+    fill(result, h("div.card", empty("Your choices have changed. Press Compare.")));
+  }
+
+  function compare({ file, format, strip, prefix, separator, leased }) {
     replaced?.abort();
     const shown = AbortSignal.any([leaving, (replaced = new AbortController()).signal]);
     async function load({ signal, report }) {
@@ -47,9 +55,9 @@ export function importView(_, leaving) {
         data: await base64Of(file),
         format: format || null,
         prefix,
-        separator: separator(),
+        separator,
         strip_prefix: strip,
-        skip_leased: Boolean(skip),
+        skip_leased: !leased,
       };
       const rows = [];
       let step;
@@ -60,26 +68,30 @@ export function importView(_, leaving) {
       fill(
         result,
         warningNotices(step.result.warnings),
-        rows.length ? comparison(step.result.plan, rows, result, shown) : notice("warn", "No key is left."),
+        rows.length ? comparison(step.result.plan, rows, showWritten, shown) : notice("warn", "No key is left."),
       );
     }
     fill(result, loader(shown, load, "Comparing"));
   }
 
-  return [
-    heading("Import", "Compare a file with the cluster, then choose what to write"),
-    form(
-      ".toolbar",
-      compare,
-      field("File", input("file", "", { type: "file", required: true })),
-      field("Format", select("format", FORMATS)),
-      field("Prefix to strip", input("strip")),
-      field("Prefix to add", input("prefix")),
-      option("skip", "Skip leased keys"),
-      h("button", "Compare"),
-    ),
-    result,
-  ];
+  function showWritten(written) {
+    const again = button("Compare again", () => choices.requestSubmit());
+    fill(result, outcome(written, `Wrote ${plural(written.count, "key")}.`, again));
+  }
+
+  const choices = form(
+    ".toolbar",
+    compare,
+    field("File", input("file", "", { type: "file", required: true })),
+    field("Format", select("format", FORMATS)),
+    field("Prefix to strip", input("strip")),
+    field("Prefix to add", input("prefix")),
+    field("Separator", input("separator", separator(), { class: "short", required: true, title: "Joins nested names" })),
+    option("leased", "Include leased keys"),
+    h("button", "Compare"),
+  );
+  choices.addEventListener("input", oninput);
+  return [heading("Import", "Compare a file with the cluster, then choose what to write"), choices, result];
 }
 
 function base64Of(file) {
@@ -96,9 +108,9 @@ function base64Of(file) {
   });
 }
 
-function comparison(plan, rows, result, signal) {
+function comparison(plan, rows, showWritten, signal) {
   const chosen = () => rows.filter((row) => row.chosen);
-  const write = button("", () => confirmWrite(plan, chosen(), result), { look: ".primary" });
+  const write = button("", () => confirmWrite(plan, chosen(), showWritten), { look: ".primary" });
   const showCount = () => (fill(write, `Write ${plural(chosen().length, "key")}`).disabled = !chosen().length);
 
   function checkbox(row) {
@@ -151,27 +163,20 @@ function comparison(plan, rows, result, signal) {
   );
 }
 
-function confirmWrite(plan, rows, result) {
-  const replaced = rows.filter((row) => row.action === "update").length;
+function confirmWrite(plan, rows, showWritten) {
+  function named(what, action) {
+    const keys = rows.filter((row) => row.action === action).map((row) => row.key);
+    return namedKeys(`${what} ${plural(keys.length, "key")}`, keys.slice(0, NAMED_KEYS_MAX), keys.length);
+  }
   dialog({
     title: `Write ${plural(rows.length, "key")}?`,
-    content: h(
-      "p",
-      `This replaces ${plural(replaced, "value")}. A key that has changed since the comparison is skipped.`,
-    ),
+    content: [
+      named("Replaces the value of", "update"),
+      named("Creates", "create"),
+      h("p", "A key that has changed since the comparison is skipped."),
+    ],
     confirm: "Write",
-    stopped: "Stopped. Some keys may have been written; compare again to see which.",
-    async run(_, { signal, report }) {
-      let step;
-      for await (step of steps("write_compared", { plan, rows: rows.map((row) => row.index) }, signal)) report(step);
-      const { count, conflicts } = step.result;
-      const skipped = conflicts.slice(0, CONFLICTS_SHOWN).map((key) => [" ", keyLink(key)]);
-      fill(
-        result,
-        notice("good", `Wrote ${plural(count, "key")}.`),
-        conflicts.length > 0 &&
-          notice("warn", [`Skipped ${plural(conflicts.length, "key")} that changed meanwhile:`, skipped]),
-      );
-    },
+    stopped: "Stopped.",
+    run: (_, work) => writePlan("write_compared", { plan, rows: rows.map((row) => row.index) }, work).then(showWritten),
   });
 }

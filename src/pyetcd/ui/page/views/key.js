@@ -8,7 +8,7 @@ import { clock, duration, number, size } from "../format.js";
 import { liveBadge, onPulse } from "../pulse.js";
 import { reload } from "../routes.js";
 import { FORMS, valueBlock } from "../values.js";
-import { button, card, choices, empty, facts, failure, notice, toast, writeButton } from "../widgets.js";
+import { button, card, choices, empty, facts, failure, notice, toast, tryAgain, writeButton } from "../widgets.js";
 import { every } from "../work.js";
 import { whoMay } from "./access.js";
 import { historyList } from "./history.js";
@@ -46,7 +46,7 @@ export function keyPane({ key, deleted, tab, address, onChange }, signal) {
     connected = false;
     showLive();
     if (kv === undefined) fill(body);
-    fill(problem, failure(error, error.kind !== "denied" && button("Try again", reload)));
+    fill(problem, failure(error, tryAgain(error, reload)));
   });
   onPulse(signal, showLive);
   const link = (view, text) =>
@@ -79,8 +79,11 @@ function valueTab(key, body, actions, signal) {
   let kv, shown, form, leaseLeft; // `shown` is `kv`, or the version before its deletion
 
   async function showValue(chosen) {
-    if (chosen && chosen !== shown.value.form)
-      shown = await call("get", { key, form: chosen, revision: shown.read_at }, signal);
+    if (chosen && chosen !== shown.value.form) {
+      const version = shown;
+      version.value = await call("show", { source: version.source, form: chosen }, signal);
+      if (version !== shown) return;
+    }
     form = chosen;
     const options = Object.fromEntries(shown.value.forms.map((each) => [each, FORMS[each]]));
     const scrolled = text.querySelector("pre")?.scrollTop;
@@ -135,7 +138,7 @@ function valueTab(key, body, actions, signal) {
     fill(
       actions,
       shown
-        ? !shown.read_only && action("Put back", () => putBack(key, deleted - 1, null), ".primary", "undo")
+        ? !shown.read_only && action("Put back", () => putBack(shown, null), ".primary", "undo")
         : action("Create", () => createKey(key), ".primary", "add"),
     );
   }

@@ -5,7 +5,7 @@ import { dialog } from "../dialogs.js";
 import { fill, h } from "../dom.js";
 import { createKey } from "../editing.js";
 import { plural } from "../format.js";
-import { crumbs, foldersOf, rightsNotice, separator } from "../prefixes.js";
+import { crumbs, foldersOf, rightsNotice, scope, separator } from "../prefixes.js";
 import { currentRoute, go, href, reload } from "../routes.js";
 import { deletedKeys, keyTree, matches } from "../tree.js";
 import {
@@ -16,6 +16,7 @@ import {
   form,
   heading,
   input,
+  namedKeys,
   option,
   select,
   toast,
@@ -140,33 +141,35 @@ function searchForm({ prefix, text, layout }) {
   );
 }
 
-const scope = (prefix) => (prefix ? ["every key that starts with ", h("code", prefix)] : "every key");
-
-const exportKeys = (prefix) =>
+function exportKeys(prefix) {
+  const leased = option("leased", "Include leased keys", true);
+  const format = select("format", EXPORT_FORMATS);
+  format.onchange = () => (leased.control.checked = format.value === "etcd"); // only this format records leases
   dialog({
     title: "Export keys",
     content: [
       h("p", "The file holds ", scope(prefix), ", at one revision."),
-      field("Format", select("format", EXPORT_FORMATS)),
+      field("Format", format),
       prefix && option("strip", "Strip the prefix"),
-      option("skip", "Skip leased keys"),
+      leased,
     ],
     confirm: "Download",
     stopped: "Stopped. No file was saved.",
-    async run({ format, strip, skip }, work) {
+    async run({ format, strip, leased }, work) {
       const name = `keys.${format === "etcd" ? "etcd.json" : format}`;
-      const parameters = { prefix, format, strip_prefix: Boolean(strip), skip_leased: Boolean(skip) };
+      const parameters = { prefix, format, strip_prefix: Boolean(strip), skip_leased: !leased };
       const { warnings } = await download(name, "export", parameters, work);
       if (warnings.length) dialog({ title: `Downloaded ${name}`, content: warningNotices(warnings) });
     },
   });
+}
 
 async function deleteKeys(prefix) {
-  const { keys, revision, phrase } = await call("count_keys", { prefix });
+  const { keys, first, restricted, revision, phrase } = await call("count_keys", { prefix });
   if (!keys) return toast("There is nothing to delete.");
   dialog({
     title: `Delete ${plural(keys, "key")}?`,
-    content: h("p", "This deletes ", scope(prefix), "."),
+    content: [h("p", "This deletes ", scope(prefix), restricted && ", as far as you may read them", "."), namedKeys("To delete", first, keys)],
     phrase,
     confirm: "Delete",
     danger: true,

@@ -6,7 +6,7 @@ import { fill, h } from "../dom.js";
 import { duration, number, plural } from "../format.js";
 import { rightsNotice } from "../prefixes.js";
 import { href, reload } from "../routes.js";
-import { badge, bar, button, card, empty, heading, keyLink, table, tableRows, toast } from "../widgets.js";
+import { badge, bar, button, card, empty, heading, keyLink, namedKeys, notice, table, tableRows, toast } from "../widgets.js";
 import { every, loader } from "../work.js";
 
 const KEYS_UNFOLDED = 3;
@@ -48,21 +48,45 @@ function holderRow({ key, preview, lease }) {
   return h("div.row.spread", namedLink(key, name), session.write && revokeButton(lease, `Revoke ${name}`));
 }
 
+const isInView = (element) => {
+  const { top, bottom } = element.getBoundingClientRect();
+  return bottom > 0 && top <= innerHeight;
+};
+
+function holders({ holder, other_holders, is_blocked }) {
+  if (!holder) return badge("released");
+  if (is_blocked) return h("div", "None. All wait for the older key ", keyLink(holder.key));
+  return h("div", [holder, ...other_holders].map(holderRow));
+}
+
+/** Finding locks means reading every key, so only those in view are read again. */
 function locksCard(signal) {
   const columns = [
     ["Name", (queue) => h("code", queue.name)],
     ["Kind", (queue) => badge(kindOf(queue), "accent")],
-    ["Holder", (queue) => h("div", [queue.holder, ...queue.other_holders].map(holderRow))],
+    ["Holder", holders],
     ["Waiting", (queue) => keyList(queue.waiters, queue.waiting, queue.waiter_names)],
   ];
   const body = h("div");
+  let listed = []; // each has a `queue` and its `row`
   async function load({ signal, report }) {
     for await (const step of steps("locks", {}, signal)) {
       report(step);
       fill(body, step.result.length > 0 && table(columns, step.result, ".stacked"));
+      listed = [...body.querySelectorAll("tbody tr")].map((row, index) => ({ row, queue: step.result[index] }));
     }
     if (!body.firstChild) fill(body, empty("Nobody holds a lock or leads an election."));
   }
+  every(POLL_MS, signal, async () => {
+    for (const each of listed.filter(({ row }) => isInView(row))) {
+      const { name, kind, size, prefix } = each.queue;
+      const step = await call("locks", { prefix }, signal).catch(() => null); // the banner says why
+      if (!step) return;
+      const queue = step.result.find((found) => found.prefix === prefix) ?? { name, kind, size, prefix, waiting: 0 };
+      if (JSON.stringify(queue) !== JSON.stringify(each.queue)) fill(each.row, [...tableRows(columns, [queue])[0].cells]);
+      each.queue = queue;
+    }
+  });
   return card("Locks and elections", null, body, loader(signal, load));
 }
 
@@ -76,8 +100,7 @@ function countdowns(signal) {
   ];
   every(POLL_MS, signal, async () => {
     for (const [cell, lease] of leases) {
-      const { top, bottom } = cell.getBoundingClientRect();
-      if (bottom <= 0 || top > innerHeight) continue;
+      if (!isInView(cell)) continue;
       const show = (info) => fill(cell, info ? timeLeft({ ...lease, ...info }) : badge("ended"));
       await call("lease", { id: lease.id }, signal).then(show, () => fill(cell, "unknown"));
     }
@@ -91,7 +114,7 @@ function countdowns(signal) {
 
 function leasesCard(signal) {
   const columns = [
-    ["ID", (lease) => h("code", lease.id)],
+    ["ID", (lease) => h("code.unbroken", lease.id)],
     ["Time left", countdowns(signal)],
     ["Keys", (lease) => keyList(lease.keys, lease.key_count)],
     session.write && ["", (lease) => revokeButton(lease.id), ".narrow"],
@@ -111,20 +134,21 @@ function leasesCard(signal) {
   return card("All leases", total, list, loader(signal, load));
 }
 
-async function revoke(id) {
+async function revoke(id, hasChanged) {
   const lease = await call("lease", { id, with_keys: true });
   if (!lease) return toast("This lease has already ended.");
   dialog({
     title: `Revoke lease ${id}?`,
     content: [
+      hasChanged && notice("warn", "The lease's keys have changed meanwhile, so it was not revoked."),
       h("p", `This deletes ${plural(lease.key_count, "key")}.`),
-      h("pre", lease.keys.slice(0, KEYS_UNFOLDED).join("\n"), lease.key_count > KEYS_UNFOLDED && "\n…"),
+      namedKeys("To delete", lease.keys, lease.key_count),
     ],
     phrase: lease.key_count > 1 && id,
     confirm: "Revoke",
     danger: true,
     async run({ typed }) {
-      await call("revoke_lease", { id, typed });
+      if (!(await call("revoke_lease", { id, typed, digest: lease.digest }))) return revoke(id, true);
       toast(`Revoked lease ${id}`);
       reload();
     },

@@ -5,8 +5,9 @@ import { fill, h, icon, update } from "../dom.js";
 import { number, percent, plural, size } from "../format.js";
 import { partOfHistory } from "../past.js";
 import { crumbs, rightsNotice, separator } from "../prefixes.js";
+import { onPulse, pulse } from "../pulse.js";
 import { href } from "../routes.js";
-import { bar, card, empty, heading, keyLink, table } from "../widgets.js";
+import { bar, card, empty, heading, keyLink, notice, table } from "../widgets.js";
 import { loader } from "../work.js";
 
 const TOP_KEYS = 10;
@@ -32,7 +33,18 @@ export function spaceView({ prefix = "" }, signal) {
     fill(progress, loader(signal, load, "Reading history and keys"));
   }
   read(false);
-  return [heading("Space", "What fills the database"), rightsNotice(signal), progress, basis, body];
+  return [heading("Space", "What fills the database"), alarmNotice(signal), rightsNotice(signal), progress, basis, body];
+}
+
+function alarmNotice(signal) {
+  const place = h("div");
+  const words = ["The alarm NOSPACE stops writes. Free space, and then disarm it in ", h("a", { href: href("cluster") }, "Cluster"), "."];
+  const shown = notice("bad", words);
+  onPulse(signal, () => {
+    const isRaised = pulse.samples.at(-1)?.alarms.some((alarm) => alarm.includes("NOSPACE"));
+    if (isRaised !== place.hasChildNodes()) fill(place, isRaised && shown);
+  });
+  return place;
 }
 
 function verdict({ prefixes: [first], total }) {
@@ -53,7 +65,7 @@ function fileCard(found, isComplete) {
     ["current", "Current values", total.size, plural(total.keys, "key")],
     ["history", "History", total.history, "a compaction frees it"],
     isComplete
-      ? ["other", hasAllKeys ? "Overhead" : "Other keys", other, hasAllKeys ? "of records and pages" : "and overhead"]
+      ? ["other", hasAllKeys ? "Overhead" : "Other keys", other, hasAllKeys ? "of pages, leases and users" : "and overhead"]
       : ["other", "Not read yet", other, "and overhead"],
     ["free", "Free pages", free, "a defragmentation returns them"],
   ];

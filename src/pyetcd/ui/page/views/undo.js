@@ -5,19 +5,22 @@ import { dialog, showDiff } from "../dialogs.js";
 import { fill, h, update } from "../dom.js";
 import { number, plural } from "../format.js";
 import { partOfHistory } from "../past.js";
-import { foldersOf, rightsNotice, separator } from "../prefixes.js";
-import { go, href } from "../routes.js";
+import { rightsNotice, scope, separator } from "../prefixes.js";
+import { go, href, reload } from "../routes.js";
 import { difference } from "../values.js";
-import { badge, button, card, empty, field, form, heading, input, keyLink, notice, select, table, tableRows } from "../widgets.js";
+import { badge, button, card, empty, field, form, heading, input, keyLink, namedKeys, notice, option, select, table, tableRows } from "../widgets.js";
 import { loader } from "../work.js";
+import { outcome, writePlan } from "../writing.js";
 
-const CONFLICTS_SHOWN = 20;
+const LOCKS_STAY = "The keys of locks and elections stay as they are.";
+const ONLY_EXPIRED = "only keys whose leases have ended differ";
 const SOURCES = { "": "the cluster, or else the archive", only: "only the archive" };
 const ACTIONS = { create: ["comes back", "good"], update: ["changes back", "accent"], delete: ["is deleted", "bad"] };
 
-export function undoView({ prefix = "", revision = "", archived }, signal) {
+export function undoView({ prefix = "", revision = "", one_key, archived }, signal) {
   const body = h("div.stack");
-  if (revision) showPlan(body, { prefix, revision: Number(revision), only_archived: Boolean(archived) }, signal);
+  const wish = { prefix, revision: Number(revision), one_key: Boolean(one_key), only_archived: Boolean(archived) };
+  if (revision) showPlan(body, wish, signal);
   else showMoments(body, prefix, false, signal);
   return [
     heading("Undo", "Put the keys under a prefix back as they were at an earlier moment"),
@@ -27,6 +30,7 @@ export function undoView({ prefix = "", revision = "", archived }, signal) {
       (values) => go("undo", values),
       field("Prefix", input("prefix", prefix)),
       field("Back to revision", input("revision", revision, { type: "number", min: 1, placeholder: "choose below" })),
+      revision && option("one_key", "Only the key of this name", wish.one_key),
       session.has_archive && field("Read from", select("archived", SOURCES, archived ?? "")),
       h("button", "Show"),
     ),
@@ -34,17 +38,13 @@ export function undoView({ prefix = "", revision = "", archived }, signal) {
   ];
 }
 
-function momentColumns(asked) {
-  function scope({ keys, is_one_key }) {
-    const folder = is_one_key ? keys : (foldersOf(keys).at(-1) ?? "");
-    return folder.length > asked.length ? folder : asked;
-  }
+function momentColumns() {
   function what({ created, changed, deleted, is_one_key }) {
     const counted = (count, verb, tone) =>
       count > 0 && badge(is_one_key && count === 1 ? verb : `${verb} ${plural(count, is_one_key || verb === "changed" ? "time" : "key")}`, tone);
     return h("div.row", counted(deleted, "deleted", "bad"), counted(created, "created", "good"), counted(changed, "changed", "accent"));
   }
-  const back = (moment) => href("undo", { prefix: scope(moment), revision: moment.first - 1 });
+  const back = ({ keys, is_one_key, first }) => href("undo", { prefix: keys, revision: first - 1, one_key: is_one_key });
   return [
     ["Revisions", ({ first, last }) => (first === last ? first : `${first} to ${last}`), ".narrow.muted.optional"],
     ["What happened", what, ".narrow"],
@@ -55,7 +55,7 @@ function momentColumns(asked) {
 
 function showMoments(body, prefix, whole, signal) {
   const [found, rest] = [h("div.stack"), h("div")];
-  const columns = momentColumns(prefix);
+  const columns = momentColumns();
   async function load({ signal: stoppable, report }) {
     let step;
     for await (step of steps("moments", { prefix, separator: separator(), whole }, stoppable)) {
@@ -89,7 +89,7 @@ const countOf = ({ counts }) => Object.values(counts).reduce((sum, count) => sum
 function planCard(summary, body, signal) {
   const { plan, counts, expired, read_only, command, revision, from_archive } = summary;
   const total = countOf(summary) + expired;
-  if (!total) return notice("good", `These keys are as they were at revision ${revision}. There is nothing to undo.`);
+  if (!total) return notice("good", `There is nothing to undo since revision ${revision}. ${LOCKS_STAY}`);
   const diffOf = async ({ key, row }) => showDiff(key, await call("undo_diff", { plan, row }));
   const columns = [
     ["Effect", (row) => (row.expired ? badge("lease has ended", "warn") : badge(...ACTIONS[row.action])), ".narrow"],
@@ -105,10 +105,11 @@ function planCard(summary, body, signal) {
   }
   const mayUndo = session.write && !read_only;
   const why = read_only ? "Kubernetes' objects are read-only here." : "This session only reads.";
+  const advice = command && [" To undo this, run ", h("code", command), from_archive && " with this session's archive flags"];
   return [
-    !mayUndo && notice("accent", [why, " To undo this, run ", h("code", command), from_archive && " with this session's archive flags"]),
+    !mayUndo && notice("accent", [why, advice]),
     card(
-      `Back to revision ${revision}${from_archive ? " of the archive" : ""}: ${sentence(counts) || "only keys whose leases have ended differ"}`,
+      `Back to revision ${revision}${from_archive ? " of the archive" : ""}: ${sentence(counts) || ONLY_EXPIRED}`,
       mayUndo && button("Undo", () => confirmUndo(summary, body), { look: ".primary", symbol: "undo" }),
       list,
       loader(signal, load),
@@ -125,39 +126,33 @@ const sentence = ({ create, update, delete: remove }) =>
     .filter(Boolean)
     .join(", ");
 
-function confirmUndo({ plan, counts, expired, phrase, prefix, revision, from_revision }, body) {
-  const undoThis = h("a", { href: href("undo", { prefix, revision: from_revision }) }, `go back to revision ${from_revision}`);
+function confirmUndo({ plan, counts, expired, first, phrase, prefix, one_key, revision, from_revision }, body) {
+  const before = href("undo", { prefix, revision: from_revision, one_key });
+  const undoThis = [" To undo this, ", h("a", { href: before }, `go back to revision ${from_revision}`), "."];
+  const covered = one_key ? ["only the key ", h("code", prefix)] : scope(prefix);
   dialog({
     title: `Go back to revision ${revision}?`,
     content: [
-      h("p", `Keys: ${sentence(counts) || "none"}. A key that has changed since the comparison is skipped.`),
-      expired > 0 &&
-        h(
-          "label.row.whole",
-          h("input", { type: "checkbox", name: "expired" }),
-          `Also restore ${plural(expired, "key")} whose lease has ended. Such a key will never expire.`,
-        ),
+      h("p", "This covers ", covered, `: ${sentence(counts) || ONLY_EXPIRED}.`),
+      h("p.muted", `A key that has changed since the comparison is skipped. ${LOCKS_STAY}`),
+      namedKeys("To delete", first.delete, counts.delete),
+      namedKeys("To change back", first.update, counts.update),
+      namedKeys("To bring back", first.create, counts.create),
+      namedKeys("Its lease has ended", first.expired, expired),
+      expired > 0 && option("restore", `Also restore ${plural(expired, "key")} whose lease has ended. Such a key will never expire.`),
     ],
     phrase,
     confirm: "Undo",
     danger: true,
-    stopped: "Stopped. Some keys may have been written; compare again to see which.",
-    async run({ typed, expired }, { signal, report }) {
-      let step;
-      try {
-        for await (step of steps("undo", { plan, typed, restore_expired: Boolean(expired) }, signal)) report(step);
-      } catch (error) {
-        if (!step) throw error;
-        const state = `The undo has stopped after at least ${plural(step.result.count, "key")}. Compare again to finish it, or `;
-        fill(body, notice("warn", [state, undoThis, "."]));
-        throw error;
-      }
-      const { count, conflicts } = step.result;
-      const skipped = conflicts.slice(0, CONFLICTS_SHOWN).map((key) => [" ", keyLink(key)]);
+    stopped: "Stopped.",
+    async run({ typed, restore }, work) {
+      const written = await writePlan("undo", { plan, typed, restore_expired: Boolean(restore) }, work);
+      const done = [`Reverted ${plural(written.count, "key")} to revision ${revision}.`, undoThis];
+      const leftOut = [`Left out ${plural(expired, "key")} whose lease has ended:`, first.expired.map((key) => [" ", keyLink(key)])];
       fill(
         body,
-        notice("good", [`Reverted ${plural(count, "key")} to revision ${revision}. To undo this, `, undoThis, "."]),
-        conflicts.length > 0 && notice("warn", [`Skipped ${plural(conflicts.length, "key")} that changed meanwhile:`, skipped]),
+        outcome(written, done, button("Compare again", reload), undoThis),
+        expired > 0 && !restore && notice("warn", [leftOut, expired > first.expired.length && " …"]),
       );
     },
   });
