@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,9 +11,10 @@ from pathlib import Path
 from threading import Event
 
 import pytest
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Route, expect
 
 from pyetcd import Client, connect
+from pyetcd.explore.changes import READS_MAX
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
 from tests.archive.archive_tools import archived
 from tests.archive.bucket_servers import moto
@@ -159,6 +161,32 @@ def test_undo_reads_from_an_archive_in_a_bucket(browser: Browser, tmp_path: Path
         tab.undo("/work/a")
         assert contents(client) == {b"/work/a": b"draft", b"/work/a2": b"other"}
         assert tab.errors == []
+
+
+def test_an_import_that_loses_its_member_says_how_far_it_came(browser: Browser, tmp_path: Path) -> None:
+    with (
+        closing(Etcd(tmp_path, max_txn_ops=READS_MAX)) as member,  # the import then takes many requests
+        connect(member.client_url, timeout=SECONDS) as client,
+        Ui(f"--endpoints={member.client_url}", "--write", IMPATIENT) as ui,
+        Tab(browser, ui) as tab,
+    ):
+
+        def kill_after_some_writes(route: Route) -> None:
+            if member.process.poll() is None and client.count() > 2 * READS_MAX:
+                member.close()
+            route.continue_()
+
+        tab.visit("import")
+        tab.compare("keys.env", b"".join(b"k%d=v\n" % number for number in range(10_000)))
+        tab.press("Write 10,000 keys")
+        tab.page.route("**/api/more*", kill_after_some_writes)
+        tab.confirm("Write")
+        tab.page.unroute_all(behavior="wait")
+        told = re.search(r"Stopped after (?:at least )?([\d,]+) keys", tab.main.inner_text())
+        member.start()
+        assert client.count() - READS_MAX <= int(told[1].replace(",", "")) <= client.count() < 10_000
+        tab.press("Compare again")
+        tab.sees(f"0 different, {client.count():,} same")
 
 
 def test_a_tab_is_signed_out_when_another_process_takes_its_port(browser: Browser, tmp_path: Path) -> None:
