@@ -168,7 +168,12 @@ export const keyLink = (key, deleted) => h("a", { href: href("key", { key, delet
 /** Name the keys that a confirmation is about. `first` are the first of `count` keys. */
 export const namedKeys = (what, first, count) =>
   count > 0 &&
-  h("div.named", h("b", what), h("pre", first.join("\n")), count > first.length && h("small", `and ${number(count - first.length)} more`));
+  h(
+    "div.named",
+    h("b", what),
+    h("pre", first.join("\n")),
+    count > first.length && h("small", `and ${number(count - first.length)} more`),
+  );
 
 const CHANGES = { create: ["created", "good"], put: ["changed", "accent"], delete: ["deleted", "bad"] };
 

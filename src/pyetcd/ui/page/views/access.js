@@ -149,12 +149,13 @@ function rolesCard(roles, users) {
   }
   function permission(grant) {
     const { role, key, range_end: end } = grant;
+    const what = `${grant.prefix === "" ? "all keys" : key} from role ${role}`;
     const consequence = ["The role loses ", accessBadge(grant), " on ", grantRange(grant), ". ", losers(role)];
     return h(
       "div.row",
       accessBadge(grant),
       grantRange(grant),
-      removal("Revoke", `${grant.prefix === "" ? "all keys" : key} from role ${role}`, consequence, "revoke_permission", { role, key, end }),
+      removal("Revoke", what, consequence, "revoke_permission", { role, key, end }),
     );
   }
   const actions = ([role]) =>
@@ -200,7 +201,9 @@ const setPassword = (user) =>
     confirm: "Save",
     async run({ password }) {
       if (await call("change_password", { user, password })) return toast(`${user} can log in with the new password`);
-      const why = "No login could be tried, which needs authentication to be on. etcd ignores the password of a user that was created without one.";
+      const why =
+        "No login could be tried, which needs authentication to be on. " +
+        "etcd ignores the password of a user that was created without one.";
       dialog({ title: `The password of ${user} is not verified`, content: notice("warn", why) });
     },
   });

@@ -169,7 +169,10 @@ async function deleteKeys(prefix) {
   if (!keys) return toast("There is nothing to delete.");
   dialog({
     title: `Delete ${plural(keys, "key")}?`,
-    content: [h("p", "This deletes ", scope(prefix), restricted && ", as far as you may read them", "."), namedKeys("To delete", first, keys)],
+    content: [
+      h("p", "This deletes ", scope(prefix), restricted && ", as far as you may read them", "."),
+      namedKeys("To delete", first, keys),
+    ],
     phrase,
     confirm: "Delete",
     danger: true,

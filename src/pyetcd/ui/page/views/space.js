@@ -38,8 +38,8 @@ export function spaceView({ prefix = "" }, signal) {
 
 function alarmNotice(signal) {
   const place = h("div");
-  const words = ["The alarm NOSPACE stops writes. Free space, and then disarm it in ", h("a", { href: href("cluster") }, "Cluster"), "."];
-  const shown = notice("bad", words);
+  const cluster = h("a", { href: href("cluster") }, "Cluster");
+  const shown = notice("bad", ["The alarm NOSPACE stops writes. Free space, and then disarm it in ", cluster, "."]);
   onPulse(signal, () => {
     const isRaised = pulse.samples.at(-1)?.alarms.some((alarm) => alarm.includes("NOSPACE"));
     if (isRaised !== place.hasChildNodes()) fill(place, isRaised && shown);

@@ -8,7 +8,23 @@ import { partOfHistory } from "../past.js";
 import { rightsNotice, scope, separator } from "../prefixes.js";
 import { go, href, reload } from "../routes.js";
 import { difference } from "../values.js";
-import { badge, button, card, empty, field, form, heading, input, keyLink, namedKeys, notice, option, select, table, tableRows } from "../widgets.js";
+import {
+  badge,
+  button,
+  card,
+  empty,
+  field,
+  form,
+  heading,
+  input,
+  keyLink,
+  namedKeys,
+  notice,
+  option,
+  select,
+  table,
+  tableRows,
+} from "../widgets.js";
 import { loader } from "../work.js";
 import { outcome, writePlan } from "../writing.js";
 
