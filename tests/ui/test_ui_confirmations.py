@@ -93,10 +93,13 @@ def test_a_held_key_does_not_confirm_the_conflict(tab: Tab, root: Client) -> Non
 def test_the_editor_stays_however_often_the_user_refuses_to_discard(tab: Tab, root: Client) -> None:
     root.put("k", "old")
     edit(tab, "k", "work")
-    for answer in "dismiss", "dismiss", "dismiss", "accept":
-        expect(tab.field("Value")).to_have_value("work")
-        tab.page.once("dialog", lambda question, answer=answer: getattr(question, answer)())
-        tab.page.keyboard.press("Escape")
+    for _ in range(3):  # no look at the page in between, which the browser would count as a user's action
+        tab.page.once("dialog", lambda question: question.dismiss())
+        with tab.page.expect_event("dialog"):
+            tab.page.keyboard.press("Escape")
+    expect(tab.field("Value")).to_have_value("work")
+    tab.page.once("dialog", lambda question: question.accept())
+    tab.page.keyboard.press("Escape")
     expect(tab.dialog).to_have_count(0)
 
 
