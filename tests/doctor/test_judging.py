@@ -236,11 +236,11 @@ def scanned(size: int, history: int, *, read: int = 1000, whole: bool = True) ->
         (scanned(MB, 1500 * MB), False),
         (scanned(MB, 1500 * MB, read=100), False),
         (scanned(256 * MB, 100 * MB, read=200), True),
-        (scanned(600 * MB, 0), True),  # small keys take much more than their bytes
-        (None, True),
+        (scanned(600 * MB, 0), True),
+        (None, False),
     ],
 )
-def test_deleting_is_advised_unless_history_fills_the_database(
+def test_deleting_is_advised_only_if_current_keys_are_known_to_fill_the_database(
     space: Progress[Space] | None, must_delete: bool
 ) -> None:
     cure = problems(*three(**CROWDED), space=space)["size"].cure

@@ -36,6 +36,11 @@ def ui(flags: list[str]) -> Iterator[Ui]:
         yield running
 
 
+def as_shown(ui: Ui, lease: int) -> dict[str, str]:
+    """Return what names a lease with its present keys."""
+    return {"id": f"{lease:x}", "digest": ui.result("lease", id=f"{lease:x}", with_keys=True)["digest"]}
+
+
 def test_it_listens_on_loopback_only(ui: Ui) -> None:
     sockets = [
         line.split() for table in Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()
@@ -96,9 +101,9 @@ def test_without_write_the_process_refuses_all_but_these_reads(flags: list[str],
         allowed = [action for action in READS | WRITES if ui.act(action, **SAVE).status != 403]
         assert "--write" in ui.act("save", **SAVE).text
     assert " ".join(sorted(allowed)) == (
-        "about accounts change_diff changes check compare compared_diff conflict count_keys deleted_keys "
-        "export findings follow get history lease leases list_keys locks moments overview plan_undo reports "
-        "rights search snapshot space tidy undo_diff undo_rows who_may"
+        "about accounts change_diff changes check compare compared_diff conflict convert count_keys "
+        "deleted_keys export findings follow get history lease leases list_keys locks moments overview "
+        "plan_undo reports rights search show snapshot space tidy undo_diff undo_rows who_may"
     )
     assert not root.exists("k")
 
@@ -118,7 +123,7 @@ def test_several_keys_are_deleted_only_as_typed_and_counted(ui: Ui, root: Client
     counted = root.put("/a/2", "", lease=lease).revision
     assert "Type /a/" in ui.act("delete_prefix", prefix="/a/", revision=counted, typed="/a").text
     assert "Type all keys" in ui.act("delete_prefix", prefix="", revision=counted, typed="").text
-    assert "has 2 keys" in ui.act("revoke_lease", id=f"{lease:x}").text
+    assert "has 2 keys" in ui.error("revoke_lease", **as_shown(ui, lease))
     root.put("/a/3", "")
     assert "error" in ui.act("delete_prefix", prefix="/a/", revision=counted, typed="/a/").lines[-1]
     assert root.count() == 3
@@ -133,7 +138,7 @@ def test_no_action_changes_a_kubernetes_object(ui: Ui, root: Client) -> None:
         ui.act("save", **SAVE | {"mod_revision": revision}),
         ui.act("delete", key="k", mod_revision=revision),
         ui.act("delete_prefix", prefix="k", revision=revision, typed="k"),
-        ui.act("revoke_lease", id=f"{lease:x}"),
+        ui.act("revoke_lease", **as_shown(ui, lease)),
         ui.act("undo", plan=planned["plan"], typed="k"),
         ui.act("write_compared", plan=compared.lines[0]["result"]["result"]["plan"], rows=[0]),
     ):

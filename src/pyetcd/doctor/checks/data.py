@@ -250,7 +250,10 @@ def _steps_to_free_space(observed: Observed) -> Iterator[str]:
     """Yield the steps that shrink the database, without those that would gain nothing."""
     in_use = _share_in_use(observed)
     if in_use >= CROWDED_SHARE:
-        if in_use * _live_share(observed) > ROOMY_SHARE:
+        live = _live_share(observed)
+        if live is None:
+            yield "# If these steps free too little, delete keys or raise --quota-backend-bytes."
+        elif in_use * live > ROOMY_SHARE:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
             yield "# After deleting, compact at the new revision instead."
@@ -264,10 +267,12 @@ def _steps_to_free_space(observed: Observed) -> Iterator[str]:
         yield f"# Defragment {missed} too, as soon as you can reach it."
 
 
-def _live_share(observed: Observed) -> float:
-    """Estimate which share of the data a compaction would keep. It is 1 if that is unknown."""
+def _live_share(observed: Observed) -> float | None:
+    """Estimate which share of the data a compaction would keep, if the keys were scanned."""
     scan = observed.space
-    if scan is None or scan.result.restricted or not scan.result.total.history:
+    if scan is None or scan.result.restricted:
+        return None
+    if not scan.result.total.history:
         return 1.0
     current = scan.result.total.size * max(1.0, scan.total / (scan.done or 1))
     return current / (current + scan.result.total.history)

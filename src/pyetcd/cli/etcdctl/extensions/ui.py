@@ -19,7 +19,7 @@ from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import EtcdError, PermissionDenied
+from pyetcd.client.errors import EtcdError, PermissionDenied, Unavailable
 from pyetcd.client.results import KeyValue
 from pyetcd.net.listen import PORT_MAX
 from pyetcd.ui.actions import start_action
@@ -38,8 +38,8 @@ def ui(call: Invocation) -> None:
         raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
     settings = Settings(call)
     client = typed_client(settings)
-    _check_connection(client)
     context = Context(client, explore.Monitor(client), may_write, archived=partial(_archived, call, settings))
+    _check_connection(client, context.monitor)
     context.has_archive = bool(call.text("from") or call.text("timeline"))
     context.variables = connection_variables(call)
     try:
@@ -56,14 +56,16 @@ def _archived(call: Invocation, settings: Settings, prefix: bytes, revision: int
         raise explore.Refused(error.message) from None
 
 
-def _check_connection(client: Client) -> None:
+def _check_connection(client: Client, monitor: explore.Monitor) -> None:
     """Report a wrong endpoint, certificate or password in the terminal, where the user can correct it."""
     try:
         client.range(b"\0", serializable=True, count_only=True)  # needs no quorum
     except PermissionDenied:
         pass  # the cluster knows the user
     except EtcdError as error:
-        raise Exit(ERROR, error.message) from None
+        # A login does need a quorum. If a member responds, the page can show the outage.
+        if not (isinstance(error, Unavailable) and any(seen.status for seen in monitor.glance().endpoints)):
+            raise Exit(ERROR, error.message) from None
 
 
 async def _serve(server: PageServer, call: Invocation) -> None:
