@@ -21,6 +21,7 @@ from pyetcd.autopilot.decisions import (
     empty_start,
     objection,
     refused_prefix,
+    unvouched,
     unwanted,
 )
 from pyetcd.autopilot.pleas import Plea
@@ -83,6 +84,12 @@ def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:
     serving = [member._replace(client_urls=("http://m:2",)) for member in THREE]
     assert unwanted(THIRD, serving) == ""
     assert "belongs to the member m3" in unwanted(THIRD._replace(name="other"), serving)
+
+
+def test_only_a_listed_peer_url_vouches_for_a_claimant() -> None:
+    assert unvouched(THIRD, THREE) == ""
+    for claimant in (THIRD, THIRD.giving_up(THREE[2])):
+        assert "etcdctl member add m3 --learner --peer-urls=http://m3:1" in unvouched(claimant, THREE[:2])
 
 
 @pytest.mark.parametrize(

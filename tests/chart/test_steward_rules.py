@@ -90,3 +90,12 @@ def test_data_is_given_up_only_if_a_quorum_answers_and_nobody_lists_its_member()
     assert rules.is_removed("3", {"0": three, "1": three})
     for lists in ({}, {"0": three}, {"0": three, "1": three, "2": four}):
         assert not rules.is_removed("3", lists)
+
+
+def test_a_member_is_added_only_if_no_peer_lists_it_or_another_pod_that_joins() -> None:
+    two, three, joining = (view(states, 4).members for states in ("RR", "RRR", "RRL"))
+    assert rules.may_be_added("2", {"0": two, "1": two})
+    assert not rules.may_be_added("2", {"0": two, "1": three})
+    assert not rules.may_be_added("2", {})
+    assert not rules.may_be_added("3", {"0": joining})
+    assert rules.may_be_added("3", {"0": [*two, joining[2]._replace(ordinal=None)]}), "a replica may stay"

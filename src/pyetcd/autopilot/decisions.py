@@ -19,11 +19,13 @@ A cluster is never worse off with the autopilot. In doubt it does what etcd does
    majority always starts.
 7. A member that has lost its files stops acknowledging, with or without the flag.
 8. Writes are refused only after compacting and defragmenting. Only a prefix with a large share is blamed.
+9. With authentication on, a newcomer needs root or a peer certificate to vouch for it (`unvouched`).
 """
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, auto
@@ -253,6 +255,18 @@ def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:
     if claimant.lost_id or claimant.token == token:
         return ""
     return "the leader has another --initial-cluster-token"
+
+
+def unvouched(claimant: Claimant, members: Sequence[Member]) -> str:
+    """Return why a claimant without a certificate may not join a cluster with users, or an empty string.
+
+    Anybody can invent what a plea says. But only the process at a listed peer URL can confirm one for it.
+    """
+    if claimant.among(members) is not None:
+        return ""
+    urls = ",".join(claimant.peer_urls)
+    command = shlex.join(("etcdctl", "member", "add", claimant.name, "--learner", f"--peer-urls={urls}"))
+    return f"authentication is on, and the peer port requires no certificate, so root must run {command}"
 
 
 def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:

@@ -5,9 +5,9 @@
     POST /pyetcd/autopilot/confirm   from the leader, to the claimant's peer URL, with the plea's secret
     GET  /pyetcd/autopilot/fitness   from the leader to a learner: 425 and the reason if it must not vote yet
 
-As for all peer requests, the port's TLS decides who may send them. No user is involved. The confirmation
-proves that the plea comes from the process at that URL, and that it still stands. So no late or mistaken plea
-removes a member that is well.
+As for all peer requests, the port's TLS decides who may send them. No user is involved, so without a
+certificate a plea achieves less (`decisions.unvouched`). The confirmation proves that the plea comes from the
+process at that URL, and that it still stands. So no late or mistaken plea removes a member that is well.
 """
 
 from __future__ import annotations

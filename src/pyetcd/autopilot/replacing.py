@@ -8,7 +8,8 @@ A replacement has these steps, and `decisions` is asked before each that changes
 4. The old ID is removed.
 5. A learner is added with the same peer URLs. Its ID (`cluster.heirs`) says whether it is meant to vote.
 
-Nothing is remembered between the steps but the member list. If the leader dies, the claimant asks the next.
+Nothing is stored between the steps but the member list. If the leader dies, the claimant asks the next. After
+step 4 that one takes it for a newcomer, for which root may have to vouch (`decisions.unvouched`).
 """
 
 from __future__ import annotations
@@ -73,6 +74,10 @@ class Replacing:
         self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)  # time and peer URLs
         self._committed = 0  # the commit index at the last check for learners
         self._promotes_all = member.config.autopilot_may("auto-promote-learners")
+        is_secure = all(url.is_secure for url in member.config.listen_peer_urls)
+        self._peers_are_certified = is_secure and member.config.peer_tls.requires_certificates
+        # Whom this member has removed and not yet added again, and how many IDs were removed by then.
+        self._unfinished: tuple[Listed, int] | None = None
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         """Yield the background tasks that promote ready learners and remove abandoned ones."""
@@ -177,8 +182,22 @@ class Replacing:
         return (
             decisions.stranger(claimant, cluster.cluster_id, config.initial_cluster_token)
             or decisions.unwanted(claimant, cluster.list(), cluster.removed)
+            or (decisions.unvouched(claimant, self._vouched_for()) if self._needs_root() else "")
             or decisions.objection(claimant, cluster.list(), healthy, config.max_learners)
         )
+
+    def _needs_root(self) -> bool:
+        """Return whether only root may add a newcomer."""
+        return self._member.auth.enabled and not self._peers_are_certified
+
+    def _vouched_for(self) -> list[Listed]:
+        """Return the members, and one whose replacement is unfinished, unless a removal has followed."""
+        members = list(self._cluster.list())
+        if self._unfinished is not None:
+            old, removals = self._unfinished
+            if removals == len(self._cluster.removed):
+                members.append(old)
+        return members
 
     # Replacing
 
@@ -202,25 +221,23 @@ class Replacing:
         changes = self._member.reconfiguration
         await self._member.read_barrier()
         old = claimant.among(self._cluster.list())
-        if old is None:
-            urls = claimant.peer_urls
-            old_id = 0
-        else:
-            urls = old.peer_urls or ()
-            old_id = old.id
-        healthy = await self._agreeing_voters(without=old_id)
+        known = claimant.among(self._vouched_for())
+        urls = claimant.peer_urls if known is None else known.peer_urls or ()
+        healthy = await self._agreeing_voters(without=0 if old is None else old.id)
         self._check_still_safe(claimant, healthy, listed_as=old)
         if not await pleas.is_confirmed(self._requests, urls, plea):
             raise _Objection(f"the leader does not reach this member at {', '.join(urls)}")
         if old is not None:
             self._check_still_safe(claimant, healthy, listed_as=old)
             await changes.remove(old.id)
+            self._unfinished = (old, len(self._cluster.removed))
             sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
             self._logbook.note(Action.REMOVE, sentence)
             claimant = claimant.giving_up(old)
         self._check_still_safe(claimant, healthy, listed_as=None)
         new = Listed(self._new_id(claimant), urls, is_learner=True)
         await changes.add_member(new)
+        self._unfinished = None
         self._additions.append((self._clock(), claimant.peer_urls))
         sentence = f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
         self._logbook.note(Action.ADD, sentence)

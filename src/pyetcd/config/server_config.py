@@ -59,6 +59,11 @@ class TlsConfig:
         """No certificate of our own: an https URL cannot be served (unless auto_tls makes one)."""
         return not self.cert_file and not self.key_file
 
+    @property
+    def requires_certificates(self) -> bool:
+        """Whether a port with TLS admits only those who show a certificate. As in etcd, a CA implies that."""
+        return self.client_cert_auth or bool(self.trusted_ca_file)
+
 
 @dataclass(frozen=True, slots=True)
 class LogConfig:

@@ -121,7 +121,7 @@ spec:
         - {name: tmp, emptyDir: {}}
         {{- if $hasSteward }}
         - {name: steward, configMap: {name: {{ include "pyetcd.name" . }}-steward}}
-        {{- /* Only the removal of members needs the optional Secrets. */}}
+        {{- /* Only adding and removing members needs the optional Secrets. */}}
         {{- if .Values.auth.enabled }}
         - name: root-password
           secret:

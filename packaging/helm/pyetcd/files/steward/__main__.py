@@ -3,6 +3,7 @@
 Helm, kubectl and Argo CD all end up starting and stopping pods, so that is where the quorum is protected:
 
 * Before the start, it finds out whether the member founds a cluster or joins one (`starting`).
+* While the member waits to join a cluster with users, it adds it as root (`growing`).
 * While the member leads, it removes the members beyond the StatefulSet's replicas (`shrinking`).
 * It passes SIGTERM on only when the quorum can spare the member (`stopping`).
 
@@ -18,6 +19,7 @@ import threading
 import time
 from contextlib import suppress
 
+import growing
 import kubernetes
 import members
 import shrinking
@@ -36,14 +38,16 @@ def main(command: list[str]) -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})  # steward.sh has blocked it
     variables = starting.prepare()
+    environment = os.environ | variables
     told_to_stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: told_to_stop.set())
-    member = subprocess.Popen(command, env=os.environ | variables)
+    member = subprocess.Popen(command, env=environment)
     for passed in PASSED_SIGNALS:
         signal.signal(passed, lambda number, _: member.send_signal(number))
     # Threads inherit this mask. A signal that one of them took would not wake this one, which runs handlers.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, *PASSED_SIGNALS})
-    threading.Thread(target=attend, args=(member, told_to_stop), daemon=True).start()
+    peers = environment["ETCD_INITIAL_CLUSTER"]
+    threading.Thread(target=attend, args=(member, peers, told_to_stop), daemon=True).start()
     if variables.get("ETCD_INITIAL_CLUSTER_STATE") == "new":
         threading.Thread(target=end_when_wiped, args=(member,), daemon=True).start()
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -63,13 +67,14 @@ def end_when_wiped(founder: subprocess.Popen[bytes]) -> None:
     founder.kill()
 
 
-def attend(member: subprocess.Popen[bytes], told_to_stop: threading.Event) -> None:
+def attend(member: subprocess.Popen[bytes], initial_cluster: str, told_to_stop: threading.Event) -> None:
     has_served = False
     while not told_to_stop.wait(IDLE_SECONDS if has_served else POLL_SECONDS):
         with logging_failure("record that the cluster has served"):
             has_served = has_served or members.is_ready()
             if has_served and "served" not in kubernetes.record().entries:
                 kubernetes.add_to_record({"served": "true"})
+        growing.step(initial_cluster)
         shrinking.step()
     departure = Departure()
     while not departure.is_due():

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
@@ -33,6 +34,11 @@ def urls_of(pods: Iterable[str]) -> dict[str, str]:
 def is_ready() -> bool:
     """Whether this pod's member is part of a quorum."""
     return _get(os.environ["STEWARD_PROBE_URL"], "/readyz") is not None
+
+
+def is_waiting() -> bool:
+    """Whether this pod's member has no data, and waits for the cluster to give it an ID."""
+    return _get(OWN_URL, "/pyetcd/autopilot/", expected=HTTPStatus.GONE) is not None
 
 
 def is_cut_off() -> bool:
@@ -93,13 +99,13 @@ def _member(fields: Any) -> Member:
     return Member(fields["id"], name, ordinal, url, fields.get("isLearner", False))
 
 
-def _get(url: str, path: str) -> _Answer | None:
+def _get(url: str, path: str, expected: HTTPStatus = HTTPStatus.OK) -> _Answer | None:
     try:
         with closing(_connection(url)) as connection:
             connection.request("GET", path)
             answer = connection.getresponse()
             stall_seconds = max(float(answer.getheader(name, "0")) for name in STALL_HEADERS)
-            return _Answer(answer.read(), stall_seconds) if answer.status == 200 else None
+            return _Answer(answer.read(), stall_seconds) if answer.status == expected else None
     except (OSError, HTTPException):
         return None
 

@@ -109,6 +109,13 @@ def is_removed(name: str, lists: Mapping[str, Sequence[Member]]) -> bool:
     return bool(lists) and not is_listed and all(has_quorum(members, lists) for members in lists.values())
 
 
+def may_be_added(name: str, lists: Mapping[str, Sequence[Member]]) -> bool:
+    """Whether some peer has answered, and none lists this member, or another pod's that is still joining."""
+    listed = [each for members in lists.values() for each in members]
+    is_one_joining = any(each.is_learner and each.ordinal is not None for each in listed)
+    return bool(listed) and not is_one_joining and all(each.name != name for each in listed)
+
+
 def has_quorum(members: Sequence[Member], names: Collection[str]) -> bool:
     voters = _voters(members)
     return sum(each.name in names for each in voters) > len(voters) // 2

@@ -1,19 +1,15 @@
 """Removes the members beyond the StatefulSet's replicas. Only the leader's steward does, one at a time."""
 
-import os
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import kubernetes
 import members
+import root
 import rules
 from log import logging_failure, say
 
 if TYPE_CHECKING:
     from pyetcd import Client
-
-PASSWORD = Path("/run/etcd/root/password")
-TLS = Path("/run/etcd/steward-tls")
 
 
 def step() -> None:
@@ -25,7 +21,7 @@ def step() -> None:
                     "members beyond the replicas stay until there is a quorum; scale back up if it needs them"
                 )
                 return
-            with _connect() as client:
+            with root.connect([kubernetes.POD]) as client:
                 status = client.maintenance.status()
                 if status.leader == status.member_id:
                     _remove_one(client)
@@ -43,17 +39,3 @@ def _remove_one(client: "Client") -> None:
     else:
         client.cluster.remove(member.id)
         say(f"removed the member {member.name}, because replicas is {owner.replicas}", "info")
-
-
-def _connect() -> "Client":
-    import pyetcd  # most stewards never need its memory
-
-    has_certificate = "ETCDCTL_CERT" in os.environ
-    return pyetcd.connect(
-        os.environ["STEWARD_ENDPOINT"],
-        user="root" if PASSWORD.exists() else None,
-        password=PASSWORD.read_text() if PASSWORD.exists() else None,
-        cacert=TLS / "ca.crt" if TLS.exists() else None,
-        cert=TLS / "tls.crt" if has_certificate else None,
-        key=TLS / "tls.key" if has_certificate else None,
-    )
