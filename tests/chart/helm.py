@@ -28,7 +28,6 @@ EVERYTHING: Object = {
     "auth": {"enabled": True, "secret": "root"},
     "archive": {"enabled": True, "claim": "archive", "keySecret": "archive", "credentialsSecret": "bucket"},
     "backup": {"enabled": True, "claim": "backups"},
-    "networkPolicy": {"enabled": True},
     "serviceMonitor": {"enabled": True},
     "prometheusRule": {"enabled": True},
 }

@@ -60,6 +60,7 @@ def test_the_defaults_need_no_operator_and_no_secret() -> None:
         "ConfigMap/store-members",
         "StatefulSet/store",
         "PodDisruptionBudget/store",
+        "NetworkPolicy/store",
         "ConfigMap/store-founding",
         *(f"{kind}/store-steward" for kind in ("ConfigMap", "ServiceAccount", "Role", "RoleBinding")),
     }
@@ -196,6 +197,13 @@ def test_the_network_policy_admits_only_members_as_peers_and_always_our_pods_as_
     for pod in job_pods(objects):
         assert selects(jobs["podSelector"]["matchLabels"], pod)
         assert pod["metadata"]["labels"][names["key"]] in names["values"]
+
+
+def test_by_default_the_network_policy_closes_only_the_peer_port() -> None:
+    peers, *others = render({})["NetworkPolicy/store"]["spec"]["ingress"]
+    assert (peers["ports"], len(peers["from"])) == ([{"port": 2380}], 1)
+    assert others == [{"ports": [{"port": 2379}]}, {"ports": [{"port": 2381}]}]
+    assert "NetworkPolicy/store" not in render({"networkPolicy": {"enabled": False}})
 
 
 def test_on_openshift_no_pod_names_a_user_or_a_group() -> None:

@@ -14,14 +14,16 @@ from tests.chart.bitnami import values_under
 from tests.chart.helm import CHART, Object, Refused, helm
 
 SETS = "/apis/apps/v1/namespaces/apps/statefulsets"
+POLICIES = "/apis/networking.k8s.io/v1/namespaces/apps/networkpolicies"
 KINDS = {
     "v1": ("ConfigMap", "Service", "ServiceAccount"),
     "apps/v1": ("StatefulSet",),
+    "networking.k8s.io/v1": ("NetworkPolicy",),
     "policy/v1": ("PodDisruptionBudget",),
     "rbac.authorization.k8s.io/v1": ("Role", "RoleBinding"),
 }
 
-TakeOver = Callable[[Object], str]
+TakeOver = Callable[..., str]
 
 
 def stateful_set(name: str = "store-etcd", **container: object) -> Object:
@@ -47,7 +49,8 @@ def discovery() -> dict[str, Object]:
         "/apis": {"groups": groups},
     }
     for version, kinds in KINDS.items():
-        listed = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in kinds]
+        plurals = {kind: f"{kind.lower()}s".replace("policys", "policies") for kind in kinds}
+        listed = [{"name": plural, "kind": kind, "namespaced": True} for kind, plural in plurals.items()]
         path = f"/apis/{version}" if "/" in version else f"/api/{version}"
         answers[path] = {"groupVersion": version, "resources": listed}
     return answers
@@ -55,7 +58,7 @@ def discovery() -> dict[str, Object]:
 
 @pytest.fixture
 def take_over(tmp_path: Path) -> Iterator[TakeOver]:
-    """Give a function that renders the manual's values beside a StatefulSet."""
+    """Give a function that renders the manual's values beside a StatefulSet and network policies."""
     answers = discovery()
 
     class Api(BaseHTTPRequestHandler):
@@ -66,12 +69,14 @@ def take_over(tmp_path: Path) -> Iterator[TakeOver]:
             self.end_headers()
             self.wfile.write(json.dumps(answer or {}).encode())
 
-    def render(found: Object) -> str:
+    def render(found: Object, *policies: Object, **more: object) -> str:
+        listed = {"kind": "NetworkPolicyList", "items": policies}
+        answers[POLICIES] = {"apiVersion": "networking.k8s.io/v1", **listed}
         answers[SETS] = {"apiVersion": "apps/v1", "kind": "StatefulSetList", "items": [found]}
         answers[f"{SETS}/{found['metadata']['name']}"] = found
         flags = ["--namespace=apps", "--dry-run=server", "--disable-openapi-validation", "--take-ownership"]
         flags.append(f"--kube-apiserver=http://127.0.0.1:{port}")
-        values = values_under("From Bitnami's chart")
+        values = values_under("From Bitnami's chart") | more
         return helm("template", "store", CHART, *flags, values=values, kubeconfig=tmp_path / "config")
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
@@ -100,3 +105,34 @@ def test_other_pods_are_taken_over(take_over: TakeOver, container: Object) -> No
 def test_a_wrong_name_is_refused_with_the_right_one(take_over: TakeOver) -> None:
     with pytest.raises(Refused, match=r"fullnameOverride cannot change.* Set it to etcd,"):
         take_over(stateful_set("etcd"))
+
+
+def policy(name: str, direction: str = "Ingress", **labels: str) -> Object:
+    selector = {"matchLabels": {f"app.kubernetes.io/{key}": value for key, value in labels.items()}}
+    return {
+        "metadata": {"name": name},
+        "spec": {"podSelector": selector if labels else {}, "policyTypes": [direction]},
+    }
+
+
+@pytest.mark.parametrize("other", [policy("strict"), policy("strict", component="etcd")])
+def test_our_policy_does_not_open_what_another_has_closed(take_over: TakeOver, other: Object) -> None:
+    with pytest.raises(Refused, match=r"the policy strict keeps out.* networkPolicy.clientsFrom"):
+        take_over(stateful_set(), other)
+    assert "kind: NetworkPolicy" in take_over(
+        stateful_set(), other, networkPolicy={"clientsFrom": [{"podSelector": {}}]}
+    )
+    assert "kind: NetworkPolicy" not in take_over(stateful_set(), other, networkPolicy={"enabled": False})
+
+
+@pytest.mark.parametrize(
+    "others",
+    [
+        [policy("strict", component="shop"), policy("strict", tier="web")],
+        [policy("strict", "Egress")],
+        [policy("strict"), policy("store-etcd", component="etcd")],
+    ],
+    ids=["of other pods", "of outgoing traffic", "beside ours"],
+)
+def test_other_policies_are_no_obstacle(take_over: TakeOver, others: list[Object]) -> None:
+    assert "kind: NetworkPolicy" in take_over(stateful_set(), *others)

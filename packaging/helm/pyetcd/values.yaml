@@ -138,7 +138,7 @@ podDisruptionBudget:
 
 # Lets only members reach the peer port. The lists are a NetworkPolicy's `from`, and an empty one admits everybody.
 networkPolicy:
-  enabled: false
+  enabled: true
   clientsFrom: []  # such as [{podSelector: {matchLabels: {app: shop}}}]; members and jobs are always admitted
   metricsFrom: []
 

@@ -1,4 +1,4 @@
-{{- if (.Values.networkPolicy).enabled }}
+{{- if include "pyetcd.isOn" (.Values.networkPolicy).enabled }}
 # Only members reach the peer port, which asks for no password.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -15,7 +15,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "pyetcd.selector" . | nindent 14 }}
     - ports: [{port: 2379}]
-      {{- with .Values.networkPolicy.clientsFrom }}
+      {{- with (.Values.networkPolicy).clientsFrom }}
       from:
         - podSelector:
             matchLabels: {{- include "pyetcd.selector" $ | nindent 14 }}
@@ -26,7 +26,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     - ports: [{port: 2381}]
-      {{- with .Values.networkPolicy.metricsFrom }}
+      {{- with (.Values.networkPolicy).metricsFrom }}
       from: {{ toJson . }}
       {{- end }}
 {{- end }}

@@ -37,6 +37,22 @@
   {{- end -}}
 {{- end -}}
 
+{{- /* Policies add up, so a new one that admits all clients would undo another that keeps some out. */ -}}
+{{- $policy := default dict .Values.networkPolicy -}}
+{{- if and (include "pyetcd.isOn" $policy.enabled) (not $policy.clientsFrom) -}}
+  {{- $labels := merge (include "pyetcd.labels" . | fromYaml) (default dict .Values.podLabels) -}}
+  {{- $selecting := list -}}
+  {{- range dig "items" list (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "") -}}
+    {{- $selector := dig "spec" "podSelector" "matchLabels" dict . -}}
+    {{- if and (has "Ingress" .spec.policyTypes) (deepEqual $labels (merge (deepCopy $selector) $labels)) -}}
+      {{- $selecting = append $selecting .metadata.name -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and $selecting (not (has $name $selecting)) -}}
+    {{- fail (printf "The chart's NetworkPolicy would admit clients that the policy %s keeps out. Name the clients in networkPolicy.clientsFrom, or set networkPolicy.enabled=false and close port 2380 yourself." (first $selecting)) -}}
+  {{- end -}}
+{{- end -}}
+
 {{- if include "pyetcd.hasServed" . -}}
   {{- if and $before (not (hasSuffix (printf ".svc.%s:2380" .Values.clusterDomain) $before)) -}}
     {{- fail "clusterDomain cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
