@@ -586,6 +586,12 @@ def test_a_configuration_file_puts_flags_and_variables_aside(etcd: Etcd, tmp_pat
     assert etcd.started(ETCD_CONFIG_FILE="etcd.yml").name == "filed"
 
 
+def test_a_configuration_file_puts_no_protection_aside(etcd: Etcd, tmp_path: Path) -> None:
+    (tmp_path / "etcd.yml").write_text("listen-peer-urls: https://127.0.0.1:1")
+    assert etcd("--config-file=etcd.yml", ETCD_PEER_TRUSTED_CA_FILE="ca") == 1
+    assert "set peer-transport-security.trusted-ca-file in that file" in str(etcd.refusal())
+
+
 def test_a_configuration_file_that_cannot_be_read(etcd: Etcd, tmp_path: Path) -> None:
     assert etcd("--config-file=nosuch") == 1
     assert etcd.refusal() == "open nosuch: no such file or directory"

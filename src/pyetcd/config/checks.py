@@ -12,6 +12,7 @@ import re
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.config._protections import cancelled
 from pyetcd.config.quotas import parse_quota
 from pyetcd.config.server_config import (
     DEFAULT_AUDIT_ROTATION,
@@ -89,7 +90,7 @@ def validate(config: ServerConfig) -> None:
 
 
 def check_start(config: ServerConfig) -> None:
-    """Make etcd's listener checks: raise ConfigError for https without certificates or a reused address."""
+    """Raise ConfigError for https without certificates, a reused address, or a cancelled protection."""
     served = (*config.listen_client_urls, *config.listen_client_http_urls)
     has_tls = config.client_tls.auto_tls or not config.client_tls.is_empty
     for url in served:
@@ -109,6 +110,8 @@ def check_start(config: ServerConfig) -> None:
             raise ConfigError(
                 "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
             )
+    if why := cancelled(config):
+        raise ConfigError(why)
     compaction_retention_ns(config)
     if config.auto_compaction_mode == "size":
         compaction_retention_bytes(config)

@@ -4,6 +4,7 @@ With a file, flags and environment variables are ignored. Values are typed as in
 string, a duration is a whole number of nanoseconds, and a list of URLs is one comma-separated string. Keys
 are case-insensitive, and null means unset. Unknown keys are skipped; those at the top level are logged,
 because they may be typos. Errors have the wording of etcd's JSON decoder, which names the key and Go type.
+Unlike in etcd, a protection of TLS is never ignored: the start is refused instead.
 
 The settings that etcd lacks also take a string in the form of their flag, such as `256Mi` or `10s`.
 """
@@ -18,11 +19,12 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.config import quotas
+from pyetcd.config._protections import PROTECTIONS, lacking
 from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
-from pyetcd.config.flag_table import FLAGS, Flag, ValueKind
-from pyetcd.config.flags import UrlKeyError, parse_unique_urls, read_value
+from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
+from pyetcd.config.flags import Settings, UrlKeyError, parse_unique_urls, read_value
 from pyetcd.config.go_yaml import NotYaml, load, top_level_keys
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
 from pyetcd.logs.gotext import GoValueError
@@ -164,7 +166,7 @@ def parse_file(data: bytes) -> ServerConfig:
     if "prefix_quota" in fields and [key.lower() for key in top_level_keys(data)].count("prefix-quota") > 1:
         raise ConfigError("prefix-quota is set twice: write one list, such as [/a/=1MB, /b/=2MB]")
     explicit = set(table.keys)
-    _read_security(table, fields, explicit)
+    skipped = _read_security(table, fields, explicit)
     _read_discovery(table, fields)
     sockets = table.take("socket-options")
     if sockets is not None:
@@ -174,7 +176,33 @@ def parse_file(data: bytes) -> ServerConfig:
     if unknown:
         _log.warn("ignored keys of the configuration file that are not known", {"keys": unknown})
     fields["explicit"] = frozenset(explicit)
-    return _settled(with_fields(ServerConfig(), fields))
+    config = _settled(with_fields(ServerConfig(), fields))
+    _check_nothing_lacks(config, skipped | {key.lower(): table.keys[key] for key in unknown})
+    return config
+
+
+def check_ignored_settings(config: ServerConfig, settings: Settings, variables: Mapping[str, str]) -> None:
+    """Raise ConfigError if a flag or a variable asks for a protection that the file's `config` lacks."""
+    ignored: dict[str, object] = dict(settings.values)
+    for flag in (BY_NAME[name] for name in PROTECTIONS):
+        if text := variables.get(flag.variable):
+            try:
+                ignored.setdefault(flag.name, read_value(flag, text, None))
+            except GoValueError:
+                ignored.setdefault(flag.name, text)
+    _check_nothing_lacks(config, ignored)
+
+
+def _check_nothing_lacks(config: ServerConfig, ignored: Mapping[str, object]) -> None:
+    name = lacking(config, ignored)
+    if not name:
+        return
+    flag = BY_NAME[name]
+    key = name if flag.in_file else nested_keys().get(flag.field)
+    remedy = f"set {key} in that file" if key else "use flags or variables instead of that file"
+    raise ConfigError(
+        f"{name} has no effect where it is set, because of --config-file: {remedy}, or remove it"
+    )
 
 
 def _warn_of_editor_marks(data: bytes, marks: tuple[tuple[str, str], ...]) -> None:
@@ -260,7 +288,9 @@ def _read_list(name: str, kind: ValueKind, text: str) -> object:
         raise UrlKeyError(f"unexpected error setting up {shown}: {error}") from None
 
 
-def _read_security(table: _Table, fields: dict[str, object], explicit: set[str]) -> None:
+def _read_security(table: _Table, fields: dict[str, object], explicit: set[str]) -> dict[str, object]:
+    """Read both sides' TLS settings. Return the values of unknown keys, by the flags that they may mean."""
+    skipped: dict[str, object] = {}
     for key, head in (("client-transport-security", "client_tls"), ("peer-transport-security", "peer_tls")):
         value = table.take(key)
         if value is None:
@@ -270,8 +300,12 @@ def _read_security(table: _Table, fields: dict[str, object], explicit: set[str])
         where = f"configYAML.configJSON.{key}"
         part = _Table(value, where, "embed.securityConfig")
         fields.update(_read(part, _SECURITY, f"securityConfig.configJSON.{key}", f"{head}."))
+        side = head.removesuffix("_tls")
+        for name in part.unknown():
+            skipped |= dict.fromkeys((name.lower(), f"{side}-{name.lower()}"), part.keys[name])
         if head == "peer_tls":
             explicit.update(f"peer-{name}" for name in part.keys)
+    return skipped
 
 
 def _read_discovery(table: _Table, fields: dict[str, object]) -> None:

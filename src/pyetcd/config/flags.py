@@ -218,6 +218,19 @@ def logged_value(name: str, text: str) -> str:
     return "***" if name in SECRETS else text
 
 
+def without_secrets(argv: Sequence[str]) -> list[str]:
+    """Return a command line as a log or a page may show it."""
+    shown: list[str] = []
+    previous = ""  # the name of a flag whose value may be the next argument
+    for argument in argv:
+        flag, equals, value = argument.partition("=")
+        name = flag.lstrip("-") if argument.startswith("-") else ""
+        with_own_value = flag + equals + logged_value(name, value) if equals else argument
+        shown.append(logged_value(previous, with_own_value))
+        previous = "" if equals else name
+    return shown
+
+
 def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
     """Add the ETCD_ variables to `settings` and log unknown ones. Raise VariableError or VariableShadowed."""
     given = {BY_NAME[name].variable for name in settings.given}
@@ -246,12 +259,11 @@ def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
 
 
 def _look_at_the_rest(environment: Mapping[str, str], given: set[str], used: set[str]) -> None:
-    for name, text in environment.items():
+    for name in environment:
         if name in used or name == "ETCD_VERSION":
             continue
         if name in given:
             raise VariableShadowed(name)
         if name.startswith("ETCD_"):
-            # Images of etcd set variables of their own, passwords among them (ETCD_ROOT_PASSWORD).
-            shown = "***" if "PASSWORD" in name or "SECRET" in name else text
-            _log.warn("unrecognized environment variable", {"environment-variable": f"{name}={shown}"})
+            # Its value may be a password: under a misspelt name, or for the scripts of an image.
+            _log.warn("unrecognized environment variable", {"environment-variable": name})

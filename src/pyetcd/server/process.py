@@ -21,7 +21,7 @@ from pyetcd.config.flags import (
     VariableError,
     VariableShadowed,
     add_environment,
-    logged_value,
+    without_secrets,
 )
 from pyetcd.config.memory_limit import memory_limit_bytes
 from pyetcd.config.no_effect import warn_of_no_effect
@@ -61,7 +61,7 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
             raise ConfigError(f"{logs.quote(settings.rest[0])} is not a valid flag")
         path = str(settings.values.get("config-file", "") or variables.get("ETCD_CONFIG_FILE", ""))
         if path:
-            config = _from_file(path)
+            config = _from_file(path, settings, variables)
         else:
             add_environment(settings, variables)
             config = from_settings(settings)
@@ -88,7 +88,7 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
     for name, text in _DEPRECATED.items():
         if config is not None and name in config.explicit:
             _log.warn(text)
-    _log.info("Running: ", {"args": _without_secrets(argv)})
+    _log.info("Running: ", {"args": without_secrets(argv)})
     if failure is not None or config is None:
         _log.warn("failed to verify flags", {"error": failure})
         if isinstance(failure, UnsetAdvertiseClientUrls):
@@ -100,27 +100,17 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
     return config
 
 
-def _from_file(path: str) -> ServerConfig:
-    from pyetcd.config.config_file import parse_file
+def _from_file(path: str, settings: Settings, variables: Mapping[str, str]) -> ServerConfig:
+    from pyetcd.config.config_file import check_ignored_settings, parse_file
     from pyetcd.storage.files import OsFiles
 
     try:
         data = OsFiles().read(path)
     except OSError as error:
         raise ConfigError(f"open {path}: {os_error(error)}") from None
-    return parse_file(data)
-
-
-def _without_secrets(argv: Sequence[str]) -> list[str]:
-    shown: list[str] = []
-    previous = ""  # the name of a flag whose value may be the next argument
-    for argument in argv:
-        flag, equals, value = argument.partition("=")
-        name = flag.lstrip("-") if argument.startswith("-") else ""
-        with_own_value = flag + equals + logged_value(name, value) if equals else argument
-        shown.append(logged_value(previous, with_own_value))
-        previous = "" if equals else name
-    return shown
+    config = parse_file(data)
+    check_ignored_settings(config, settings, variables)
+    return config
 
 
 def _run(config: ServerConfig, process: Host | None) -> int:

@@ -15,6 +15,7 @@ from urllib.parse import parse_qs
 
 from pyetcd.api.http_reply import NOT_FOUND, TEXT, Reply
 from pyetcd.api.telemetry import profiles
+from pyetcd.config.flags import without_secrets
 
 PREFIX: Final = "/debug/pprof/"
 PROFILE_SECONDS: Final = 30
@@ -56,7 +57,7 @@ class Profiles:
         return Reply(200, headers, body.encode())
 
     async def _command_line(self, query: str) -> Reply:
-        return Reply(200, TEXT, "\0".join(sys.orig_argv).encode())
+        return Reply(200, TEXT, "\0".join(without_secrets(sys.orig_argv)).encode())
 
     async def _profile(self, query: str) -> Reply:
         if self._profiling:

@@ -7,13 +7,14 @@ import resource
 import sys
 from collections.abc import Callable, Mapping
 
+from pyetcd.config.flags import without_secrets
 from pyetcd.member.member import Member
 
 
 def variables(member: Member) -> Mapping[str, Callable[[], object]]:
     """Map each variable to a function that reads its current value."""
     return {
-        "cmdline": lambda: sys.argv,
+        "cmdline": lambda: without_secrets(sys.argv),
         "file_descriptor_limit": lambda: resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         "memstats": _memory,
         "raft.status": lambda: _raft(member),

@@ -6,6 +6,9 @@ Rules that hold here, all etcd's (client/pkg/transport and server/embed):
   Explicitly configured certificates take precedence.
 * A generated certificate replaces all other TLS settings of its side, so neither client certificates nor
   revocation lists are checked. A member that dials with it accepts any certificate.
+
+Unlike in etcd, that cancels no protection. `config._protections` refuses such a start if a port uses TLS.
+Otherwise nothing is generated, and the member verifies the peers that it dials.
 """
 
 from __future__ import annotations
@@ -58,6 +61,8 @@ def _side(
         return given
     if not given.is_empty:
         _log.warn(f"ignoring {side} auto TLS since certs given")
+        return given
+    if given.trusted_ca_file or given.allowed_cns or given.allowed_hostnames:
         return given
     years = config.self_signed_cert_validity_years
     if years == 0:

@@ -1,0 +1,117 @@
+"""A protection of TLS that was asked for is applied, or the start is refused with the remedy."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyetcd.api.tls.certificates import Certificates
+from pyetcd.api.tls.self_signed import with_certificates
+from pyetcd.config.assemble import from_settings
+from pyetcd.config.checks import ConfigError, check_start
+from pyetcd.config.config_file import check_ignored_settings, parse_file
+from pyetcd.config.flags import parse_arguments
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.storage.files import OsFiles
+
+SECURE = "https://127.0.0.1:1"
+CLIENT_CHECKS = ["--client-crl-file=f", "--client-cert-allowed-hostname=a"]
+PEER_CHECKS = ["--peer-crl-file=f", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=a"]
+PORTS = [
+    *((port, "", CLIENT_CHECKS) for port in ("client-urls", "client-http-urls", "metrics-urls")),
+    ("peer-urls", "peer-", PEER_CHECKS),
+]
+FILE = f"""
+listen-client-urls: {SECURE}
+listen-peer-urls: https://127.0.0.1:2
+peer-transport-security: {{cert-file: c, key-file: k}}
+client-transport-security:
+  cert-file: c
+  key-file: k
+"""
+
+
+def configured(*flags: str) -> ServerConfig:
+    return from_settings(parse_arguments(flags))
+
+
+@pytest.mark.parametrize(("port", "side", "checks"), PORTS)
+def test_a_generated_certificate_cancels_no_check(port: str, side: str, checks: list[str]) -> None:
+    listen, generated = f"--listen-{port}={SECURE}", f"--{side}auto-tls"
+    check_start(configured(listen, generated))
+    for check in (f"--{side}client-cert-auth", f"--{side}trusted-ca-file=f", *checks):
+        name = check.partition("=")[0]
+        with pytest.raises(ConfigError, match=f"{name} has no effect with {generated}.* --{side}cert-file"):
+            check_start(configured(listen, generated, check))
+        check_start(configured(generated, check))  # http:// is the user's choice
+
+
+@pytest.mark.parametrize(("port", "side", "checks"), PORTS)
+def test_a_check_of_certificates_needs_a_port_that_asks_for_them(
+    port: str, side: str, checks: list[str]
+) -> None:
+    served = (f"--listen-{port}={SECURE}", f"--{side}cert-file=c", f"--{side}key-file=k")
+    for check in checks:
+        with pytest.raises(ConfigError, match=f"nobody is asked .* set --{side}trusted-ca-file"):
+            check_start(configured(*served, check))
+        check_start(configured(*served, check, f"--{side}trusted-ca-file=f", f"--{side}auto-tls"))
+        check_start(configured(*served, check, f"--{side}client-cert-auth"))
+
+
+def test_so_do_the_common_names_of_clients_in_a_file() -> None:
+    with pytest.raises(ConfigError, match="allowed-cn has no effect"):
+        check_start(parse_file(f"{FILE}  allowed-cn: [a]".encode()))
+
+
+def test_a_member_that_listens_without_tls_still_verifies_the_peers_that_it_dials(tmp_path: Path) -> None:
+    config = configured(f"--data-dir={tmp_path}", "--peer-auto-tls", "--peer-trusted-ca-file=ca")
+    dialling = with_certificates(OsFiles(), config, 0.0).peer_tls
+    assert (dialling.trusted_ca_file, dialling.self_signed) == ("ca", False)
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--tls-min-version=TLS1.3",
+        "--cipher-suites=TLS_AES_128_GCM_SHA256",
+        "--cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+        "--peer-cert-allowed-cn=a",
+    ],
+)
+def test_a_member_without_files_still_dials_with_its_restrictions(flag: str) -> None:
+    config = configured(flag)
+    assert Certificates(OsFiles(), config).dial(config.peer_tls, "", lambda _: None) is not None
+
+
+@pytest.mark.parametrize(
+    ("line", "remedy"),
+    [
+        ("client-cert-auth: true", "set client-transport-security.client-cert-auth"),
+        ("peer-cert-allowed-cn: a", "set peer-transport-security.allowed-cn"),
+        ("client-crl-file: f", "use flags"),
+        ("  crl-file: f", "use flags"),
+        ("  tls-min-version: TLS1.3", "set tls-min-version"),
+    ],
+)
+def test_a_protection_in_the_wrong_place_of_a_file_is_refused(line: str, remedy: str) -> None:
+    with pytest.raises(ConfigError, match=remedy):
+        parse_file((FILE + line).encode())
+    parse_file((FILE.replace("https", "http") + line).encode())
+
+
+@pytest.mark.parametrize(
+    ("flags", "variables"), [(["--client-cert-auth"], {}), ([], {"ETCD_CLIENT_CERT_AUTH": "true"})]
+)
+def test_a_file_does_not_cancel_the_protection_of_a_flag_or_a_variable(
+    flags: list[str], variables: dict[str, str]
+) -> None:
+    with pytest.raises(ConfigError, match="client-cert-auth has no effect"):
+        check_ignored_settings(parse_file(FILE.encode()), parse_arguments(flags), variables)
+    checking = parse_file(f"{FILE}  trusted-ca-file: f".encode())
+    check_ignored_settings(checking, parse_arguments(flags), variables)
+
+
+def test_a_file_may_put_aside_what_asks_for_nothing() -> None:
+    variables = {"ETCD_CLIENT_CERT_AUTH": "false", "ETCD_TLS_MIN_VERSION": "TLS1.2", "ETCD_PEER_CRL_FILE": ""}
+    check_ignored_settings(parse_file(FILE.encode()), parse_arguments(["--trusted-ca-file="]), variables)
