@@ -1,9 +1,10 @@
-"""`--experimental-enable-grpc-logging`: logs requests and responses as JSON."""
+"""`--experimental-enable-grpc-logging`: logs requests and responses as JSON, without passwords and tokens."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from typing import Final
 
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import DecodeError, Message
@@ -11,6 +12,8 @@ from google.protobuf.message_factory import GetMessageClass
 
 from pyetcd import logs
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
+
+_SECRETS: Final = ("password", "hashedPassword", "token")  # fields of the service Auth
 
 _log = logs.get("etcdmain")
 
@@ -57,6 +60,8 @@ class CallLog:
 
 def _json(kind: type[Message], message: bytes) -> str:
     try:
-        return json.dumps(MessageToDict(kind.FromString(message)), separators=(",", ":"), ensure_ascii=False)
+        fields = MessageToDict(kind.FromString(message))
     except DecodeError:
         return ""
+    shown = {name: "***" if name in _SECRETS else value for name, value in fields.items()}
+    return json.dumps(shown, separators=(",", ":"), ensure_ascii=False)

@@ -1,11 +1,13 @@
 """Looks up endpoints in DNS (`--discovery-srv`) for both proxies.
 
 The lookup runs once at startup, before the event loop, so it may block. Without `--insecure-discovery`, only
-https endpoints that accept a connection are kept. The others are logged.
+https endpoints that accept a connection are kept. The others are logged. The gateway only passes bytes on, so
+it verifies certificates here. The gRPC proxy does that for each of its connections.
 """
 
 from __future__ import annotations
 
+import ssl
 from dataclasses import dataclass, field
 
 from pyetcd import logs
@@ -37,9 +39,13 @@ def discover(
     ca_file: str,
     *,
     insecure: bool,
+    verifies: bool = False,
     servers: list[tuple[str, int]] | None = None,
 ) -> Discovered:
-    """Return the endpoints of `domain`, or none if it is empty. Raises NothingDiscovered."""
+    """Return the endpoints of `domain`, or none if it is empty. Raises NothingDiscovered.
+
+    With `verifies`, an endpoint must show a certificate for its host that `ca_file` has signed.
+    """
     if not domain:
         return Discovered()
     found = _look_up(domain, service_name, servers or name_servers())
@@ -48,7 +54,7 @@ def discover(
     if insecure:
         return found
     _log.info("validating discovered SRV endpoints", fields)
-    usable, problem = _validated(found.endpoints, ca_file)
+    usable, problem = _validated(found.endpoints, ca_file, verifies)
     fields = {"srv-server": domain, "endpoints": usable}
     if problem:
         _log.warn("failed to validate discovered endpoints", {**fields, "error": problem})
@@ -66,7 +72,7 @@ def _look_up(domain: str, service_name: str, servers: list[tuple[str, int]]) -> 
     return Discovered([url for url, _ in found], [record for _, record in found])
 
 
-def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
+def _validated(endpoints: list[str], ca_file: str, verifies: bool) -> tuple[list[str], str]:
     """Return the https endpoints that accept a connection, and a text with the problems of the others."""
     if ca_file:
         try:
@@ -83,9 +89,20 @@ def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
         host, _, port = endpoint.removeprefix("https://").rpartition(":")
         host = host.removeprefix("[").removesuffix("]")
         try:
-            connect(host, int(port), CHECK_SECONDS).close()
+            with connect(host, int(port), CHECK_SECONDS) as connection:
+                if verifies:
+                    _trusting(ca_file).wrap_socket(connection, server_hostname=host.rstrip(".")).close()
+        except ssl.SSLError as error:
+            problems.append(f"{logs.quote(endpoint)} could not be verified ({error})")
         except OSError as error:
             problems.append(f"{logs.quote(endpoint)} failed to dial ({dial_error(host, int(port), error)})")
         else:
             usable.append(endpoint)
     return usable, ",".join(problems)
+
+
+def _trusting(ca_file: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as for members, the authority need not be a root
+    context.load_verify_locations(ca_file)
+    return context

@@ -56,12 +56,20 @@ async def _serve(listener: socket.socket, remotes: list[Remote], retry_seconds: 
 
 def _remotes(call: Invocation) -> list[Remote]:
     """Return the endpoints from DNS discovery or, if there are none, from `--endpoints`."""
+    ca_file = call.text("trusted-ca-file")
+    if ca_file and (not call.text("discovery-srv") or call.on("insecure-discovery")):
+        raise Exit(
+            ERROR,
+            "--trusted-ca-file only checks the endpoints of --discovery-srv, without --insecure-discovery: "
+            "remove it, and let the clients verify the members",
+        )
     try:
         found = discover(
             call.text("discovery-srv"),
             call.text("discovery-srv-name"),
-            call.text("trusted-ca-file"),
+            ca_file,
             insecure=call.on("insecure-discovery"),
+            verifies=bool(ca_file),
         )
     except NothingDiscovered as error:
         raise Exit(ERROR, str(error)) from None

@@ -140,6 +140,24 @@ def _check(call: Invocation) -> None:
         raise Exit(ERROR, f"min version ({lowest}) is greater than max version ({highest})")
     if lowest == "TLS1.3" and call.items("listen-cipher-suites"):
         raise Exit(ERROR, "cipher suites cannot be configured when only TLS1.3 is enabled")
+    _check_protections(call)
+
+
+def _check_protections(call: Invocation) -> None:
+    """Refuse a protection that the proxy would not apply. etcd's starts without it."""
+    if call.text("client-crl-file") and not call.text("trusted-ca-file"):
+        raise Exit(
+            ERROR,
+            "--client-crl-file has no effect, because nobody is asked for a certificate: "
+            "set --trusted-ca-file, --cert-file and --key-file, or remove --client-crl-file",
+        )
+    is_strict = call.items("listen-cipher-suites") or call.text("tls-min-version") == "TLS1.3"
+    if is_strict and not call.text("cert-file") and not call.on("auto-tls"):
+        raise Exit(
+            ERROR,
+            "--listen-cipher-suites and --tls-min-version have no effect, because clients are served without "
+            "TLS: set --cert-file and --key-file, or remove them",
+        )
 
 
 def _config(call: Invocation, endpoints: Sequence[str]) -> ProxyConfig:
