@@ -173,9 +173,14 @@ def test_it_opens_the_browser_and_quits_on_an_interrupt(flags: list[str], tmp_pa
     program.write_text(f'#!/bin/sh\nprintf %s "$1" > {opened}\n')
     program.chmod(0o755)
     with Ui(*flags, browser=program) as ui:
-        until(lambda: opened.exists() and opened.read_text() == ui.address, "the browser starts", SECONDS)
+        until(lambda: opened.exists() and opened.read_text(), "the browser starts", SECONDS)
+        assert ui.code not in opened.read_text(), "other users can see the arguments"
+        page = Path(urllib.request.url2pathname(opened.read_text().removeprefix("file://")))
+        assert f"url={ui.address}" in page.read_text()
+        assert page.stat().st_mode & 0o777 == 0o600
         ui.process.send_signal(signal.SIGINT)
         assert ui.process.wait(SECONDS) == 0
+        assert not page.exists()
 
 
 def test_a_start_that_cannot_work_names_the_cause(flags: list[str], ui: Ui) -> None:

@@ -257,5 +257,5 @@ def test_an_empty_variable_is_one_that_is_not_known() -> None:
         check=False,
     )
     told = [json.loads(line) for line in ran.stderr.splitlines() if line.startswith("{")]
-    assert {line["environment-variable"] for line in told} == {"ETCDCTL_CERT=", "ETCDCTL_KEY="}
+    assert {line["environment-variable"] for line in told} == {"ETCDCTL_CERT", "ETCDCTL_KEY"}
     assert {line["msg"] for line in told} == {"unrecognized environment variable"}

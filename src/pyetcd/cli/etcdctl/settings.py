@@ -3,8 +3,8 @@
 The rules are etcdctl's:
 
 * Setting both a flag and its variable is a conflict that ends the program.
-* A variable that is empty, or matches no flag of the command, causes a warning.
-* A variable whose value does not parse is ignored.
+* A variable that is empty, or matches no flag of the command, causes a warning. Ours omits the value.
+* A variable whose value does not parse is ignored. We refuse it if it may have been meant to turn TLS on.
 * Files and formats are checked in etcdctl's order, because the user sees only the first error.
 """
 
@@ -28,6 +28,8 @@ from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 
 PREFIX = "ETCDCTL_"
 VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
+SECRETS = ("password", "auth-jwt-token")
+INSECURE_BY_DEFAULT = ("ETCDCTL_INSECURE_TRANSPORT", "ETCDCTL_INSECURE_DISCOVERY")
 NS = 1e-9
 
 
@@ -142,14 +144,15 @@ def _apply_environment(call: Invocation) -> None:
         if name not in known or not value:
             notes.warn(
                 "unrecognized environment variable",
-                {"environment-variable": f"{name}={value}"},
+                {"environment-variable": name},
                 caller="flags/flag.go:94",
             )
         elif name in inherited:
             try:
                 inherited[name].set(value)
             except gotext.GoValueError:
-                continue
+                if name in INSECURE_BY_DEFAULT:
+                    raise Exit(BAD_ARGS, f"{name} must be true or false") from None
 
 
 def _without_line_end(name: str, value: str) -> str:
@@ -170,7 +173,12 @@ def _without_line_end(name: str, value: str) -> str:
 
 def _print_flags(call: Invocation) -> None:
     for flag in sorted(call.command.inherited_flags(), key=lambda flag: flag.name):
-        print(f"{_variable(flag)}={flag.shown(flag.value)}", file=sys.stderr)
+        shown = flag.shown(flag.value)
+        if flag.name == "user" and ":" in shown:
+            shown = shown.partition(":")[0] + ":***"
+        elif flag.name in SECRETS and shown:
+            shown = "***"
+        print(f"{_variable(flag)}={shown}", file=sys.stderr)
 
 
 def _file_name(call: Invocation, flag: str) -> str:

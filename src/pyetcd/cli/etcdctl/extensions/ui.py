@@ -9,7 +9,10 @@ import sys
 import threading
 import webbrowser
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from pathlib import Path
+from tempfile import NamedTemporaryFile
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
@@ -79,8 +82,21 @@ async def _serve(server: PageServer, call: Invocation) -> None:
         else "The page only reads; --write allows changes."
     )
     print(f"Open {server.address}\nThe address works once. {mode} Ctrl-C quits.", flush=True)
+    files = ExitStack()
     has_desktop = sys.platform == "darwin" or any(os.environ.get(name) for name in DESKTOP_VARIABLES)
     if has_desktop and not call.on("no-browser"):
-        threading.Thread(target=webbrowser.open, args=(server.address,), daemon=True).start()
+        with suppress(OSError):  # the printed address is still there
+            page = files.enter_context(_redirection(server.address))
+            threading.Thread(target=webbrowser.open, args=(page,), daemon=True).start()
     await interrupted.wait()
+    files.close()
     os._exit(0)  # nothing needs saving, and a worker thread may wait for the cluster for minutes
+
+
+@contextmanager
+def _redirection(address: str) -> Iterator[str]:
+    """Yield the URL of a private file that leads to `address`. All users can see a browser's arguments."""
+    with NamedTemporaryFile("w", prefix="etcdctl-ui-", suffix=".html") as file:
+        file.write(f'<!doctype html><meta http-equiv="refresh" content="0; url={address}">\n')
+        file.flush()
+        yield Path(file.name).as_uri()
