@@ -11,6 +11,8 @@ import grpc
 import pytest
 from opentelemetry.sdk import environment_variables
 
+from pyetcd import logs
+from pyetcd.api.telemetry._otel_tls import tls_of
 from pyetcd.api.telemetry._otel_variables import translated
 from pyetcd.api.telemetry.tracing import RATE_MAX, Tracing, TracingUnavailable
 from pyetcd.config.server_config import TracingConfig
@@ -20,6 +22,7 @@ from tests.support.certificates import Authority
 OTLP = "OTEL_EXPORTER_OTLP_"
 CLIENT = {OTLP + "CLIENT_CERTIFICATE": "member.pem", OTLP + "CLIENT_KEY": "member.key"}
 NAMES = [name for name in vars(environment_variables) if name.startswith("OTEL_") and "PYTHON" not in name]
+NAMES = [name for name in NAMES if not name.endswith(("_CERTIFICATE", "_CLIENT_KEY"))]  # those must be files
 
 
 def tracing_to(address: str) -> Tracing:
@@ -51,8 +54,6 @@ def test_a_span_arrives(variables: dict[str, str], monkeypatch: pytest.MonkeyPat
     [
         {OTLP + "CERTIFICATE": "ca.pem"},
         {OTLP + "TRACES_CERTIFICATE": "ca.pem", OTLP + "CERTIFICATE": "other/ca.pem"},
-        {OTLP + "TRACES_CERTIFICATE": "missing", OTLP + "CERTIFICATE": "ca.pem"},
-        {OTLP + "CERTIFICATE": "ca.pem", OTLP + "CLIENT_CERTIFICATE": "member.pem"},
         {OTLP + "TRACES_CERTIFICATE": "ca.pem", **CLIENT},
         {"SSL_CERT_FILE": "ca.pem", **CLIENT},
         {
@@ -81,6 +82,43 @@ def test_an_authority_or_a_client_certificate_turns_tls_on(
         with closing(tracing_to(collector.address)) as tracing:
             tracing.end(tracing.begin("/KV/Put", None, 0.0), 0, "")
         assert [span.name for span in collector.seen()] == ["KV/Put"]
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {OTLP + "CERTIFICATE": "missing"},
+        {OTLP + "CERTIFICATE": "member.key"},
+        {OTLP + "TRACES_CERTIFICATE": "missing", OTLP + "CERTIFICATE": "ca.pem"},
+        {OTLP + "CLIENT_CERTIFICATE": "member.pem", OTLP + "CERTIFICATE": "ca.pem"},
+        {OTLP + "CLIENT_CERTIFICATE": "ca.pem", OTLP + "CLIENT_KEY": "member.key"},
+    ],
+)
+def test_unusable_files_are_refused_with_their_variable(
+    files: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Authority(tmp_path).issue("member")
+    for name, file in files.items():
+        monkeypatch.setenv(name, str(tmp_path / file))
+    with closing(Collector()) as collector, pytest.raises(TracingUnavailable, match=next(iter(files))):
+        tracing_to(collector.address)
+
+
+def test_a_wish_for_tls_without_files_is_obeyed() -> None:
+    assert tls_of({OTLP + "INSECURE": "False"}) is not None
+    assert tls_of({OTLP + "INSECURE": "false", OTLP + "TRACES_INSECURE": "true"}) is None
+
+
+def test_a_malformed_header_is_reported_without_its_text(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv(OTLP + "HEADERS", "Authorization: Bearer hush")
+    with closing(Collector()) as collector:
+        tracing_to(collector.address).close()
+    logs.flush()
+    logged = capfd.readouterr().err
+    assert "Header format invalid" in logged
+    assert "hush" not in logged
 
 
 def test_the_variable_for_traces_wins_unless_it_is_empty() -> None:

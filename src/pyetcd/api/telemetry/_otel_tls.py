@@ -1,7 +1,8 @@
-"""Reads the `OTEL_*` variables that make spans travel over TLS, by the rules of etcd's exporter.
+"""Reads the `OTEL_*` variables that make spans travel over TLS.
 
-An authority or a client certificate turns TLS on, whatever the other variables say. A variable for traces
-wins over the general one. One whose files are unusable is ignored. Python's library differs in all three.
+As in etcd, an authority or a client certificate turns TLS on, whatever the other variables say, and a
+variable for traces wins over the general one. Python's library differs in both. etcd sends clear text in
+spite of unusable files or `INSECURE=false`. Here the former are refused, and the latter turns TLS on.
 """
 
 from __future__ import annotations
@@ -12,12 +13,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyetcd import logs
-
-_PREFIXES: Final = ("OTEL_EXPORTER_OTLP_TRACES_", "OTEL_EXPORTER_OTLP_")  # the first that is usable counts
+_PREFIXES: Final = ("OTEL_EXPORTER_OTLP_TRACES_", "OTEL_EXPORTER_OTLP_")  # the first that is set counts
 _BUNDLES: Final = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
-
-_log = logs.get("embed")
 
 
 class Tls(NamedTuple):
@@ -29,16 +26,17 @@ class Tls(NamedTuple):
 
 
 def tls_of(variables: Mapping[str, str]) -> Tls | None:
-    """Return what the variables ask for, or None for clear text."""
+    """Return what the variables ask for, or None for clear text. Raise ValueError for unusable files."""
     trusted = _read(variables, ("CERTIFICATE",), _check_authorities)
     pair = _read(variables, ("CLIENT_KEY", "CLIENT_CERTIFICATE"), _check_pair)
-    if not trusted and not pair:
+    insecure = next(filter(None, (variables.get(prefix + "INSECURE") for prefix in _PREFIXES)), "")
+    if not trusted and not pair and insecure.lower() != "false":
         return None
     return Tls(trusted[0] if trusted else _authorities_of_system(), *pair)
 
 
 def _read(variables: Mapping[str, str], settings: tuple[str, ...], check: Callable[..., None]) -> list[bytes]:
-    """Return the contents of the settings' files, or nothing unless all are set and pass `check`."""
+    """Return the contents of the settings' files, or nothing if none is set. They must pass `check`."""
     for prefix in _PREFIXES:
         names = [prefix + setting for setting in settings]
         paths = [variables.get(name, "") for name in names]
@@ -50,8 +48,7 @@ def _read(variables: Mapping[str, str], settings: tuple[str, ...], check: Callab
             check(*paths)
             return [Path(path).read_bytes() for path in paths]
         except (OSError, ValueError) as error:
-            fields = {"variable-names": names, "error": str(error)}
-            _log.warn("ignored unusable TLS files for tracing; spans may be sent in clear text", fields)
+            raise ValueError(f"cannot use {' and '.join(names)}: {error}") from None
     return []
 
 
@@ -62,7 +59,7 @@ def _check_authorities(path: str) -> None:
 
 def _check_pair(key: str, certificate: str) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key is no reason for clear text
+    context.set_ciphers("DEFAULT:@SECLEVEL=0")  # gRPC decides whether a key is too weak
     context.load_cert_chain(certificate, key, password=b"")  # without one, OpenSSL would ask at the terminal
 
 

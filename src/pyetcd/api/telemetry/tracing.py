@@ -66,6 +66,8 @@ _STATUS_NAMES: Final = (
     "UNAUTHENTICATED",
 )
 
+_HEADER_PARSER: Final = "opentelemetry.util.re"
+
 _log = logs.get("embed")
 
 Soon = Callable[[Callable[[], None]], object]
@@ -273,7 +275,8 @@ class _InLog(logging.Handler):
         self._soon = soon
 
     def emit(self, record: logging.LogRecord) -> None:
-        text = record.getMessage()
+        # Its warning about a malformed header would quote the header, which usually holds a credential.
+        text = str(record.msg).replace("%s", "***") if record.name == _HEADER_PARSER else record.getMessage()
         try:
             self._soon(lambda: _log.warn("distributed tracing", {"error": text}))
         except RuntimeError:
