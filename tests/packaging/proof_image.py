@@ -27,8 +27,9 @@ shift
 exec docker-compose "$@"
 """
 VOLUME = "-v etcd:/var/lib/etcd"
+PUBLIC = "--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://localhost:2379"
 TLS = "--cert-file /pki/member.crt --key-file /pki/member.key --trusted-ca-file /pki/ca.crt"
-MUTUAL_TLS = f"--advertise-client-urls https://localhost:4001 {TLS} --client-cert-auth"
+MUTUAL_TLS = f"--advertise-client-urls https://a:4001 {TLS} --client-cert-auth"
 SERVER_ONLY_TLS = MUTUAL_TLS.replace("member.", "server-only.")
 WAITS_FOR = "health unknown: the member waits for names that do not resolve: "
 HEALTHY = '{"health":"true","reason":""}'
@@ -109,10 +110,16 @@ def test_the_manuals_command_serves_is_healthy_and_keeps_its_data(host: Enclosur
 def test_any_user_needs_no_capability_and_keeps_its_data_private(host: Enclosure, user: str) -> None:
     # podman gives a new volume to its first user. Docker leaves the image's owner, as this first run does.
     host.sh(f"podman run --rm {VOLUME} --user 10001:10001 pyetcd touch used")
-    start(host, f"{VOLUME} -p 2379:2379 --cap-drop ALL --read-only --user {user} pyetcd")
+    start(host, f"{VOLUME} -p 2379:2379 --cap-drop ALL --read-only --user {user} pyetcd {PUBLIC}")
     assert host.sh("etcdctl put k v") == "OK"
     assert host.sh("podman exec etcd stat -c '%a %u:%g' . default.etcd") == f"1777 10001:10001\n700 {user}"
     assert health(host) == (0, HEALTHY)
+
+
+def test_the_default_command_serves_only_localhost(host: Enclosure) -> None:
+    start(host, "--network host pyetcd")
+    assert host.sh("etcdctl put k v") == "OK"
+    assert host.sh("ss -Hltn 'sport = :2379 and not src 127.0.0.1 and not src [::1]'") == ""
 
 
 def test_the_volume_itself_can_be_the_data_directory(host: Enclosure) -> None:
@@ -178,7 +185,7 @@ def test_the_health_check_reaches_the_member(host: Enclosure, arguments: str) ->
 
 
 def test_with_users_the_health_check_passes_until_the_member_hangs(host: Enclosure) -> None:
-    start(host, "-p 2379:2379 pyetcd")
+    start(host, f"-p 2379:2379 pyetcd {PUBLIC}")
     host.sh("etcdctl user add root:secret; etcdctl auth enable")
     assert health(host) == (0, HEALTHY)
     host.sh("podman kill --signal STOP etcd")
@@ -187,7 +194,7 @@ def test_with_users_the_health_check_passes_until_the_member_hangs(host: Enclosu
 
 
 def test_the_health_check_passes_with_nospace(host: Enclosure) -> None:
-    start(host, "-p 2379:2379 -e ETCD_QUOTA_BACKEND_BYTES=500000 pyetcd")
+    start(host, f"-p 2379:2379 -e ETCD_QUOTA_BACKEND_BYTES=500000 pyetcd {PUBLIC}")
     host.attempt("etcdctl", "put", "k", stdin="x" * 1_000_000)
     assert "NOSPACE" in host.sh("etcdctl alarm list")
     assert health(host) == (0, HEALTHY)

@@ -35,8 +35,14 @@ def defaults(volume: Path, flags: str = "", **variables: str) -> dict[str, str]:
         (f"{ADVERTISE} http://a:1 --client-cert-auth=false --cert-file=", "http://0.0.0.0:1"),
         (f"{ADVERTISE} http://a:1 {ADVERTISE}=https://a:2 {CERTIFICATE}", "https://0.0.0.0:2"),
         (f"{ADVERTISE} http://a:1,https://a:2 --auto-tls", "https://0.0.0.0:2"),
-        (f"{ADVERTISE} https://a:1 --auto-tls --client-cert-auth", None),
-        (f"{ADVERTISE} https://a:1 --auto-tls --trusted-ca-file ca", None),
+        (f"{ADVERTISE} https://a:1 --client-cert-auth", None),
+        (f"{ADVERTISE} http://localhost:1", "http://localhost:1"),
+        (f"{ADVERTISE} http://[::1]:1,http://127.0.0.2:2", "http://[::1]:1,http://127.0.0.2:2"),
+        (f"{ADVERTISE} https://etcd.LocalHost.:1 {CERTIFICATE}", "https://localhost:1"),
+        (
+            f"{ADVERTISE} http://localhost:1,http://a:1,http://localhost:2",
+            "http://0.0.0.0:1,http://localhost:2",
+        ),
         (f"{ADVERTISE} http://a:1 {CERTIFICATE}", None),
         (f"{ADVERTISE} http://a:1 --client-cert-auth", None),
         (f"{ADVERTISE} http://a:1 --peer-auto-tls", None),
@@ -48,6 +54,11 @@ def defaults(volume: Path, flags: str = "", **variables: str) -> dict[str, str]:
 )
 def test_it_opens_only_what_is_advertised(tmp_path: Path, flags: str, expected: str | None) -> None:
     assert defaults(tmp_path, flags).get("ETCD_LISTEN_CLIENT_URLS") == expected
+
+
+def test_a_member_that_stays_on_localhost_names_the_remedy(tmp_path: Path) -> None:
+    assert "set --listen-client-urls" in choose(tmp_path, f"{ADVERTISE} http://localhost:1").stderr
+    assert choose(tmp_path, f"{ADVERTISE} http://a:1").stderr == ""
 
 
 def test_variables_count_like_flags(tmp_path: Path) -> None:

@@ -4,15 +4,21 @@ import os
 import shlex
 import sys
 from collections.abc import Sequence
+from ipaddress import ip_address
 from pathlib import Path
 
 from settings import read_settings
 
 from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.net.urls import Url
 
 TLS_FLAGS_OF_ALL_PORTS = {"cipher-suites", "tls-min-version", "tls-max-version"}
 # While the autopilot heals a member, its data directory has only the last two.
 DATA_DIR_ENTRIES = ("member/", "member.aside-*", "seen-cluster")
+ONLY_LOCAL = (
+    "etcd: clients are served only on localhost, which a published port does not reach. "
+    "To serve others, set --listen-client-urls, for example to http://0.0.0.0:2379."
+)
 
 
 def print_exports(volume: Path, arguments: Sequence[str]) -> None:
@@ -31,8 +37,8 @@ def print_exports(volume: Path, arguments: Sequence[str]) -> None:
         urls = _listen_urls(config)
         if urls:
             _export("ETCD_LISTEN_CLIENT_URLS", ",".join(urls))
-        else:
-            print("etcd: clients are served only on localhost; see --listen-client-urls.", file=sys.stderr)
+        if not any("//0.0.0.0:" in url for url in urls):
+            print(ONLY_LOCAL, file=sys.stderr)
 
 
 def _export(name: str, value: str) -> None:
@@ -56,19 +62,35 @@ def _data_dir(volume: Path, name: str) -> Path:
 
 
 def _listen_urls(config: ServerConfig) -> list[str]:
-    """Return a URL on all addresses for each advertised port that the member can serve safely."""
+    """Return URLs for each advertised port that the member can serve safely.
+
+    A port gets all addresses only if it is advertised under another host than the loopback.
+    """
     scheme = "https" if _has_tls_setting(config) else "http"
-    if scheme == "https" and not _can_serve_as_asked(config.client_tls):
+    if scheme == "https" and config.client_tls.is_empty and not config.client_tls.auto_tls:
         return []
-    advertised = {url.port for url in config.advertise_client_urls if url.scheme == scheme}
+    urls = [url for url in config.advertise_client_urls if url.scheme == scheme]
     other_listeners = config.listen_peer_urls + config.listen_client_http_urls + config.listen_metrics_urls
     taken = {url.port for url in other_listeners}
-    return [f"{scheme}://0.0.0.0:{port}" for port in sorted(advertised - taken)]
+    public = {url.port for url in urls if not _is_loopback(url.hostname)}
+    addresses = {url.port: _bindable(url) for url in urls} | {port: f"0.0.0.0:{port}" for port in public}
+    return [f"{scheme}://{addresses[port]}" for port in sorted(addresses.keys() - taken)]
 
 
-def _can_serve_as_asked(tls: TlsConfig) -> bool:
-    """Return whether an https port would honour these settings. With --auto-tls, etcd checks no client."""
-    return not tls.is_empty or tls == TlsConfig(auto_tls=True)
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower().rstrip(".").rpartition(".")[2] == "localhost" or host == "localhost.localdomain"
+
+
+def _bindable(url: Url) -> str:
+    """Return the URL's host and port, but `localhost` for any name. A member listens on no other name."""
+    try:
+        ip_address(url.hostname)
+    except ValueError:
+        return f"localhost:{url.port}"
+    return url.host
 
 
 def _has_tls_setting(config: ServerConfig) -> bool:
