@@ -5,8 +5,8 @@ machine of one that was removed. `Reconfiguring` asks for the changes. It repeat
 unknown until the member list shows it, so that no forgotten request strikes later.
 
 With the autopilot, the operator leaves the machine of a member that has lost its data alone, unless they add
-it again as a voter, have removed all peers that its flags name, or it was away for too long. The other
-changes go on while it is healed, and some race with the autopilot's.
+it again as a voter, have removed all peers that its flags name, it was away for too long, or it asks
+for root. The other changes go on while it is healed, and some race with the autopilot's.
 """
 
 from __future__ import annotations
@@ -183,7 +183,9 @@ class Reconfiguring:
             cluster.is_changing = True
             if cluster.lost is not None and cluster.is_piloted:
                 self.trouble = f"the autopilot does not heal {cluster.lost.name}"
-                if self._is_busy and not self.is_stopped:
+                if self._waits_for_root(cluster.lost):
+                    await self._add(cluster.lost, is_learner=True)
+                elif self._is_busy and not self.is_stopped:
                     is_impatient = self._random.random() < 0.1
                     await (self._replace_too(cluster.lost) if is_impatient else self._next_deed()())
             elif cluster.lost is not None:
@@ -197,6 +199,13 @@ class Reconfiguring:
             await self._promote(learners[0])
             await asyncio.sleep(POLL_SECONDS)
         self.has_ended = True
+
+    def _waits_for_root(self, machine: Machine) -> bool:
+        """Whether it has lost its place in a cluster with users, as when its healing was interrupted."""
+        return self._cluster.listed(machine) is None and any(
+            name == machine.name and b"so root must run" in line
+            for _, name, _, line in self._cluster.journal.lines
+        )
 
     async def add_replicas(self) -> list[Machine]:
         """Reserve up to two spare machines for replicas, and return them once they serve."""
@@ -256,8 +265,8 @@ class Reconfiguring:
         self._random.shuffle(spare)
         return spare
 
-    async def _add(self, machine: Machine) -> None:
-        is_learner = machine.is_shadow or machine.is_replica or self._random.random() < 0.65
+    async def _add(self, machine: Machine, is_learner: bool = False) -> None:
+        is_learner = is_learner or machine.is_shadow or machine.is_replica or self._random.random() < 0.65
         request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=is_learner)
         await self._change("Add", request, lambda: self._cluster.listed(machine) is not None)
 
