@@ -302,9 +302,10 @@ class Server:
         Return the slow calls, each as its event, its index in `replies` and its duration in seconds.
         An invalid body fails its call, and raises TypeError once the other replies have left.
         """
-    def reply_in_parts(self, call: int, message_bytes: int) -> None:
+    def reply_in_parts(self, call: int, message_bytes: int, answers_write: bool = ...) -> None:
         """Begin the reply to a unary call, whose message has exactly this size. It goes on like a stream:
-        `send_many` adds raw parts, and `finish_many` ends it. A wrong total fails it.
+        `send_many` adds raw parts, and `finish_many` ends it. A wrong total fails it. With
+        `answers_write`, the last resort ends it with a status, because a refused stream would be repeated.
 
         Raise ValueError if gRPC cannot carry so large a message.
         """

@@ -298,14 +298,15 @@ impl Server {
     }
 
     /// Begin the reply to a unary call, whose message has this size. `send_many` adds parts, and `finish_many` ends it.
-    fn reply_in_parts(&self, call: u64, message_bytes: usize) -> PyResult<()> {
+    #[pyo3(signature = (call, message_bytes, answers_write = false))]
+    fn reply_in_parts(&self, call: u64, message_bytes: usize, answers_write: bool) -> PyResult<()> {
         let bytes = sendable(message_bytes)?;
         let mut known = self.known();
         if known.find(call).is_some_and(|found| found.backlog.is_some()) {
             return Err(PyValueError::new_err("only a unary call is answered in parts, and only once"));
         }
         if let Some(found) = known.leave(call) {
-            let backlog = Arc::<Backlog>::default();
+            let backlog = Arc::new(Backlog::of_reply(answers_write));
             backlog.add(MESSAGE_HEADER_BYTES);
             known.enter(Known { backlog: Some(backlog.clone()), plain: true, ..found });
             self.lanes.command(Command::ReplyInParts { call, bytes, backlog });

@@ -80,7 +80,7 @@ restore:
 
 resources:
   requests: {cpu: 250m, memory: 512Mi}
-  limits: {memory: 2Gi}
+  limits: {memory: 8Gi}  # four times the default quota, which small keys can take
 
 # Fields that replace those in templates/_probes.tpl, such as {periodSeconds: 20}, or {enabled: false}.
 startupProbe: {}

@@ -314,9 +314,9 @@ class ServerConfig:
 
     @property
     def chooses_compaction(self) -> bool:
-        """Whether automatic compaction has been set or turned off, which overrides the autopilot."""
-        is_set = self.auto_compaction_mode == "size" or self.auto_compaction_retention not in ("", "0")
-        return is_set or "auto-compaction-retention" in self.explicit
+        """Whether a flag decides which history is kept, instead of the autopilot. No form of 0 does."""
+        has_retention = any(digit in self.auto_compaction_retention for digit in "123456789")
+        return has_retention or self.auto_compaction_mode == "size"
 
     def autopilot_may(self, flag: str) -> bool:
         """Whether a part such as `auto-defrag` runs: by its flag, or by `--autopilot` unless it is false."""

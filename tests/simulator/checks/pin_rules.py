@@ -36,7 +36,8 @@ def watch_pins(member: Member, fail: Callable[[str], None]) -> None:
             return start(job, done, *more, **options)
         owner, listed = getattr(done, "__self__", None), None
         if isinstance(owner, ReplyInPieces):
-            listed = whole_main(owner._left_out._listing.bound)
+            listings = [gap.listing for gap in owner._left_out.gaps if hasattr(gap, "listing")]
+            listed = min((whole_main(listing.bound) for listing in listings), default=None)
         return start(_WatchedJob(job, store, listed, fail), done, *more, **options)
 
     member.jobs.start = start_watched

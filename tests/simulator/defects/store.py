@@ -28,7 +28,7 @@ ONCE_THERE = (
     ),
     defect(
         "a list that is sent in pieces holds no pin",
-        ("mvcc/listing.py", "self._pin = reader.pins.at(", "reader.pins.at("),
+        ("mvcc/left_out.py", "self._pin = listing.reader.pins.at(", "listing.reader.pins.at("),
         schedule="list_that_is_not_read",
     ),
     defect(

@@ -65,7 +65,7 @@ TINY: Sequence[Limits] = (
     _of("member.memory_shares", RESPONSE_SHARE=0.001)
     | _of("member.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
     | _of("member.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192),
-    _of("mvcc.listing", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
+    _of("mvcc.left_out", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),

@@ -193,7 +193,7 @@ class Server:
                 connection.reply(joined(body))
         return []
 
-    def reply_in_parts(self, call: int, message_bytes: int) -> None:
+    def reply_in_parts(self, call: int, message_bytes: int, answers_write: bool = False) -> None:
         connection = self._calls.get(call)
         if isinstance(connection, GrpcCall):
             connection.owed_bytes = message_bytes

@@ -532,11 +532,18 @@ class Parts:
         wire.on_stream = self.incarnation_guard.note_connected
         self.backend.on_failure = self._on_failure
         self.backend.watch_log = self.consensus.watch_log
+        self.backend.size_max = self._size_max
         self.jobs.kept = lambda: self.store.kept_bytes
         self.quota.on_exceeded = self.writes.raise_no_space
         self._waiters.on_failed = self.writes.proposal_failed
         self._applier.resume = self.consensus.resume
         self.consensus.on_leader_found = self._leader_found
+
+    def _size_max(self) -> int:
+        """Return the size of the file for which snapshots give way, or 0 if they would avert no alarm."""
+        if self.state.alarms.no_space or not self.writes.may_raise_alarms():
+            return 0
+        return self.quota.size_with_room(self.config.max_txn_ops)
 
     def connect_client_port(
         self,
