@@ -189,7 +189,7 @@ class Tls:
         max_version: int = ...,
     ) -> None: ...
     def replace(self, other: Tls) -> None:
-        """Use `other` for new connections. Open ones stay, unless its list revokes their certificate."""
+        """Use `other` for new connections. Open ones stay, unless its list or its authorities refuse them."""
 
 @final
 class ClientTls:
@@ -197,7 +197,8 @@ class ClientTls:
 
     Without `ca`, the system's certificate authorities are trusted. The server's certificate must name
     `server_name`, which defaults to the target's host. Connections are pooled by object identity, so make one
-    object for each certificate, and a new one when its files change.
+    object for each certificate. `crl` is the content of a revocation list. If it is unusable, every new
+    connection fails.
     """
 
     def __init__(
@@ -213,7 +214,10 @@ class ClientTls:
         cipher_suites: Sequence[int] = ...,
         min_version: int = ...,
         max_version: int = ...,
+        crl: bytes | None = ...,
     ) -> None: ...
+    def replace(self, other: ClientTls) -> None:
+        """As `Tls.replace`, for the connections that `Server.dial` opens."""
 
 @final
 class Server:

@@ -215,3 +215,38 @@ def test_members_change_over_to_another_authority_under_load(made: ExitStack, tm
     follower.stop()
     cluster.restart(follower)
     agree(cluster)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("change", ["revoked", "its authority is removed"])
+def test_a_member_that_has_lost_its_certificate_gets_no_more_data(
+    made: ExitStack, tmp_path: Path, change: str
+) -> None:
+    """It goes on trusting the others, and they dial it too."""
+    kept, lost = Authority(tmp_path / "kept", "kept"), Authority(tmp_path / "lost", "lost")
+    lost.issue("spare")  # a list names serial numbers, whichever authority has issued them
+    both, trusted = tmp_path / "both.pem", tmp_path / "trusted.pem"
+    for path in (both, trusted):
+        path.write_bytes(kept.ca.read_bytes() + lost.ca.read_bytes())
+    cert, key = kept.issue("member", ["127.0.0.1"])
+    flags = {"peer_cert_file": cert, "peer_key_file": key, "peer_crl_file": kept.crl}
+    cluster = Secured(tmp_path, [OURS] * 3, peer_trusted_ca_file=trusted, **flags)
+    former, *others = cluster.members
+    cert, key = lost.issue("former", ["127.0.0.1"])
+    own = {"cert": cert, "key": key, "crl": lost.crl, "trusted-ca": both}
+    former.flags = {**former.flags, **{f"peer-{name}-file": str(path) for name, path in own.items()}}
+    made.enter_context(cluster)
+    cluster.move_leader(others[0])
+    agree(cluster)
+    before = [member.output.count("certificates were loaded again") for member in others]
+    if change == "revoked":
+        kept.revoke(lost.serial("former"))
+    else:
+        trusted.write_bytes(kept.ca.read_bytes())
+    for member, count in zip(others, before, strict=True):
+        until(lambda m=member, n=count: m.output.count("certificates were loaded again") >= n + 2, "a reload")
+    until(lambda: not former.client.status().leader, "it hears no leader")
+    revision = former.client.status().header.revision
+    others[0].client.put(b"secret", b"v")
+    cluster.wait_revision(revision + 1, others)
+    assert former.client.status().header.revision == revision

@@ -1,5 +1,5 @@
 """A running member reloads certificates, CAs and revocation lists. New connections use the new ones. Existing
-connections are unaffected unless their certificate was revoked."""
+connections are unaffected unless their certificate was revoked, or its CA removed."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -15,7 +16,7 @@ import pytest
 from pyetcd.api.tls.certificates import PERIOD_SECONDS
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
-from tests.support.certificates import Authority
+from tests.support.certificates import Authority, Form, issue
 from tests.support.waiting import until
 
 
@@ -167,6 +168,33 @@ def test_a_new_authority_is_trusted_and_the_old_one_no_more(
     trusting.load_cert_chain(authority.directory / "worker.pem", authority.directory / "worker.key")
     assert not knock(server.port, trusting)
     authority.ca.write_bytes(old_ca)
+
+
+def test_a_removed_authority_loses_its_connections_and_a_renewed_one_keeps_them(
+    authority: Authority, tmp_path: Path
+) -> None:
+    """The renewed one is not valid yet, as after a renewal on a machine whose clock is ahead."""
+    form = Form("kept", authority=True)
+    kept = issue(form)
+    renewed = issue(replace(form, days=(1, 2), serial=form.serial + 1))
+    holder = issue(Form("holder"), kept)
+    (authority.directory / "holder.pem").write_bytes(holder.pem)
+    (authority.directory / "holder.key").write_bytes(holder.key_pem)
+    trusted = tmp_path / "trusted.pem"
+    trusted.write_bytes(authority.ca.read_bytes() + kept.pem)
+    files = {"cert_file": authority.directory / "server.pem", "key_file": authority.directory / "server.key"}
+    with (
+        closing(TlsServer(None, tmp_path / "member", trusted_ca_file=trusted, **files)) as server,
+        closing(connected(server.port, context(authority, "holder"))) as staying,
+        closing(connected(server.port, context(authority, "leaver"))) as leaving,
+    ):
+        assert all(ask(each).startswith(b"HTTP/1.1 200") for each in (staying, leaving))
+        trusted.write_bytes(renewed.pem)
+        assert [line["error"] for line in server.rejected(1)] == [
+            "x509: certificate signed by unknown authority"
+        ]
+        assert not ask(leaving)
+        assert ask(staying).startswith(b"HTTP/1.1 200")
 
 
 def test_invalid_certificate_files_leave_the_old_ones_in_use(server: TlsServer, authority: Authority) -> None:

@@ -1,5 +1,7 @@
 //! Configures TLS for outgoing connections and verifies their servers.
 
+use std::collections::HashSet;
+use std::future::pending;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,19 +15,22 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, Error};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::TlsConnector;
 
 use super::Target;
 use crate::crypto::{identity, Choice};
 use crate::error_text::words;
-use crate::x509::{authorities, handshake_checks, Allowed, Trusted, Usage};
+use crate::x509::{authorities, check_not_revoked, handshake_checks, revoked, Allowed, Trusted, Usage};
 
 pub struct DialTls {
     config: Arc<ClientConfig>,
     verifier: ServerVerifier,
     /// The name to verify instead of the target's host.
     server_name: Option<String>,
+    /// The revoked serial numbers, or why their list is unusable. Then it refuses new connections, and closes none.
+    revoked: Result<HashSet<Vec<u8>>, String>,
 }
 
 pub struct TlsOptions<'a> {
@@ -64,7 +69,7 @@ impl TlsOptions<'_> {
         };
         config.alpn_protocols = self.protocols.iter().map(|protocol| protocol.to_vec()).collect();
         let server_name = self.server_name.map(str::to_owned);
-        Ok(DialTls { config: Arc::new(config), verifier, server_name })
+        Ok(DialTls { config: Arc::new(config), verifier, server_name, revoked: Ok(HashSet::new()) })
     }
 }
 
@@ -93,18 +98,44 @@ impl DialTls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let (config, name) = self.toward(target);
-        TlsConnector::from(config).connect(name, stream).await.map_err(|error| match error.kind() {
+        let stream = TlsConnector::from(config).connect(name, stream).await.map_err(|error| match error.kind() {
             // Go reports a plain "EOF" during the handshake.
             io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
             _ => words(&error),
-        })
+        })?;
+        let listed = self.revoked.as_ref().map_err(|why| format!("the revocation list is unusable: {why}"))?;
+        check_not_revoked(listed, stream.get_ref().1.peer_certificates().unwrap_or_default())?;
+        Ok(stream)
+    }
+
+    /// Wait until later settings refuse a server that these have accepted.
+    pub async fn until_refused(
+        mut self: Arc<Self>,
+        mut changes: watch::Receiver<Arc<Self>>,
+        chain: Vec<CertificateDer<'static>>,
+    ) {
+        while changes.changed().await.is_ok() {
+            let later = changes.borrow_and_update().clone();
+            if later.check_again(&self, &chain).is_err() {
+                return;
+            }
+            self = later;
+        }
+        pending().await
+    }
+
+    fn check_again(&self, former: &Self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+        if let (Some(new), Some(old)) = (&self.verifier.trusted, &former.verifier.trusted) {
+            new.verify_again(old, chain, Usage::Server)?;
+        }
+        self.revoked.as_ref().map_or(Ok(()), |listed| check_not_revoked(listed, chain))
     }
 }
 
 /// Certificates for dialling members, PEM bytes. No protocol is offered by ALPN, as Go's etcd does among members.
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct ClientTls {
-    pub tls: Arc<DialTls>,
+    pub current: watch::Sender<Arc<DialTls>>,
 }
 
 #[pymethods]
@@ -112,7 +143,7 @@ impl ClientTls {
     #[new]
     #[pyo3(signature = (
         *, ca = None, cert = None, key = None, server_name = None, insecure_skip_verify = false, allowed_cns = vec![],
-        allowed_hostnames = vec![], cipher_suites = vec![], min_version = 12, max_version = 13,
+        allowed_hostnames = vec![], cipher_suites = vec![], min_version = 12, max_version = 13, crl = None,
     ))]
     #[allow(clippy::too_many_arguments)]
     fn new(
@@ -126,11 +157,22 @@ impl ClientTls {
         cipher_suites: Vec<u16>,
         min_version: u8,
         max_version: u8,
+        crl: Option<&[u8]>,
     ) -> PyResult<Self> {
         let choice = Choice { suites: &cipher_suites, no_tls12: min_version > 12, no_tls13: max_version < 13 };
         let allowed = Allowed { common_names: allowed_cns, hosts: allowed_hostnames };
         let options = TlsOptions { ca, cert, key, server_name, insecure_skip_verify, protocols: &[], choice, allowed };
-        Ok(Self { tls: Arc::new(options.build().map_err(PyValueError::new_err)?) })
+        let mut tls = options.build().map_err(PyValueError::new_err)?;
+        if let Some(crl) = crl {
+            tls.revoked = revoked(crl);
+        }
+        Ok(Self { current: watch::Sender::new(Arc::new(tls)) })
+    }
+
+    /// Use the settings of `other` for new connections, and check the open ones against them.
+    fn replace(&self, other: &Bound<'_, ClientTls>) {
+        let fresh = other.get().current.borrow().clone();
+        self.current.send_replace(fresh);
     }
 }
 

@@ -453,14 +453,15 @@ impl Server {
         idle_timeout: f64,
         timeout: f64,
     ) -> PyResult<u64> {
-        let tls = tls.map(|tls| tls.get().tls.clone());
+        let mut tls_changes = tls.map(|tls| tls.get().current.subscribe());
+        let tls = tls_changes.as_mut().map(|changes| changes.borrow_and_update().clone());
         // An invalid target is reported later, by a FAILED event.
         let proxy = tls.as_ref().and_then(|_| self.proxies.toward(&Target::parse(&target).ok()?));
         let body = body.map_or_else(|| Ok(Body::Joined(Bytes::new())), Body::raw)?;
         let backlog = upload.then(Arc::<Backlog>::default);
         let mut dial = Dial {
             call: 0,
-            route: Route { target, tls, local: self.local, proxy },
+            route: Route { target, tls, tls_changes, local: self.local, proxy },
             method: Method::from_bytes(method.as_bytes()).map_err(|_| bad("method", method))?,
             path: path.parse::<Uri>().map_err(|_| bad("path", path))?,
             headers: header_map(headers).map_err(PyValueError::new_err)?,

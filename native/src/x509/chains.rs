@@ -75,7 +75,7 @@ struct ChainSearch<'a> {
     trusted: &'a Trusted,
     sent: &'a [Certificate],
     usage: Usage,
-    now: i64,
+    now: Option<i64>,
     signatures: usize,
     sent_signatures: usize,
     /// Why the first plausible issuer was rejected, and its name.
@@ -102,9 +102,32 @@ impl Trusted {
         host: Option<&str>,
         now: UnixTime,
     ) -> Result<Certificate, Error> {
+        self.verify_at(leaf, rest, usage, host, Some(i64::try_from(now.as_secs()).unwrap_or(i64::MAX)))
+    }
+
+    /// Verify the chain of an open connection, which the `former` authorities have accepted.
+    ///
+    /// Dates do not count. The leaf may have expired since, and a renewed authority begins after the handshake.
+    pub fn verify_again(&self, former: &Self, chain: &[CertificateDer<'_>], usage: Usage) -> Result<(), String> {
+        let has_all = former.authorities.iter().all(|old| self.authorities.iter().any(|new| new.der == old.der));
+        let (false, [leaf, rest @ ..]) = (has_all, chain) else { return Ok(()) };
+        match self.verify_at(leaf, rest, usage, None, None) {
+            Ok(_) => Ok(()),
+            Err(Error::InvalidCertificate(why)) => Err(format!("x509: {}", certificate_words(&why))),
+            Err(other) => Err(other.to_string()),
+        }
+    }
+
+    fn verify_at(
+        &self,
+        leaf: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
+        usage: Usage,
+        host: Option<&str>,
+        now: Option<i64>,
+    ) -> Result<Certificate, Error> {
         let leaf = parse_sent(leaf)?;
         let sent = rest.iter().map(parse_sent).collect::<Result<Vec<_>, _>>()?;
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         check_itself(&leaf, 0, now)?;
         if let Some(host) = host {
             let expected = ServerName::from(Ipv4Addr::UNSPECIFIED); // nothing shows it
@@ -225,17 +248,18 @@ fn parse_sent(der: &CertificateDer<'_>) -> Result<Certificate, CertificateError>
     certificate.key.unwelcome().map_or(Ok(certificate), |why| Err(refusal(why)))
 }
 
-/// Check one certificate on its own. `below` counts the intermediates between it and the leaf.
-fn check_itself(certificate: &Certificate, below: usize, now: i64) -> Result<(), CertificateError> {
+/// Check one certificate on its own. `below` counts the intermediates between it and the leaf. Without `now`, any
+/// dates will do.
+fn check_itself(certificate: &Certificate, below: usize, now: Option<i64>) -> Result<(), CertificateError> {
     if certificate.has_unknown_demands {
         return Err(CertificateError::UnhandledCriticalExtension);
     }
     let moment = |seconds: i64| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds.max(0) as u64));
-    if now < certificate.begin {
+    if let Some(now) = now.filter(|now| *now < certificate.begin) {
         let (time, not_before) = (moment(now), moment(certificate.begin));
         return Err(CertificateError::NotValidYetContext { time, not_before });
     }
-    if now > certificate.end {
+    if let Some(now) = now.filter(|now| *now > certificate.end) {
         let (time, not_after) = (moment(now), moment(certificate.end));
         return Err(CertificateError::ExpiredContext { time, not_after });
     }

@@ -4,6 +4,8 @@
 
 use std::collections::HashSet;
 
+use rustls::pki_types::CertificateDer;
+
 use asn1::{oid, parse_single, strip_tlv, BigInt, Enumerated, ObjectIdentifier, Sequence};
 
 use super::certificate::magnitude;
@@ -62,4 +64,13 @@ fn serials(signed: &Signed<'_>, tbs: TbsCertList<'_>) -> Parsed<Vec<Vec<u8>>> {
         serials.push(magnitude(entry.serial));
     }
     Ok(serials)
+}
+
+/// Fail with Go's text if the list names a certificate of the chain.
+pub fn check_not_revoked(listed: &HashSet<Vec<u8>>, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    let mut certificates = chain.iter().filter_map(|each| super::Certificate::parse(each).ok());
+    match certificates.find(|each| listed.contains(&each.serial)) {
+        Some(named) => Err(format!("transport: certificate serial {} revoked", super::hex(&named.serial))),
+        None => Ok(()),
+    }
 }

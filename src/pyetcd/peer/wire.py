@@ -129,10 +129,6 @@ class PeerWire:
         """Handle events from now on."""
         self._loop.add_reader(self._wake.fileno(), self._turn)
 
-    def use_tls(self, tls: ClientTls) -> None:
-        """Use these TLS settings for future connections. Open ones are kept."""
-        self._tls = tls
-
     def cut_off(self, urls: Collection[str]) -> None:
         """Fail open and future requests to exactly these URLs. The test fixtures partition members so."""
         self._cut_off = urls

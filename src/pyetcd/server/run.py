@@ -271,7 +271,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     server_name = initial.server_name if initial is not None else ""
     peer_wire = PeerWire(
         loop,
-        tls=certificates.dial(config.peer_tls, server_name, lambda tls: peer_wire.use_tls(tls)),
+        tls=certificates.dial(config.peer_tls, server_name),
         dial_timeout_seconds=config.peer_dial_timeout_seconds,
         connections=outside.allowed.peers,
         local_address=outside.local,

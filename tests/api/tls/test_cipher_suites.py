@@ -25,7 +25,7 @@ def test_nothing_is_served_if_no_configured_cipher_suite_is_supported(highest: s
     with pytest.raises(BadCertificate, match=r"none of the cipher suites .* name one with AES_128_GCM"):
         certificates.serve(SIDE, check_address=False)
     with pytest.raises(BadCertificate, match="none of the cipher suites"):
-        certificates.dial(SIDE, "", lambda tls: None)
+        certificates.dial(SIDE, "")
 
 
 def test_the_supported_cipher_suites_are_served() -> None:

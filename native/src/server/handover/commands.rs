@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Uri};
+use tokio::sync::watch;
 
 use super::backlog::Backlog;
 use super::body::Body;
@@ -76,6 +77,8 @@ pub struct Dial {
 pub struct Route {
     pub target: String,
     pub tls: Option<Arc<DialTls>>,
+    /// The settings that replace `tls` later.
+    pub tls_changes: Option<watch::Receiver<Arc<DialTls>>>,
     /// The source address. If None, the system chooses.
     pub local: Option<IpAddr>,
     pub proxy: Option<Proxy>,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use rustls::pki_types::CertificateDer;
 use rustls::server::{Acceptor, ClientHello};
 use rustls::{Error, InvalidMessage, PeerIncompatible};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -29,7 +30,7 @@ use crate::server::handover::queues::{Event, Payload, REJECTED};
 use crate::server::http2::frames::PREFACE;
 use crate::server::transport::door::{Admission, Arrival, Door, Serves};
 use crate::server::transport::io::{Core, Sniffed, Transport};
-use crate::server::transport::tls::{hello, ip_of, serials, Current, Secured};
+use crate::server::transport::tls::{hello, ip_of, Current, Secured};
 use crate::socket::{unmapped, Socket};
 use crate::x509::Certificate;
 
@@ -147,7 +148,7 @@ async fn visit(
             tokio::select! {
                 biased;
                 () = talk.as_mut() => {}
-                why = standing.revoked() => {
+                why = standing.lost() => {
                     wire.queues.push_if_room(guest.rejected("", &io::Error::other(why)));
                 }
             }
@@ -184,19 +185,22 @@ fn is_foreign_text(head: &[u8], is_shared: bool) -> bool {
     matches!(head[end], b'\r' | b'\n') && (end == 0 || is_shared && !has_version)
 }
 
-/// The serial numbers of a connected client's chain, kept in case a later revocation list names one.
+/// A connected client's chain, kept in case later settings refuse it.
 struct Standing {
-    serials: Vec<Vec<u8>>,
+    chain: Vec<CertificateDer<'static>>,
+    accepted_by: Arc<Secured>,
     changes: watch::Receiver<Arc<Secured>>,
 }
 
 impl Standing {
-    /// Wait until the certificate is revoked, and return Go's error text.
-    async fn revoked(mut self) -> String {
+    /// Wait until the certificate is revoked or its authority removed, and return Go's error text.
+    async fn lost(mut self) -> String {
         while self.changes.changed().await.is_ok() {
-            if let Some(why) = self.changes.borrow_and_update().revokes(&self.serials) {
+            let secured = self.changes.borrow_and_update().clone();
+            if let Err(why) = secured.check_again(&self.accepted_by, &self.chain) {
                 return why;
             }
+            self.accepted_by = secured;
         }
         pending().await
     }
@@ -328,7 +332,7 @@ async fn shake_hands(
         guest.certificate = certificate;
     }
     secured.check(chain, ip_of(&guest.address)).await.map_err(io::Error::other)?;
-    let standing = (secured.has_list() && !chain.is_empty()).then(|| Standing { serials: serials(chain), changes });
+    let standing = (!chain.is_empty()).then(|| Standing { chain: chain.to_vec(), accepted_by: secured, changes });
     Ok((Transport::Tls(Box::new(stream.into())), peer, standing))
 }
 

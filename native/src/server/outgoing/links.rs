@@ -4,6 +4,7 @@
 //! * A link carries one request at a time, and closes when it is dropped.
 //! * The pool keeps at most `KEPT_MAX` links for each target and TLS configuration, each for at most `KEPT_TIME`.
 //! * When a pooled link closes, its own task removes it from the pool.
+//! * A link ends when later TLS settings refuse its server's certificate.
 
 use std::cell::{Cell, RefCell};
 use std::error::Error;
@@ -68,6 +69,7 @@ impl Link {
         let socket = connected.map_err(|_| target.failure("i/o timeout"))??;
         let name = socket.name();
         let plain = Sniffed { head: BytesMut::new(), socket };
+        let mut chain = Vec::new();
         let transport = match &route.tls {
             None => Transport::Plain(plain),
             Some(tls) => {
@@ -75,6 +77,7 @@ impl Link {
                 let limit = limits.handshake_timeout.unwrap_or(Duration::MAX);
                 let shaken = timeout(limit, tls.shake_hands(&target, plain)).await;
                 let stream = shaken.map_err(|_| "net/http: TLS handshake timeout")??;
+                chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
                 Transport::Tls(Box::new(stream.into()))
             }
         };
@@ -89,8 +92,16 @@ impl Link {
         let driving = drive(core.clone(), connection, idle_since.clone());
         let (kept, key) = (Rc::downgrade(kept), route.key());
         let ended = core.clone();
+        let secured = route.tls.clone().zip(route.tls_changes.clone());
         let driver = tokio::task::spawn_local(async move {
-            driving.await;
+            match secured {
+                None => driving.await,
+                Some((tls, changes)) => tokio::select! {
+                    biased;
+                    () = tls.until_refused(changes, chain) => {}
+                    () = driving => {}
+                },
+            }
             if let Some(kept) = kept.upgrade() {
                 kept.forget(&key, &ended);
             }

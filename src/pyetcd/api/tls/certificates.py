@@ -4,7 +4,8 @@ Rules that hold here:
 
 * The checks that etcd makes before it listens are made here with the same error texts (client/pkg/transport).
 * A thread compares the files' contents every quarter of a second, so it notices a rename, a new link or an
-  edit alike. New connections use the new certificates. Existing connections stay open.
+  edit alike. New connections use the new certificates. Existing connections stay open, unless the
+  other side's certificate is now revoked, or its CA removed.
 * If the files do not match (a new certificate whose key has yet to arrive), a warning is logged and the old
   ones stay in use. As in etcd, an unreadable revocation list rejects every client that has a certificate.
 """
@@ -80,19 +81,17 @@ class Certificates:
         self._watch(side, held, lambda: tls.replace(self._serving(side, check_address=check_address)))
         return tls
 
-    def dial(
-        self, side: TlsConfig, server_name: str, changed: Callable[[ClientTls], None]
-    ) -> ClientTls | None:
+    def dial(self, side: TlsConfig, server_name: str) -> ClientTls | None:
         """Return the TLS settings for dialling other members, or None if none are configured.
 
-        Their certificates must carry `server_name`, or the host of their URL if that is empty. `changed` is
-        called with the new settings after a reload. Raises BadCertificate.
+        Their certificates must carry `server_name`, or the host of their URL if that is empty.
+        Raises BadCertificate.
         """
         if side.is_empty and not side.client_cert_file and not side.trusted_ca_file:
             return None
         held = _contents(self._files, _paths(side))
         tls = self._dialling(side, server_name)
-        self._watch(side, held, lambda: changed(self._dialling(side, server_name)))
+        self._watch(side, held, lambda: tls.replace(self._dialling(side, server_name)))
         return tls
 
     def watch(self, side: TlsConfig, reload: Callable[[], None]) -> None:
@@ -159,9 +158,11 @@ class Certificates:
         cert = self._read(cert_file) if cert_file else None
         key = self._read(key_file) if key_file else None
         ca = self._read(side.trusted_ca_file) if side.trusted_ca_file else None
+        crl = (_contents(self._files, [side.crl_file])[0] or b"") if side.crl_file else None
         try:
             tls = ClientTls(
                 ca=ca,
+                crl=crl,
                 cert=cert,
                 key=key,
                 server_name=server_name or None,

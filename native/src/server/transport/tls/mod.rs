@@ -5,7 +5,7 @@
 //!   right after it. No request is read before all checks pass.
 //! * Sessions are not resumed if client certificates are required, because resumption would skip verification.
 //! * `replace` applies to new connections. Unlike etcd, it also closes open connections whose certificate the new list
-//!   revokes. An unreadable list closes none.
+//!   revokes, or the new authorities do not vouch for. An unreadable list closes none.
 
 mod address;
 pub mod hello;
@@ -26,15 +26,16 @@ use rustls::{CipherSuite, DistinguishedName, Error, NamedGroup, ServerConfig};
 use tokio::sync::watch;
 
 use self::address::check_address;
-use self::revocation_file::{Listed, RevocationFile};
+use self::revocation_file::RevocationFile;
 use crate::crypto::{identity, provider, Choice};
-use crate::x509::{authorities, handshake_checks, hex, Allowed, Certificate, Trusted, Usage};
+use crate::x509::{authorities, check_not_revoked, handshake_checks, Allowed, Certificate, Trusted, Usage};
 
 /// One version of a listener's TLS settings.
 pub struct Secured {
     config: Arc<ServerConfig>,
     /// The same with X25519MLKEM768 as its only key exchange.
     hybrid_config: Option<Arc<ServerConfig>>,
+    verifier: Option<Arc<ClientVerifier>>,
     revoked: Option<Arc<RevocationFile>>,
     check_address: bool,
 }
@@ -58,33 +59,19 @@ impl Secured {
         }
         let Some(file) = self.revoked.clone().filter(|_| !chain.is_empty()) else { return Ok(()) };
         let listed = tokio::task::spawn_blocking(move || file.now()).await.map_err(|error| error.to_string())?;
-        match &*listed {
-            Err(error) => Err(error.clone()),
-            Ok(_) => named(&listed, &serials(chain)).map_or(Ok(()), Err),
+        check_not_revoked(listed.as_ref().as_ref().map_err(String::clone)?, chain)
+    }
+
+    /// Check a client that the `former` settings have accepted, against the authorities and the cached list.
+    pub fn check_again(&self, former: &Self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+        if let (Some(new), Some(old)) = (&self.verifier, &former.verifier) {
+            new.trusted.verify_again(&old.trusted, chain, Usage::Client)?;
+        }
+        match self.revoked.as_ref().map(|file| file.held()).as_deref() {
+            Some(Ok(listed)) => check_not_revoked(listed, chain),
+            _ => Ok(()),
         }
     }
-
-    /// Whether a revocation list is configured.
-    pub fn has_list(&self) -> bool {
-        self.revoked.is_some()
-    }
-
-    /// Check a connected client against the cached revocation list.
-    pub fn revokes(&self, chain: &[Vec<u8>]) -> Option<String> {
-        named(&self.revoked.as_ref()?.held(), chain)
-    }
-}
-
-/// Go's text for the first of these serial numbers that a list names.
-fn named(listed: &Listed, chain: &[Vec<u8>]) -> Option<String> {
-    let listed = listed.as_ref().ok()?;
-    let serial = chain.iter().find(|serial| listed.contains(*serial))?;
-    Some(format!("transport: certificate serial {} revoked", hex(serial)))
-}
-
-/// The serial numbers of a chain.
-pub fn serials(chain: &[CertificateDer<'_>]) -> Vec<Vec<u8>> {
-    chain.iter().filter_map(|each| Certificate::parse(each).ok()).map(|each| each.serial).collect()
 }
 
 /// The IP address of a client, or None for a Unix socket.
@@ -144,11 +131,11 @@ impl Tls {
         let config = configure(choice.provider())?;
         let hybrid_config = choice.hybrid_provider().map(configure).transpose()?;
         let revoked = crl_file.map(|path| Arc::new(RevocationFile::open(path)));
-        let secured = Secured { config, hybrid_config, revoked, check_address };
+        let secured = Secured { config, hybrid_config, verifier, revoked, check_address };
         Ok(Self { current: Arc::new(Current(watch::Sender::new(Arc::new(secured)))) })
     }
 
-    /// Use the settings of `other` for new connections.
+    /// Use the settings of `other` for new connections, and check the open ones against them.
     fn replace(&self, other: &Bound<'_, Tls>) {
         self.current.0.send_replace(other.get().current.get());
     }
