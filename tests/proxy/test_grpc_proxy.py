@@ -29,12 +29,14 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.proxy.cache import LIFE_SECONDS
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Server, free_port
 from tests.native.wire_harness import refusing_address
 from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, health, proxy
 from tests.support.member_metrics import member_metric
+from tests.support.real_time import again_if_late, within
 
 Requests = queue.SimpleQueue[WatchRequest | None]
 
@@ -187,15 +189,17 @@ def _varint(number: int) -> bytes:
     return out + bytes((number,))
 
 
+@again_if_late
 def test_serializable_reads_come_from_the_cache_until_the_key_is_written(
     running: Proxy, channel: grpc.Channel, either: Server
 ) -> None:
     put(channel, b"cached", b"1")
     request = RangeRequest(key=b"cached", serializable=True)
-    assert ranged(channel, request).kvs[0].value == b"1"
     hits = metric(running.metrics, "etcd_grpc_proxy_cache_hits_total")
-    either.put(b"cached", b"behind the proxy's back")
-    assert ranged(channel, request).kvs[0].value == b"1"
+    with within(LIFE_SECONDS):
+        assert ranged(channel, request).kvs[0].value == b"1"
+        either.put(b"cached", b"behind the proxy's back")
+        assert ranged(channel, request).kvs[0].value == b"1"
     assert metric(running.metrics, "etcd_grpc_proxy_cache_hits_total") == hits + 1
     put(channel, b"cached", b"2")
     assert ranged(channel, request).kvs[0].value == b"2"

@@ -34,10 +34,10 @@ def holds(key: bytes, end: bytes, one: bytes) -> bool:
 def test_a_write_invalidates_exactly_the_cached_ranges_that_contain_its_key(
     ranges: list[tuple[bytes, bytes]], written: bytes
 ) -> None:
-    cache = RangeCache()
+    cache = RangeCache(float)
     requests = [RangeRequest(key=key, range_end=end, serializable=True) for key, end in ranges]
     for request in requests:
-        cache.add(request, "", b"answer", 1)
+        cache.add(request, "", b"answer", 1, 0.0)
     cache.invalidate(written)
     for request in requests:
         kept = cache.get(request, "") is not None
@@ -45,30 +45,42 @@ def test_a_write_invalidates_exactly_the_cached_ranges_that_contain_its_key(
 
 
 def test_answers_are_kept_by_token_and_the_oldest_make_room() -> None:
-    cache = RangeCache()
+    cache = RangeCache(float)
     request = RangeRequest(key=b"k", serializable=True)
-    cache.add(request, "root's", b"secret", 1)
+    cache.add(request, "root's", b"secret", 1, 0.0)
     assert cache.get(request, "") is None
     assert cache.get(request, "root's") == b"secret"
     for number in range(ENTRIES_MAX):
-        cache.add(RangeRequest(key=b"%d" % number), "", b"x", 1)
+        cache.add(RangeRequest(key=b"%d" % number), "", b"x", 1, 0.0)
     assert len(cache) == ENTRIES_MAX
     assert cache.get(request, "root's") is None
 
 
+@pytest.mark.parametrize("revision", [0, 3])
+def test_an_answer_expires_a_second_after_it_was_asked_for(revision: int) -> None:
+    now = 10.9
+    cache = RangeCache(lambda: now)
+    request = RangeRequest(key=b"k", revision=revision, serializable=True)
+    cache.add(request, "", b"secret", 5, 10.0)
+    assert cache.get(request, "") == b"secret"
+    now = 11.0
+    assert cache.get(request, "") is None
+    assert not len(cache)
+
+
 def test_an_answer_older_than_a_write_is_not_kept() -> None:
-    cache = RangeCache()
+    cache = RangeCache(float)
     cache.invalidate(b"k", b"", 7)
-    cache.add(RangeRequest(key=b"k"), "", b"old", 6)
+    cache.add(RangeRequest(key=b"k"), "", b"old", 6, 0.0)
     assert cache.get(RangeRequest(key=b"k"), "") is None
-    cache.add(RangeRequest(key=b"k"), "", b"new", 7)
+    cache.add(RangeRequest(key=b"k"), "", b"new", 7, 0.0)
     assert cache.get(RangeRequest(key=b"k", serializable=True), "") == b"new"
 
 
 def test_a_compacted_revision_is_reported_as_compacted() -> None:
-    cache = RangeCache()
+    cache = RangeCache(float)
     old = RangeRequest(key=b"k", revision=3)
-    cache.add(old, "", b"x", 9)
+    cache.add(old, "", b"x", 9, 0.0)
     assert cache.get(old, "") == b"x"
     cache.compact(5)
     with pytest.raises(COMPACTED):

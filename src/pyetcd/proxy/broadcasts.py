@@ -1,11 +1,12 @@
-"""Lets watchers of the same range share one watch on the cluster.
+"""Lets watchers of the same token and range share one watch on the cluster.
 
 A broadcast is one such upstream watch with its receivers. A new watcher joins a broadcast that has not passed
 its start revision, or else gets a new one. A broadcast that catches up with another hands its receivers over
 and ends. A popular broadcast does not, because moving many receivers costs more than it saves.
 
-These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with two differences:
+These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with three differences:
 
+* etcd shares a watch among all users. The cluster could then end it for none of them, or only for all.
 * etcd takes a broadcast's position from the header revision, which runs ahead of the events while a watch
   catches up. We take it from the events.
 * Receivers are never handed back to a broadcast that replays history. If it does so for a slow client, new
@@ -48,8 +49,11 @@ class Receiver(Protocol):
 class Broadcast:
     """One upstream watch and its receivers."""
 
-    def __init__(self, ranges: BroadcastsByRange, span: Span, line: WatchLine, next_revision: int) -> None:
+    def __init__(
+        self, ranges: BroadcastsByRange, span: Span, token: str, line: WatchLine, next_revision: int
+    ) -> None:
         self._ranges = ranges
+        self.topic = token, span
         self.span = span
         self.line = line
         self.next_revision = next_revision
@@ -119,7 +123,7 @@ class Broadcast:
 
 
 class BroadcastsByRange:
-    """All broadcasts, by range. `seen` is called for each response that has events."""
+    """All broadcasts, by token and range. `seen` is called for each response that has events."""
 
     def __init__(
         self, open_line: Callable[[str], WatchLine], namespace: bytes, seen: Callable[[News], None]
@@ -128,7 +132,7 @@ class BroadcastsByRange:
         self._namespace = namespace
         self.hidden = len(namespace)
         self.seen = seen
-        self._broadcasts: dict[Span, list[Broadcast]] = {}
+        self._broadcasts: dict[tuple[str, Span], list[Broadcast]] = {}
         self._of: dict[Receiver, Broadcast] = {}
         self._separate: dict[Broadcast, str] = {}  # those with a line of their own, and their tokens
         self.events_shared = 0
@@ -149,7 +153,7 @@ class BroadcastsByRange:
 
         `is_behind` says that this revision lies in the past, and `is_slow` that the receiver was paused.
         """
-        broadcasts = self._broadcasts.setdefault(span, [])
+        broadcasts = self._broadcasts.setdefault((token, span), [])
         for broadcast in broadcasts:
             if broadcast.takes(receiver):
                 broadcast.receivers[receiver] = None
@@ -157,7 +161,7 @@ class BroadcastsByRange:
                 if broadcast.responses:
                     receiver.tell_created()
                 return
-        broadcast = Broadcast(self, span, self._open_line(token), receiver.next_revision)
+        broadcast = Broadcast(self, span, token, self._open_line(token), receiver.next_revision)
         broadcast.is_slow = is_slow
         limit = _SEPARATE_MAX if is_slow else _SEPARATE_MAX // 2
         if (is_behind or is_slow) and len(self._separate) < limit:
@@ -198,7 +202,7 @@ class BroadcastsByRange:
         """Move the broadcast's receivers to another broadcast if they miss no event there."""
         if not 0 < len(broadcast.receivers) < POPULAR:
             return
-        for other in self._broadcasts[broadcast.span]:
+        for other in self._broadcasts[broadcast.topic]:
             if other is broadcast or not other.responses or broadcast.next_revision < other.next_revision:
                 continue
             if other.would_delay(broadcast.next_revision):
@@ -213,8 +217,8 @@ class BroadcastsByRange:
     def _end(self, broadcast: Broadcast) -> None:
         self._separate.pop(broadcast, None)
         broadcast.line.remove(broadcast.number)
-        broadcasts = self._broadcasts.get(broadcast.span, [])
+        broadcasts = self._broadcasts.get(broadcast.topic, [])
         if broadcast in broadcasts:
             broadcasts.remove(broadcast)
         if not broadcasts:
-            self._broadcasts.pop(broadcast.span, None)
+            self._broadcasts.pop(broadcast.topic, None)

@@ -1,8 +1,8 @@
 """Caches Range responses in order to answer serializable reads.
 
 A response at the latest revision is dropped when a key in its range is written through this proxy, or when
-one of the proxy's watches sees such a key change. As in etcd, other writes go unnoticed. A response at an
-older revision stays until that revision is compacted through this proxy.
+one of the proxy's watches sees such a key change. Other writes go unnoticed, and so do changes of users and
+roles. So every response expires `LIFE_SECONDS` after its request was sent.
 
 The cache is bounded by entries, as in etcd, and also by bytes. It evicts the least recently used entry. The
 caller's token is part of the cache key, because users have different permissions.
@@ -11,6 +11,7 @@ caller's token is part of the cache key, because users have different permission
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Callable
 from typing import Final
 
 from pyetcd.proto.errors import COMPACTED
@@ -19,6 +20,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest
 ENTRIES_MAX: Final = 2048
 BYTES_MAX: Final = 64 << 20
 ENTRY_BYTES_MAX: Final = 4 << 20
+LIFE_SECONDS: Final = 1.0
 
 Key = tuple[str, bytes]  # token, request
 Span = tuple[bytes, bytes]
@@ -27,8 +29,9 @@ Span = tuple[bytes, bytes]
 class RangeCache:
     """An LRU cache of encoded responses. `hits` and `misses` count the lookups so far."""
 
-    def __init__(self) -> None:
-        self._answers: OrderedDict[Key, tuple[bytes, Span | None]] = OrderedDict()
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self.clock = clock
+        self._answers: OrderedDict[Key, tuple[bytes, Span | None, float]] = OrderedDict()
         self._by_key: dict[bytes, set[Key]] = {}
         self._by_span: dict[Span, set[Key]] = {}
         self._bytes = 0
@@ -48,14 +51,15 @@ class RangeCache:
             self.hits += 1
             raise COMPACTED
         known = self._answers.get(key)
-        if known is None:
+        if known is None or known[2] <= self.clock():
+            self._remove(key)
             self.misses += 1
             return None
         self.hits += 1
         self._answers.move_to_end(key)
         return known[0]
 
-    def add(self, request: RangeRequest, token: str, answer: bytes, revision: int) -> None:
+    def add(self, request: RangeRequest, token: str, answer: bytes, revision: int, asked_at: float) -> None:
         """Cache a response whose header has `revision`, unless a later write or compaction is known."""
         at_latest = request.revision <= 0
         if len(answer) > ENTRY_BYTES_MAX:
@@ -67,7 +71,7 @@ class RangeCache:
         key = _key(request, token)
         self._remove(key)
         span = (request.key, request.range_end) if at_latest else None
-        self._answers[key] = (answer, span)
+        self._answers[key] = (answer, span, asked_at + LIFE_SECONDS)
         self._bytes += len(answer)
         if span is not None:
             if request.range_end:
@@ -99,7 +103,7 @@ class RangeCache:
         known = self._answers.pop(key, None)
         if known is None:
             return
-        answer, span = known
+        answer, span, _ = known
         self._bytes -= len(answer)
         if span is None:
             return

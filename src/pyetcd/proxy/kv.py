@@ -60,10 +60,11 @@ class KvService:
             if known is not None:
                 done(known, 0, "")
                 return ENDED
+        asked_at = cache.clock()
 
         def answered(message: bytes | None, code: int, text: str) -> None:
             if message is not None:
-                cache.add(request, caller.token, message, revision_of(message))
+                cache.add(request, caller.token, message, revision_of(message), asked_at)
             done(message, code, text)
 
         return self._kv.begin(RANGE, payload, caller, answered)

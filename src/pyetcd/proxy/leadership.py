@@ -53,10 +53,10 @@ class LeaderWatch:
 
     def on_response(self, response: WatchResponse) -> None:
         """Handle a response of the watch that tracks whether the cluster has a leader."""
+        if response.created:  # even if it is refused for lack of a login
+            self.has_leader = self.can_renew = True
         if response.canceled:
             self.lost(response.cancel_reason)
-        elif response.created:
-            self.has_leader = self.can_renew = True
 
     def lost(self, reason: str) -> None:
         if reason == NO_LEADER.message:

@@ -105,7 +105,7 @@ class GrpcProxy:
         if config.namespace:
             kv = NamespaceKv(kv, config.namespace)
         self._kv = kv
-        self._cache = RangeCache()
+        self._cache = RangeCache(loop.time)
         self._lines: dict[str, WatchLine] = {}
         self._ranges = BroadcastsByRange(self._line, config.namespace, self._seen)
         self._leasing: LeasingKv | None = None

@@ -53,7 +53,7 @@ class ProxyWatcher:
 
     def tell(self, news: News) -> None:
         if news.created and news.canceled and self._is_created:
-            # The token may have expired since the watch began. Only the client can get a new one.
+            # The token may have expired or ended since the watch began. Only the client can get a new one.
             self._stream.end(UNAVAILABLE, f"grpc-proxy: the watch must be opened again: {news.reason}")
             return
         if news.is_progress:
