@@ -22,28 +22,10 @@ from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.plain_put import PlainPut, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.splice import field_bytes
+from tests.auth.buckets import Buckets
 
 READ, WRITE, READWRITE = Permission.READ, Permission.WRITE, Permission.READWRITE
 LEASE = 7
-
-
-class Buckets:
-    def __init__(self) -> None:
-        self.rows: dict[tuple[bytes, bytes], bytes] = {}
-
-    def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        return self.rows.get((bucket, key))
-
-    def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
-        self.rows[bucket, key] = value
-
-    def delete(self, bucket: bytes, key: bytes) -> None:
-        del self.rows[bucket, key]
-
-    def scan(
-        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0
-    ) -> list[tuple[bytes, bytes]]:
-        return sorted((key, value) for (name, key), value in self.rows.items() if name == bucket)
 
 
 class Member:
@@ -377,3 +359,32 @@ def test_the_caller_of_an_entry_is_read_wherever_its_header_is(
         caller = callers.of(entry)
         assert (caller.name, caller.revision) == (name, revision)
     assert callers.of(put) is NOBODY
+
+
+def test_a_snapshot_ends_the_tokens_of_those_whose_password_differs_in_it(member: Member) -> None:
+    member.apply("auth_user_add", name="bob", hashedPassword=b64encode(b"hash"))
+    names = ("root", "alice", "bob")
+    tokens = {name: member.log_in(name) for name in names}
+    signed = {name: Caller(name, member.store.revision) for name in names}
+    leader = Member(member.buckets)
+    leader.apply("auth_user_change_password", name="alice", hashedPassword=b64encode(b"new"))
+    leader.apply("auth_user_delete", name="bob")
+    member.store.load()
+    assert [name for name in names if member.knows(tokens[name])] == ["root"]
+    assert [name for name in names if not member.store.has_ended(signed[name])] == ["root"]
+
+
+def test_a_restart_brings_back_no_signed_token_that_has_ended(member: Member) -> None:
+    former = member.alice
+    member.apply("auth_user_change_password", name="alice", hashedPassword=b64encode(b"new"))
+    restarted = Member(member.buckets).store
+    assert restarted.has_ended(former)
+    assert not restarted.has_ended(member.alice)
+
+
+def test_an_entry_of_a_token_that_has_ended_is_applied_as_in_etcd(member: Member) -> None:
+    """A Go member may have proposed it, and applies it."""
+    former = member.store.root()
+    member.apply("auth_user_change_password", name="root", hashedPassword=b64encode(b"new"))
+    member.apply("auth_user_add", former, name="bob")
+    assert member.store.user("bob") is not None

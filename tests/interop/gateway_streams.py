@@ -58,9 +58,11 @@ class Lines:
 class Socket:
     """A websocket. `head` has the lines of the handshake response."""
 
-    def __init__(self, server: Server, path: str, *headers: str) -> None:
+    def __init__(self, server: Server | socket.socket, path: str, *headers: str) -> None:
         self._frames = Connection(ConnectionType.CLIENT)
-        self._socket = socket.create_connection(("127.0.0.1", server.port), timeout=SECONDS)
+        if isinstance(server, Server):
+            server = socket.create_connection(("127.0.0.1", server.port), timeout=SECONDS)
+        self._socket = server
         lines = [
             f"GET {path} HTTP/1.1",
             "Host: 127.0.0.1",

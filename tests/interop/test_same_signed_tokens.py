@@ -13,6 +13,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from google.protobuf.message import Message
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import (
@@ -23,7 +24,6 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserChangePasswordRequest,
     AuthUserDeleteRequest,
     AuthUserGrantRoleRequest,
-    AuthUserRevokeRoleRequest,
     DefragmentRequest,
     MemberListRequest,
     PutRequest,
@@ -33,6 +33,7 @@ from pyetcd.proto.rpc_pb2 import (
 from tests.crash.crash_fork import ForkedProcess
 from tests.interop.auth_twins import AuthTwins
 from tests.interop.servers import ETCD, free_port
+from tests.interop.twins import CALL_SECONDS
 
 Start = Callable[..., AuthTwins]
 METHODS = ("RS256", "RS512", "PS256", "PS384", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS512")
@@ -112,6 +113,7 @@ def start(mainetcd: Path, tmp_path: Path) -> Iterator[Start]:
         each.close()
 
 
+INVALID, OLD = "etcdserver: invalid auth token", "etcdserver: revision of auth store is old"
 AUTH_REVISION = 8  # after `lock`
 
 
@@ -287,6 +289,17 @@ def test_a_verify_only_member_issues_no_tokens_and_accepts_those_of_others(
     assert isinstance(answer, RangeResponse)
 
 
+def told(twins: AuthTwins, path: str, request: Message) -> list[str]:
+    """Return the errors that ours and real etcd give to `low`."""
+    calls = [
+        server.channel.unary_unary(f"/etcdserverpb.{path}").future(
+            request.SerializeToString(), metadata=twins.metadata("low", place), timeout=CALL_SECONDS
+        )
+        for place, server in enumerate((twins.ours, twins.theirs))
+    ]
+    return [call.details() or "" for call in calls]
+
+
 def test_tokens_end_with_their_time_and_with_a_change_of_users(files: Files, start: Start) -> None:
     twins = start(files.signing("RS256", ",ttl=1s"))
     lock(twins)
@@ -307,10 +320,10 @@ def test_tokens_end_with_their_time_and_with_a_change_of_users(files: Files, sta
     twins.authenticate("root", "root")
     twins.authenticate("low", "low")
     assert twins.ask_as("root", AuthUserDeleteRequest(name="low")) is not None
-    assert twins.ask_as("low", RangeRequest(key=b"own")) is None
+    assert told(twins, "KV/Range", RangeRequest(key=b"own")) == [INVALID, OLD]
 
 
-def test_a_new_password_leaves_an_old_token_the_calls_of_root_until_the_role_is_revoked(
+def test_only_a_new_password_of_its_own_takes_the_calls_of_root_from_an_old_token(
     files: Files, start: Start
 ) -> None:
     twins = start(files.signing("HS256"))
@@ -318,13 +331,13 @@ def test_a_new_password_leaves_an_old_token_the_calls_of_root_until_the_role_is_
     twins.authenticate("root", "root")
     assert twins.ask_as("root", AuthUserGrantRoleRequest(user="low", role="root")) is not None
     twins.authenticate("low", "low")
-    assert twins.ask_as("root", AuthUserChangePasswordRequest(name="low", password="new")) is not None
-    assert twins.ask_as("low", RangeRequest(key=b"own")) is None
-    assert twins.ask_as("low", DefragmentRequest()) is not None
     assert twins.ask_as("low", AuthUserAddRequest(name="one", password="one")) is not None
-    assert twins.ask_as("root", AuthUserRevokeRoleRequest(name="low", role="root")) is not None
-    assert twins.ask_as("low", DefragmentRequest()) is None
-    assert twins.ask_as("low", AuthUserAddRequest(name="two", password="two")) is None
+    assert twins.ask_as("low", AuthUserChangePasswordRequest(name="one", password="new")) is not None
+    assert twins.ask_as("low", DefragmentRequest()) is not None
+    assert twins.ask_as("root", AuthUserChangePasswordRequest(name="low", password="new")) is not None
+    assert told(twins, "KV/Range", RangeRequest(key=b"own")) == [INVALID, OLD]
+    assert told(twins, "Maintenance/Defragment", DefragmentRequest()) == [INVALID, ""]
+    assert told(twins, "Auth/UserAdd", AuthUserAddRequest(name="two", password="two")) == [INVALID, ""]
 
 
 def test_a_key_of_another_curve_signs_nothing(files: Files, start: Start) -> None:

@@ -35,6 +35,7 @@ from pyetcd.api.plain_http.health import HealthChecks
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
 from pyetcd.api.plain_http.variables import variables
+from pyetcd.api.reviews import Reviews
 from pyetcd.api.rpcs import METHODS, STREAMS, UNARY, check_handlers
 from pyetcd.api.services.auth import Auth
 from pyetcd.api.services.cluster import Cluster
@@ -54,6 +55,7 @@ from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts
 from pyetcd.member.memory_shares import MemoryShares
@@ -167,9 +169,20 @@ class ClientServer:
             from pyetcd.auth.remembered import Remembered
 
             remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
-        client, places = LocalClient(member, self.hub, outbox.local), Places()
+        reviews = Reviews(member.auth, self.hub, loop, outbox.failures)
+        client, places = LocalClient(member, self.hub, outbox.local, reviews), Places()
+        holder_of = partial(Holder, member.identity)
         readers = SlowReaders(member, outbox)
-        watches = Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room, readers)
+        watches = Watch(
+            self.hub,
+            leadership,
+            outbox.finish,
+            may_watch,
+            holder_of,
+            reviews,
+            member.jobs.waits_for_room,
+            readers,
+        )
         leases = Leases(member, outbox, leadership)
         self._open_calls = OpenCalls(member, self._server, watches, leases, places.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
@@ -201,7 +214,7 @@ class ClientServer:
         )
         check_handlers([*unary, *coroutines], streams)
         audit, spans = self._observers.audit, self._observers.spans
-        permissions = PermissionInterceptor(member.identity)
+        permissions = PermissionInterceptor(member.identity, outbox)
         rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
         limits = None
         if any(rates):

@@ -4,6 +4,8 @@
 * A user's effective permissions are computed on first use and cached until the revision changes.
 * While authentication is enabled, neither the user `root` nor the role `root` can be deleted, and that user
   cannot lose that role.
+* A token ends when its user is deleted or gets a password. The database has no room for the time of that, so
+  a start or a snapshot dates each password that it has not seen before from the current revision.
 * Entries carry hashed passwords. Entries from etcd before 3.5 carry plain ones, which every member hashes
   with the same salt.
 
@@ -71,6 +73,8 @@ class AuthStore:
         self._accounts = Accounts(backend)
         self._hash_now = hash_now
         self._access: dict[str, Access] = {}
+        self._passwords: dict[str, tuple[bytes, int]] = {}  # each user's hash, and the revision that set it
+        self._subscribers: list[Callable[[], None]] = []
         self._with_permission = with_permission
         self.load()
 
@@ -83,6 +87,42 @@ class AuthStore:
             self.tokens.enable()
         else:
             self.tokens.disable()
+        self._load_passwords()
+        self._narrowed()
+
+    def _load_passwords(self) -> None:
+        former, self._passwords = self._passwords, {}
+        for user in self._accounts.users():
+            name = _text(user.name)
+            if name in former and former[name][0] == user.password:
+                self._passwords[name] = former.pop(name)
+            else:
+                self._passwords[name] = user.password, self.revision
+        for name in former:
+            self.tokens.invalidate(name)
+
+    def subscribe(self, on_narrowed: Callable[[], None]) -> None:
+        """Call `on_narrowed` after each change that may have taken a right away. It must not raise."""
+        self._subscribers.append(on_narrowed)
+
+    def _narrowed(self) -> None:
+        if self.enabled:
+            for subscriber in self._subscribers:
+                subscriber()
+
+    def has_ended(self, caller: Caller) -> bool:
+        """Return whether the user has been deleted, or has got a password, since the caller's revision.
+
+        Members may differ on this, so it must never decide how an entry is applied.
+        """
+        if caller.revision >= self.revision:
+            return False
+        known = self._passwords.get(caller.name)
+        return known is None or known[1] > caller.revision
+
+    def lacks(self, caller: Caller) -> bool:
+        """Return whether there is no such user. A caller of a later revision may name one that is to come."""
+        return caller.revision <= self.revision and caller.name not in self._passwords
 
     def root(self) -> Caller | None:
         """Return the caller for the member's own requests, or None while authentication is disabled."""
@@ -138,7 +178,7 @@ class AuthStore:
                 },
             )
             raise errors.AUTH_OLD_REVISION
-        access = self._access_of(caller.name)
+        access = self.access_of(caller.name)
         if access is None:
             _log.error("cannot find a user for permission check", {"user-name": caller.name})
             raise errors.PERMISSION_DENIED
@@ -150,7 +190,7 @@ class AuthStore:
             return
         if not caller.name:
             raise errors.USER_EMPTY
-        access = self._access_of(caller.name)
+        access = self.access_of(caller.name)
         if access is None:
             raise errors.USER_NOT_FOUND
         if not access.is_root:
@@ -160,10 +200,11 @@ class AuthStore:
         """Return whether `check_admin` would pass."""
         if not self.enabled:
             return True
-        access = self._access_of(caller.name) if caller.name else None
+        access = self.access_of(caller.name) if caller.name else None
         return access is not None and access.is_root
 
-    def _access_of(self, name: str) -> Access | None:
+    def access_of(self, name: str) -> Access | None:
+        """Return a user's permissions, or None if there is no such user."""
         access = self._access.get(name)
         if access is None:
             user = self._accounts.user(name)
@@ -195,6 +236,7 @@ class AuthStore:
         self._accounts.enabled = self.enabled = True
         self.tokens.enable()
         self._access.clear()
+        self._narrowed()
         _log.info("enabled authentication")
 
     def disable(self) -> None:
@@ -239,6 +281,7 @@ class AuthStore:
             password = self._password(request.name, request.password, request.hashedPassword)
         self._accounts.put_user(User(name=name, password=password, options=options))
         self._changed()
+        self._passwords[request.name] = password, self.revision
         _log.info("added a user", {"user-name": request.name})
 
     def user_delete(self, request: AuthUserDeleteRequest) -> None:
@@ -249,6 +292,8 @@ class AuthStore:
         self._accounts.delete_user(request.name)
         self._changed()
         self.tokens.invalidate(request.name)
+        self._passwords.pop(request.name, None)
+        self._narrowed()
         _log.info("deleted a user", {"user-name": request.name, "user-roles": list(user.roles)})
 
     def user_change_password(self, request: AuthUserChangePasswordRequest) -> None:
@@ -260,6 +305,8 @@ class AuthStore:
         self._accounts.put_user(user)
         self._changed()
         self.tokens.invalidate(request.name)
+        self._passwords[request.name] = password, self.revision
+        self._narrowed()
         _log.info("changed a password of a user", {"user-name": request.name, "user-roles": list(user.roles)})
 
     def user_grant_role(self, request: AuthUserGrantRoleRequest) -> None:
@@ -291,6 +338,7 @@ class AuthStore:
         if not self._take_role(user, request.role):
             raise errors.ROLE_NOT_GRANTED
         self._changed()
+        self._narrowed()
         _log.info(
             "revoked a role from a user",
             {
@@ -330,6 +378,7 @@ class AuthStore:
         for user in self._accounts.users():
             self._take_role(user, request.role)
         self._changed()
+        self._narrowed()
         _log.info("deleted a role", {"role-name": request.role})
 
     def role_get(self, request: AuthRoleGetRequest, caller: Caller) -> AuthRoleGetResponse:
@@ -366,6 +415,7 @@ class AuthStore:
             role = Role(name=role.name, keyPermission=self._with_permission(permissions, added))
         self._accounts.put_role(role)
         self._changed()
+        self._narrowed()  # it may have replaced a wider permission
         _log.info(
             "granted/updated a permission to a user",
             {
@@ -384,6 +434,7 @@ class AuthStore:
             raise errors.PERMISSION_NOT_GRANTED
         self._accounts.put_role(Role(name=role.name, keyPermission=kept))
         self._changed()
+        self._narrowed()
         _log.info(
             "revoked a permission on range",
             {

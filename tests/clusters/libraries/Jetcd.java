@@ -16,11 +16,18 @@ public class Jetcd {
     static Client client;
 
     public static void main(String[] arguments) {
-        client = Client.builder().endpoints(arguments[0]).build();
+        var builder = Client.builder().endpoints(arguments[0]);
+        if (arguments.length > 1) {
+            builder.user(bytes(arguments[1])).password(bytes(arguments[1]));
+        }
+        client = builder.build();
         var input = new Scanner(System.in);
         while (input.hasNext()) {
-            if (input.next().equals("get")) {
+            String command = input.next();
+            if (command.equals("get")) {
                 get(bytes(input.next()));
+            } else if (command.equals("watch")) {
+                watch(bytes(input.next()));
             } else {
                 hold(bytes(input.next()), input.nextLong());
             }
@@ -41,16 +48,20 @@ public class Jetcd {
             .onCompleted(() -> System.out.println("error lease is given up"))
             .build());
         client.getKVClient().put(key, bytes("held"), PutOption.builder().withLeaseId(lease).build()).join();
-        client.getWatchClient().watch(
-            bytes("watched"),
-            WatchOption.builder().withRevision(1).build(),
-            response -> response.getEvents().forEach(
-                event -> System.out.println("event " + event.getKeyValue().getValue())),
-            error -> report("watch", error));
+        watch(bytes("watched"));
         var serializable = GetOption.builder().withSerializable(true).build();
         Executors.newSingleThreadScheduledExecutor().scheduleWithFixedDelay(
             () -> client.getKVClient().get(key, serializable).exceptionally(error -> report("serializable", error)),
             0, 50, TimeUnit.MILLISECONDS);
+    }
+
+    static void watch(ByteSequence key) {
+        client.getWatchClient().watch(
+            key,
+            WatchOption.builder().withRevision(1).build(),
+            response -> response.getEvents().forEach(
+                event -> System.out.println("event " + event.getKeyValue().getValue())),
+            error -> report("watch", error));
     }
 
     static <T> T report(String source, Throwable error) {

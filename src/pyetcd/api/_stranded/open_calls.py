@@ -114,7 +114,7 @@ class OpenCalls:
         return Call.TOKEN_LOCK_WAIT if is_wait else Call.TOKEN_WATCH
 
     def _is_permitted(self, watch: WatchCall, client: Client) -> bool:
-        """Return whether its watchers could be created again. They were checked only when they began."""
+        """Return whether its watchers could be created again. Their token may have expired since."""
         try:
             caller = self.member.identity.caller(watch.meta) or NOBODY
             for key, end, *_ in (each.shape for each in watch.watchers.watchers.values()):

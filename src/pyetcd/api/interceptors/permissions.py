@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import HttpRequest, Meta
-from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Stream, Unary
+from pyetcd._native import FAILURES, HttpRequest, Meta
+from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox, Stream, Unary
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.peer.calls import CLUSTER_ID
 from pyetcd.proto import errors
@@ -21,6 +22,19 @@ RPCS: Final[Mapping[str, Need]] = {rpc.path: rpc.need for rpc in TABLE}
 HTTP_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.CLIENT in row.ports}
 METRICS_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.METRICS in row.ports}
 PEER_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.PEER in row.ports}
+# These RPCs may wait before they read, so their caller is checked again. One that writes must not be: the
+# error would tell its client that it has had no effect.
+_READS_AFTER_A_WAIT: Final = frozenset(
+    {
+        "/etcdserverpb.Auth/RoleGet",
+        "/etcdserverpb.Auth/RoleList",
+        "/etcdserverpb.Auth/UserGet",
+        "/etcdserverpb.Auth/UserList",
+        "/etcdserverpb.Cluster/MemberList",
+        "/etcdserverpb.Maintenance/Hash",
+        "/etcdserverpb.Maintenance/HashKV",
+    }
+)
 LOGGED_PATH_MAX: Final = 200  # characters; anybody can send a path of a megabyte
 
 _log = logs.get("etcdhttp")
@@ -49,11 +63,16 @@ def client_refusal(paths: Mapping[str, Need], identity: Identity, path: str, met
         require(need, identity, meta)
     except EtcdError as error:
         _log_refusal(path, meta, error)
-        if isinstance(error, errors.PERMISSION_DENIED):
-            return Reply.error(403, error.message)
-        reply = Reply.error(401, error.message)
-        return reply._replace(headers=(*reply.headers, ("WWW-Authenticate", "Bearer")))
+        return refusal_for(error)
     return None
+
+
+def refusal_for(error: EtcdError) -> Reply:
+    """Return the response to a caller who has failed a check."""
+    if isinstance(error, errors.PERMISSION_DENIED):
+        return Reply.error(403, error.message)
+    reply = Reply.error(401, error.message)
+    return reply._replace(headers=(*reply.headers, ("WWW-Authenticate", "Bearer")))
 
 
 def peer_refusal(
@@ -82,16 +101,24 @@ def _log_refusal(path: str, meta: Meta, error: EtcdError) -> None:
 
 
 class PermissionInterceptor:
-    """Wraps the handlers of RPCs that always need an authenticated user or the root role."""
+    """Wraps the handlers of RPCs that always need an authenticated user or the root role.
 
-    def __init__(self, identity: Identity) -> None:
+    Such a stream ends with the change that takes its user's right away.
+    """
+
+    def __init__(self, identity: Identity, outbox: Outbox) -> None:
+        self._identity = identity
+        self._outbox = outbox
+        self._open: dict[int, Callable[[], None]] = {}  # the check of each stream; swept when one opens
+        identity.auth.subscribe(lambda: outbox.failures.contain(self._end_lost))
         self._checks = {Need.NAMED: identity.require, Need.ROOT: identity.require_admin}
 
     def unary(self, handlers: Mapping[str, Unary]) -> dict[str, Unary]:
         return {name: self._unary(RPCS[name], handler) for name, handler in handlers.items()}
 
     def coroutines(self, handlers: Mapping[str, AsyncUnary]) -> dict[str, AsyncUnary]:
-        return {name: self._coroutine(RPCS[name], handler) for name, handler in handlers.items()}
+        checked = {name: self._coroutine(RPCS[name], handler) for name, handler in handlers.items()}
+        return checked | {name: self._read(RPCS[name], checked[name]) for name in _READS_AFTER_A_WAIT}
 
     def streams(self, openers: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         return {name: self._stream(RPCS[name], opener) for name, opener in openers.items()}
@@ -125,6 +152,35 @@ class PermissionInterceptor:
 
         def checked(call: int, meta: Meta) -> Stream:
             check(meta)
+            self._open = {each: lasts for each, lasts in self._open.items() if each in self._outbox.streams}
+            self._open[call] = self._lasting(need, meta)
             return opener(call, meta)
 
         return checked
+
+    def _read(self, need: Need, handler: AsyncUnary) -> AsyncUnary:
+        async def checked(call: int, payload: bytes, meta: Meta) -> Body:
+            lasts = self._lasting(need, meta)
+            body = await handler(call, payload, meta)
+            lasts()
+            return body
+
+        return checked
+
+    def _lasting(self, need: Need, meta: Meta) -> Callable[[], None]:
+        """Check a caller, and return the check of whether its right lasts."""
+        holder = Holder(self._identity, meta)
+        lasts = holder.check_admin if need is Need.ROOT else holder.check_login
+        lasts()
+        return lasts
+
+    def _end_lost(self) -> None:
+        for call, lasts in list(self._open.items()):
+            stream = self._outbox.streams.get(call)
+            if stream is None:
+                continue
+            try:
+                lasts()
+            except FAILURES as error:
+                self._outbox.failures.contain(stream.on_cancel)
+                self._outbox.fail(call, error)

@@ -74,6 +74,7 @@ class Places:
         place = self._enter(wish)
         try:
             asked, created, is_first = await _take(wish, place)
+            client.require_write(wish.key)
             if is_first and value is not None:  # as in etcd, a candidate still looks for predecessors
                 await lock_queue.until_first(client, wish.prefix, created)
             came = asked if is_first else await _wait(wish, created)

@@ -24,12 +24,19 @@ from pyetcd._native import FAILURES
 from pyetcd.api.failures import Failures
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
-from pyetcd.api.interceptors.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, require
+from pyetcd.api.interceptors.permissions import (
+    HTTP_PATHS,
+    METRICS_PATHS,
+    client_refusal,
+    refusal_for,
+    require,
+)
 from pyetcd.api.plain_http import log_level as http_log_level
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS
 from pyetcd.logs import quote
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.proto.errors import EtcdError
 from pyetcd.runtime.version import SERVER_VERSION
 
@@ -228,10 +235,21 @@ class HttpRoutes:
         if self._archive is not None and path == ARCHIVE_BASE:
             return partial(_request_base, self._archive, request.method)
         if self._profiles is not None and path.startswith(self._profiles.prefix):
-            return partial(self._profiles.answer, path, query)
+            return partial(self._profile, self._profiles, path, query, meta)
         if self._recent is not None and path in self._recent.paths:
             return partial(self._recent.answer, path, query)
         return None
+
+    async def _profile(self, profiles: Profiles, path: str, query: str, meta: Meta) -> Reply:
+        """Take a profile. That may last for minutes, so it goes only to a caller who is still root."""
+        holder = Holder(self._member.identity, meta)
+        try:
+            holder.check_admin()
+            reply = await profiles.answer(path, query)
+            holder.check_admin()
+        except EtcdError as error:
+            return refusal_for(error)
+        return reply
 
     def _may_read_all(self, meta: Meta) -> bool:
         """The metrics port is often open to more than the clients, so nobody there counts."""

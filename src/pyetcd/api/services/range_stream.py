@@ -13,8 +13,9 @@ from functools import partial
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
-from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.auth.caller import NOBODY
 from pyetcd.member.client_requests._clients import Client, classify
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.jobs import Job, JobHandle
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
@@ -37,7 +38,8 @@ class RangeStream(OneRequest[RangeRequest]):
 
     def __init__(self, member: Member, outbox: Outbox, call: int, meta: Meta) -> None:
         self._meta = meta
-        self._caller: Caller | None = None
+        self._holder = Holder(member.identity, meta)
+        self._span = b"", b""
         self._member = member
         self._outbox = outbox
         self._call = call
@@ -83,15 +85,17 @@ class RangeStream(OneRequest[RangeRequest]):
         self._stop_timer()
         if self._is_cancelled:
             return
-        auth = self._member.auth
+        auth, caller = self._member.auth, None
+        self._span = request.key, request.range_end
         if auth.enabled:
             try:
-                self._caller = self._member.identity.caller(self._meta)
-                auth.check_read(self._caller or NOBODY, request.key, request.range_end)
+                caller = self._member.identity.caller(self._meta)
+                auth.check_read(caller or NOBODY, request.key, request.range_end)
+                self._holder.check_login()  # identifies the user while the token is valid
             except EtcdError as error:
                 self._fail(error)
                 return
-        self._member.samples.read(self._meta, self._caller, request)
+        self._member.samples.read(self._meta, caller, request)
         member = self._member
         has_room = partial(member.responses.has_room, self._meta)
         self._stream = member.store.range_stream(request, member.config.max_request_bytes, has_room)
@@ -107,6 +111,7 @@ class RangeStream(OneRequest[RangeRequest]):
         """Send until the range is done (True) or the client is behind (False)."""
         for message in stream:
             if message is not None:
+                self._holder.check_read(*self._span)
                 self._note_range(message)
                 head = self._member.header(message.revision) if message.revision else b""
                 size = len(head) + message.size
@@ -130,15 +135,9 @@ class RangeStream(OneRequest[RangeRequest]):
 
     def _paused(self, done: bool) -> None:
         self._running = None
-        if done and self._is_outdated():
-            self._fail(errors.AUTH_OLD_REVISION())
-        elif done:
+        if done:
             self._stream = None
             self._outbox.finish(self._call, errors.OK, "")
-
-    def _is_outdated(self) -> bool:
-        """Users or roles have changed while the range was read."""
-        return self._caller is not None and self._caller.revision not in (0, self._member.auth.revision)
 
     def _fail(self, error: Exception) -> None:
         self._stop_timer()

@@ -1,25 +1,32 @@
 """The Watch service: parses the requests on watch streams and passes them to the hub, which responds.
 
 etcd's conventions are resolved here: an empty key means the smallest key, and a range end of one zero byte
-means no upper bound. Permission is checked once, when a watcher is created and before anything is sent.
+means no upper bound. Permission is checked when a watcher is created, and again in each review (`reviews`):
+
+* A watcher that may no longer read its range is cancelled. The others on its stream go on.
+* A stream whose login has ended ends as a whole. Go's client never repeats a cancelled watch, but after
+  Unavailable it logs in and resumes. So that is the code, unless the user is gone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
-from pyetcd._native import Meta
+from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import OpenStream
 from pyetcd.api.leadership import Leadership
+from pyetcd.api.reviews import Reviews
 from pyetcd.api.services.slow_readers import SlowReaders
-from pyetcd.mvcc.watch.group import Shape, WatchStream
+from pyetcd.member.client_requests.holder import Holder
+from pyetcd.mvcc.watch.group import Shape, Watcher, WatchStream
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.watch.index import FROM_KEY
+from pyetcd.mvcc.watch.places import COMPACTED, GONE
 from pyetcd.proto import errors, strict
-from pyetcd.proto.errors import CODE_NAMES, INTERNAL, RESOURCE_EXHAUSTED, EtcdError
+from pyetcd.proto.errors import CODE_NAMES, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proto.plain_put import PlainWatch, plain_watch
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchRequest
 
@@ -58,6 +65,8 @@ class Watch:
         leadership: Leadership,
         finish: Finish,
         permit: Permit,
+        holder_of: Callable[[Meta], Holder],
+        reviews: Reviews,
         waits_for_room: WaitsForRoom = lambda meta, resume: False,
         slow_readers: SlowReaders | None = None,
     ) -> None:
@@ -66,6 +75,8 @@ class Watch:
         self._leadership = leadership
         self._finish = finish
         self._permit = permit
+        self._holder_of = holder_of
+        self.reviews = reviews
         self._open: dict[int, WatchCall] = {}
         self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.Watch/Watch": self.watch}
         hub.set_overrun(self._overrun)
@@ -75,7 +86,8 @@ class Watch:
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
         self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
-        stream = self._open[call] = WatchCall(self, self._hub, self._permit, call, meta)
+        stream = WatchCall(self, self._hub, self._permit, self._holder_of(meta), call, meta)
+        self._open[call] = self.reviews.open[call] = stream
         return stream
 
     def open_streams(self) -> list[WatchCall]:
@@ -95,6 +107,7 @@ class Watch:
         """Forget a closed stream and remove its watchers."""
         stream = self._open.pop(call, None)
         if stream is not None:
+            del self.reviews.open[call]
             self._leadership.forget(call)
             self._hub.close(stream.watchers)
 
@@ -124,18 +137,34 @@ class Watch:
 class WatchCall:
     """One open stream."""
 
-    __slots__ = ("_call", "_hub", "_permit", "_service", "has_begun", "meta", "watchers")
+    __slots__ = (
+        "_call",
+        "_has_barred",
+        "_holder",
+        "_hub",
+        "_permit",
+        "_service",
+        "has_begun",
+        "meta",
+        "watchers",
+    )
 
-    def __init__(self, service: Watch, hub: WatchHub, permit: Permit, call: int, meta: Meta) -> None:
+    def __init__(
+        self, service: Watch, hub: WatchHub, permit: Permit, holder: Holder, call: int, meta: Meta
+    ) -> None:
         self._service = service
         self._hub = hub
         self._permit = permit
+        self._holder = holder
+        self._has_barred = False  # `may_hear` has stalled a watcher
         self._call = call
         self.meta = meta
         self.has_begun = False  # it has waited for memory, or has been full
         self.watchers: WatchStream = hub.open(call, meta.connection)
 
     def on_message(self, payload: bytes) -> None:
+        if self._service.reviews.is_running and self._ends_with_login():
+            return
         creation = plain_watch(payload)
         if creation is not None:
             self._create(creation)
@@ -161,6 +190,7 @@ class WatchCall:
             return
         try:
             self._permit(self.meta, key, request.range_end)
+            self._holder.check_login()  # identifies the user while the token is valid
         except EtcdError as error:
             self._hub.refuse(self.watchers, _as_go_prints(error))
             return
@@ -174,6 +204,48 @@ class WatchCall:
         self._hub.create(
             self.watchers, request.watch_id, shape, request.start_revision, request.progress_notify
         )
+
+    # As a `reviews.Reviewed`
+
+    def may_hear(self, watcher: Watcher) -> bool:
+        if self._refusal(watcher) is None:
+            return True
+        self._has_barred = True
+        return False
+
+    def review(self) -> Iterator[None]:
+        for watcher in list(self.watchers.watchers.values()):
+            if self._call not in self._service.reviews.open:
+                return
+            refusal = None if watcher.place in (COMPACTED, GONE) else self._refusal(watcher)
+            if refusal is not None and not self._ends_with_login():
+                self._hub.cancel(self.watchers, watcher.id, _as_go_prints(refusal))
+            yield
+        if self._has_barred and self._call in self._service.reviews.open:  # a right may have come back
+            self._has_barred = False
+            self._hub.writable(self.watchers)
+
+    def _refusal(self, watcher: Watcher) -> Exception | None:
+        end = watcher.shape.end
+        try:
+            self._holder.check_read(watcher.shape.key, b"" if end is None else end or _NO_END)
+        except FAILURES as error:  # a right that cannot be read counts as lost
+            return error.with_traceback(None)
+        return None
+
+    def _ends_with_login(self) -> bool:
+        """End the stream if it has watchers and no valid login. Return whether it did."""
+        try:
+            if self.watchers.watchers:
+                self._holder.check_login()
+        except EtcdError as error:
+            self._service.end(
+                self._call, error.code if self._holder.is_deleted else UNAVAILABLE, error.message
+            )
+            return True
+        return False
+
+    # Other events of the stream
 
     def on_half_close(self) -> None:
         """Keep sending events after the client has closed its side, as etcd does."""
@@ -216,9 +288,11 @@ def _fields_of(request: WatchCreateRequest) -> PlainWatch:
     return watch
 
 
-def _as_go_prints(error: EtcdError) -> str:
+def _as_go_prints(error: Exception) -> str:
     """Return etcd's text for a refused watcher. Errors unrelated to auth become a plain denial."""
-    if not isinstance(error, _TOLD_AS_THEY_ARE):
+    told: EtcdError = errors.PERMISSION_DENIED()
+    if isinstance(error, _TOLD_AS_THEY_ARE):
+        told = error
+    else:
         _log.error("unexpected error code", {"error": error})
-        error = errors.PERMISSION_DENIED()
-    return f"rpc error: code = {CODE_NAMES[error.code]} desc = {error.message}"
+    return f"rpc error: code = {CODE_NAMES[told.code]} desc = {told.message}"

@@ -26,23 +26,23 @@ class Identity:
     """Identifies callers. Its checks raise INVALID_AUTH_TOKEN for an invalid token."""
 
     def __init__(self, auth: AuthStore, trusts_certificates: bool) -> None:
-        self._auth = auth
+        self.auth = auth
         self._trusts_certificates = trusts_certificates
         self.on_named: Callable[[str, str], None] | None = None  # called with each valid token and its user
 
     def caller(self, meta: Meta) -> Caller | None:
         """Return the caller, or None if the request has no credentials or authentication is off."""
-        auth = self._auth
+        auth = self.auth
         if not auth.enabled:
             return None
         token = meta.token
         return self._named_by_certificate(meta) if token is None else self._named_by_token(token)
 
     def _named_by_token(self, token: str) -> Caller:
-        auth = self._auth
+        auth = self.auth
         token = token.removeprefix(BEARER)
         caller = auth.tokens.caller(token, auth.revision)
-        if caller is None:
+        if caller is None or auth.has_ended(caller):
             _log.warn("invalid auth token", {"token-fingerprint": fingerprint(token)})
             raise errors.INVALID_AUTH_TOKEN
         if self.on_named is not None:
@@ -50,24 +50,28 @@ class Identity:
         return caller
 
     def require(self, meta: Meta) -> None:
-        """Raise USER_EMPTY if authentication is on and the caller is anonymous."""
-        if self._auth.enabled and self.caller(meta) is None:
-            raise errors.USER_EMPTY
+        """Raise USER_EMPTY or PERMISSION_DENIED if authentication is on and the caller is no user."""
+        if self.auth.enabled:
+            caller = self.caller(meta)
+            if caller is None:
+                raise errors.USER_EMPTY
+            if self.auth.lacks(caller):
+                raise errors.PERMISSION_DENIED
 
     def require_admin(self, meta: Meta) -> None:
         """Require the root role. Raises USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
-        if self._auth.enabled:
-            self._auth.check_admin(self.caller(meta) or NOBODY)
+        if self.auth.enabled:
+            self.auth.check_admin(self.caller(meta) or NOBODY)
 
     def require_admin_token(self, token: str | None) -> None:
         """Like `require_admin`, for a client's token that another member has forwarded."""
-        if self._auth.enabled:
-            self._auth.check_admin(NOBODY if token is None else self._named_by_token(token))
+        if self.auth.enabled:
+            self.auth.check_admin(NOBODY if token is None else self._named_by_token(token))
 
     def awaited_index(self, meta: Meta) -> int:
         """Return the index that must be applied before the token can be checked, or 0."""
-        token = meta.token if self._auth.enabled else None
-        return 0 if token is None else self._auth.tokens.index_of(token.removeprefix(BEARER))
+        token = meta.token if self.auth.enabled else None
+        return 0 if token is None else self.auth.tokens.index_of(token.removeprefix(BEARER))
 
     def _named_by_certificate(self, meta: Meta) -> Caller | None:
         if not self._trusts_certificates:
@@ -75,4 +79,4 @@ class Identity:
         name = meta.common_name
         if not name or meta.header(GATEWAY) is not None:
             return None
-        return Caller(name, self._auth.revision)
+        return Caller(name, self.auth.revision)

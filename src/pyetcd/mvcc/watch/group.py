@@ -80,6 +80,7 @@ class Watcher:
     """
 
     __slots__ = (
+        "checked",
         "compacted",
         "group",
         "heard",
@@ -102,6 +103,7 @@ class Watcher:
         self.start_revision = start_revision
         self.next_revision = start_revision
         self.compacted = 0  # the compact revision when it was created
+        self.checked = 0  # for the hub's screen: the last change of rights that it has passed
         self.place = NEW
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups

@@ -155,7 +155,7 @@ class WatchHub:
     def close(self, stream: WatchStream) -> None:
         """Remove a closed stream and its watchers. Call this once per stream."""
         self.streams -= 1
-        self._sender.note_writable(stream.call)
+        self._sender.full.add(stream.call)  # its watchers leave in slices, and get no events until then
         self._progress.stop(stream)
         self._closing.append(stream)
         if len(self._closing) == 1:
@@ -167,6 +167,7 @@ class WatchHub:
             self._remove(watcher)
         if not stream.watchers:
             self._closing.popleft()
+            self._sender.note_writable(stream.call)
         if self._closing:
             self._loop.call_soon(self._close_some)
 
@@ -182,6 +183,10 @@ class WatchHub:
     def set_must_wait(self, must_wait: Callable[[int], bool]) -> None:
         """Set the question whether a large message from the history must wait. `writable` must follow."""
         self._sender.must_wait = must_wait
+
+    def set_screen(self, screen: Callable[[Watcher], bool] | None) -> None:
+        """Set the question whether a watcher may get events. If not, it stalls until `writable`."""
+        self._sender.screen = screen
 
     def set_clients(self, clients: Clients) -> None:
         self._sender.clients = clients
@@ -249,14 +254,15 @@ class WatchHub:
         self.flush()
         self._control(stream, self._history.revision, _REFUSED + field_bytes(6, reason.encode()))
 
-    def cancel(self, stream: WatchStream, watch_id: int) -> None:
+    def cancel(self, stream: WatchStream, watch_id: int, reason: str = "") -> None:
         """Cancel a watcher and send the response. An unknown ID is ignored, as in etcd."""
         watcher = stream.watchers.get(watch_id)
         if watcher is None:
             return
         self._flush_events()
         self._remove(watcher)
-        self._control(stream, self._history.revision, field_varint(2, watch_id) + _CANCELED)
+        told = field_bytes(6, reason.encode()) if reason else b""
+        self._control(stream, self._history.revision, field_varint(2, watch_id) + _CANCELED + told)
 
     def request_progress(self, stream: WatchStream) -> None:
         """Send a progress notice for the whole stream. As in etcd, send none if a watcher is behind."""

@@ -66,6 +66,7 @@ class Sender:
         self.on_overrun: Callable[[int], object] = lambda call: None  # the `Watch` service ends the call
         self.must_wait: Callable[[int], bool] = lambda call: False  # `Watch` asks the memory budget
         self.clients: Clients | None = None
+        self.screen: Callable[[Watcher], bool] | None = None  # see `WatchHub.set_screen`
         self._control_bytes: dict[int, int] = {}  # by call, since its stream has been full
         self._wire = wire
         self._header = header
@@ -124,6 +125,10 @@ class Sender:
                 group.batches.append(batches.pop())
                 audience.dirty.append(group)
                 audience.pending_bytes += group.batches[0].size
+            screen = self.screen
+            if screen is not None and batches:
+                for barred in [each for each in group.watchers() if not screen(each)]:
+                    stall(barred, batches[0].first_revision)
             for at, batch in enumerate(batches):
                 if (revision or before) and batch.size > SMALL_BYTES:  # live events are in memory anyway
                     self._ask_for_room([watcher.stream.call for watcher in group.watchers()])
