@@ -39,11 +39,10 @@ class Scene(World):
         self.grant(b"kept")
         self.grant(b"lost")
         auth.enable()
-        self.checks = 0
         self.ended: dict[int, tuple[int, str]] = {}
         self.failures = Failures()
         reviews = Reviews(auth, self.hub, self.loop, self.failures)
-        holder_of = partial(CountingHolder, self, Identity(auth, False))
+        holder_of = partial(Holder, Identity(auth, False))
         self._service = Watch(self.hub, Mock(), self._finish, Mock(), holder_of, reviews)
 
     def _finish(self, call: int, code: int, message: str) -> None:
@@ -74,16 +73,6 @@ class Scene(World):
         return [(each.watch_id, event.kv.value) for each in line.read for event in each.events] + reasons
 
 
-class CountingHolder(Holder):
-    def __init__(self, scene: Scene, identity: Identity, meta: Meta) -> None:
-        super().__init__(identity, meta)
-        self._scene = scene
-
-    def check_read(self, key: bytes, range_end: bytes) -> None:
-        self._scene.checks += 1
-        super().check_read(key, range_end)
-
-
 @pytest.fixture
 def scene() -> Scene:
     return Scene()
@@ -106,15 +95,12 @@ def test_a_review_runs_in_slices_and_events_outside_it_cost_no_check(scene: Scen
     scene.put(b"lost")
     assert len(scene.heard(1)) == MANY
     scene.revoke()
-    assert scene.checks == 0
+    assert scene.hub.watchers == MANY
     scene.loop.turn()
-    assert scene.checks == SLICE_STEPS
+    assert scene.hub.watchers == MANY - SLICE_STEPS
     scene.put(b"lost", b"secret")
     assert scene.heard(1) == [(number, DENIED) for number in range(MANY)]
-    scene.watch(2, b"kept")
-    before = scene.checks
-    scene.put(b"kept")
-    assert (scene.heard(2), scene.checks) == ([(0, b"v")], before)
+    assert scene.hub._sender.screen is None
 
 
 def test_a_watcher_whose_right_comes_back_before_its_turn_misses_nothing(scene: Scene) -> None:

@@ -11,13 +11,13 @@ means no upper bound. Permission is checked when a watcher is created, and again
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from typing import Protocol
 
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import OpenStream
-from pyetcd.api.leadership import Leadership
 from pyetcd.api.reviews import Reviews
 from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.member.client_requests.holder import Holder
@@ -54,6 +54,13 @@ _TOLD_AS_THEY_ARE = (
 )
 
 _log = logs.get("api")
+
+
+class Leadership(Protocol):
+    """The part of `leadership.Leadership` that admits streams and ends them."""
+
+    def admit(self, call: int, meta: Meta, end: Callable[[EtcdError], None], /) -> None: ...
+    def forget(self, call: int, /) -> None: ...
 
 
 class Watch:
