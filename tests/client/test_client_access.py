@@ -78,6 +78,12 @@ def test_calls_and_watches_renew_their_token(root, connect, relay):
         assert app.get("app/k").version == 2
 
 
+def end_tokens(root):
+    """Unlike a new password, this ends no stream."""
+    root.auth.disable()
+    root.auth.enable()
+
+
 def test_mirrors_and_registrations_outlast_a_lost_permission(root, connect, relay, caplog, monkeypatch):
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"pyetcd.client.{kind}._feed.REFUSED_PAUSE_SECONDS", 0.05)
@@ -87,8 +93,7 @@ def test_mirrors_and_registrations_outlast_a_lost_permission(root, connect, rela
             start("secret")
     with app.mirror("app/") as mirror, app.register("app/k", "v", ttl=600):
         root.auth.revoke_role("app", "app")
-        assert mirror.wait_revision(root.put("app/still", "sent").revision, PATIENCE)
-        relay.cut()
+        relay.cut()  # Go etcd checks only new watches
         until(lambda: caplog.text.count("keeps trying: etcdserver: permission denied") == 2)
         assert not mirror.connected
         revision = root.delete("app/k").revision
@@ -139,7 +144,7 @@ def test_a_stream_whose_token_has_expired_still_learns_its_progress(root, connec
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", 10 * PATIENCE)
     mirror = connect(server.client_url, user="app:pw").mirror("app/")
-    root.auth.change_password("app", "pw")
+    end_tokens(root)
     assert mirror.wait_revision(root.put("other", "v").revision, PATIENCE)
     is_recent = not root.maintenance.status().version.startswith("3.5.")
     assert mirror._updater._feed._subscription.stream._progress_is_safe is is_recent
@@ -286,7 +291,7 @@ def test_the_probes_of_a_client_with_a_certificate_and_a_user_log_no_error(secur
             app.put("app/k", "v")
             until(lambda: probes.count(HAS_QUORUM) > 2)
             logins.clear()
-            root.auth.change_password("app", "pw")  # which ends its tokens
+            end_tokens(root)
             until(lambda: logins)
             app.put("app/k", "v")
     assert "cannot find a user" not in secure.printed.text()
