@@ -252,7 +252,7 @@ async def live(
     return True
 
 
-def difference(first: Record, other: Record, way: Way) -> str:
+def difference(first: Record, other: Record) -> str:
     """Describe the first difference between two twins. The result is empty if they are equal."""
     for index, state in sorted(other.states.items()):
         wrong = [name for name, piece in state.items() if first.states[index].get(name, piece) != piece]
@@ -260,8 +260,7 @@ def difference(first: Record, other: Record, way: Way) -> str:
             return f"behind entry {index}: {', '.join(wrong)}"
     for index, answer in sorted(other.answers.items()):
         expected = first.answers[index]
-        is_without_room = answer == "NO_SPACE" and "quota_backend_bytes" in way.settings
-        if answer != expected and answer not in UNTOLD and not (is_without_room and expected[0].isdigit()):
+        if answer != expected and answer not in UNTOLD:
             return f"in the answer to entry {index}: {answer} instead of {expected}"
     wrong = [name for name, piece in other.end.items() if first.end[name] != piece]
     return f"at the end: {', '.join(wrong)}" if wrong else ""

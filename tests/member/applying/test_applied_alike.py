@@ -87,10 +87,29 @@ def test_a_member_without_room_applies_what_others_have_room_for(
                 await member.feed(is_asked=is_asked)
                 await member.rest()
             assert state(full) == state(roomy)
+            assert (full.member.pending_proposals, roomy.member.pending_proposals) == (1, 0), "the alarm"
             if is_asked:
-                assert isinstance(full.answers[asked], errors.NO_SPACE)
                 assert not isinstance(roomy.answers[asked], Exception)
+                assert full.member.encode(full.answers[asked]) == full.member.encode(roomy.answers[asked])
                 assert not isinstance(full.answers[after], Exception)
+
+    virtual_time.run(scenario())
+
+
+@pytest.mark.parametrize("error", [errors.COMPACTED(), errors.LEADER_CHANGED(), MissingRecord(b"")])
+def test_an_applied_write_whose_answer_fails_is_not_called_refused(tmp_path: Path, error: Exception) -> None:
+    log = Log()
+    many_keys(log)
+    asked = log.ask(TxnRequest(success=[PUT, RequestOp(request_range=RangeRequest(**EVERYTHING))]))
+
+    async def scenario() -> None:
+        async with fed(tmp_path, log) as member:
+            await member.feed(asked - 1)
+            await member.rest()
+            await member.feed(turns=0)
+            member.member.jobs.abort(error)
+            assert member.member.store.revision == 3
+            assert isinstance(member.answers[asked], errors.TIMEOUT)
 
     virtual_time.run(scenario())
 

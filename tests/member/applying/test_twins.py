@@ -33,7 +33,7 @@ def test_members_that_apply_one_log_in_different_ways_are_equal(tmp_path: Path, 
     for name, way in WAYS.items():
         directory = tmp_path / name
         other = virtual_time.run(apply(log, way, random.Random(seed), directory))
-        found = difference(first, other, way)
+        found = difference(first, other)
         assert not found, f"seed {seed}: {name} differs {found}"
         shutil.rmtree(directory)
 
@@ -53,5 +53,5 @@ def test_compiled_and_interpreted_members_are_equal(tmp_path: Path) -> None:
             command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, stdout=subprocess.PIPE, check=True
         ).stdout
         _, compiled = virtual_time.run(write(seed, ENTRIES, tmp_path / str(seed)))
-        found = difference(compiled, read_record(json.loads(printed)), Way())
+        found = difference(compiled, read_record(json.loads(printed)))
         assert not found, f"seed {seed}: interpreted members differ {found}"

@@ -40,9 +40,11 @@ ONCE_THERE = (
         "a transaction that exceeds this member's quota is not applied",
         (
             "member/applying/apply.py",
-            "return Unfinished(self._without_room(outcome.steps))",
-            "outcome.steps.close()\n"
-            "            self._quota.on_exceeded()\n            raise errors.NO_SPACE()",
+            "                self._quota.on_exceeded()\n",
+            "                self._quota.on_exceeded()\n"
+            "                if isinstance(result, Unfinished):\n"
+            "                    result.steps.close()\n"
+            "                    raise errors.NO_SPACE()\n",
         ),
         schedule="quota_of_one_member",
     ),

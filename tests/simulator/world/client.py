@@ -133,9 +133,5 @@ async def unary(
 
 
 def may_have_happened(error: CallFailed) -> bool:
-    """Return whether a write that failed with `error` may have been applied. One that exceeds a member's
-    quota may, because other members may have room."""
-    return (
-        error.code in (CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNAVAILABLE)
-        or "database space exceeded" in error.message
-    )
+    """Return whether a write that failed with `error` may have been applied."""
+    return error.code in (CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNAVAILABLE)

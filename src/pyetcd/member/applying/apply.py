@@ -6,8 +6,8 @@
 * It gives the error of a refused entry to the client that waits for it, and goes on.
 * Any other failure is this member's own: its disk, its memory or a bug. To go on without the entry would make
   the member differ from the others. So it commits nothing more and ends. The next start replays the entry.
-* A request beyond this member's quota is applied, because it may fit on other members. Only its answer
-  becomes an error.
+* A request beyond this member's quota is applied, because it may fit on other members. It raises the alarm.
+* A request that is applied never gets an error that says it was refused.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from pyetcd.member.jobs import Jobs
 from pyetcd.member.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
-from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished
+from pyetcd.mvcc.answer import Answer, Applied, Unfinished
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, Snapshot
@@ -127,7 +127,7 @@ class Applier:
 
     def _apply_without_request(self, entry: Entry) -> bool:
         try:
-            self._react(self._state.apply(entry, None), True)
+            self._react(self._state.apply(entry, None))
         except FAILURES as error:
             return self._end(None, error)
         return True
@@ -144,7 +144,9 @@ class Applier:
             self._inquiries.applied(command.request)
         try:
             fits = self._quota.fits(command.request)
-            result = self._react(self._state.apply(entry, command), fits)
+            result = self._react(self._state.apply(entry, command))
+            if not fits:
+                self._quota.on_exceeded()
         except REFUSED as error:
             self._failed(running, error)
             return True
@@ -152,26 +154,12 @@ class Applier:
             return self._end(waiter, error)
         return self._answer(running, result)
 
-    def _react(self, outcome: Outcome, fits: bool) -> Applied:
-        """Hand an effect to the member. Replace the answer by NO_SPACE unless the request `fits`."""
+    def _react(self, outcome: Outcome) -> Applied:
+        """Hand an effect to the member, and return what to answer."""
         if isinstance(outcome, Effect):
             self._on_effect(outcome)
             return Answer(self._state.store.revision, ())
-        if fits:
-            return outcome
-        if isinstance(outcome, Unfinished):
-            return Unfinished(self._without_room(outcome.steps))
-        raise self._no_space(outcome)
-
-    def _without_room(self, steps: Job[Answer | Job[Answer]]) -> Job[Answer | Job[Answer]]:
-        raise self._no_space((yield from steps))
-
-    def _no_space(self, answer: Answer | Job[Answer]) -> EtcdError:
-        """Drop `answer`, raise the alarm, and return the error for the client."""
-        if not isinstance(answer, Answer):
-            answer.close()
-        self._quota.on_exceeded()
-        return errors.NO_SPACE()
+        return outcome
 
     def _answer(self, running: Running, result: Applied) -> bool:
         """Answer, or start a job for the rest of the work. Return whether the next entry may follow."""
@@ -195,11 +183,18 @@ class Applier:
             self._jobs.start(
                 result,
                 lambda answer: self._done(running, answer, None),
-                lambda error: self._done(running, None, error),
+                lambda error: self._lost_answer(running, error),
                 call=running.waiter.token,
                 meta=running.waiter.meta,
             )
         return True
+
+    def _lost_answer(self, running: Running, error: Exception) -> None:
+        """Tell the client of an applied entry that the outcome is unknown, because its answer has failed."""
+        if not isinstance(error, errors.CANCELED):
+            _log.error("failed to answer an applied request", {"index": running.index, "error": error})
+            error = errors.TIMEOUT()
+        self._done(running, None, error)
 
     def _finished(self, running: Running, outcome: Applied | Exception) -> None:
         self._unfinished = None

@@ -136,7 +136,7 @@ async def together(*calls: Awaitable[object]) -> None:
 
 def is_circumstantial(error: CallFailed) -> bool:
     """Whether a call has failed for the state of the cluster or of its token, not for what it asked."""
-    is_known = any(error.message == each.message for each in OF_TOKENS + OF_MEMBERS)
+    is_known = any(error.message == each.message for each in (*OF_TOKENS, *OF_MEMBERS, errors.NO_SPACE))
     return is_known or may_have_happened(error) or error.message.startswith(OF_RATES)
 
 

@@ -45,7 +45,8 @@ def may_be_stale(request: Request) -> bool:
     if not isinstance(request, TxnRequest):
         return isinstance(request, RangeRequest) and request.serializable
     both = operations([*request.success, *request.failure])
-    return all(isinstance(each, RangeRequest) and each.serializable for each in both)
+    asks = [isinstance(each, RangeRequest) and each.serializable for each in both]
+    return all(asks) and bool(asks or not request.compare)
 
 
 def _validate(request: Request | None, operations_max: int) -> None:
