@@ -24,12 +24,13 @@ from pyetcd.proto.plain_put import PlainPut, PlainUpdate
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
+    LeaseRevokeRequest,
     PutRequest,
     RequestOp,
     TxnResponse,
 )
 from tests.member.virtual_time import run
-from tests.member.whole_members import Served, Three, delete, put, three_members, until
+from tests.member.whole_members import Served, Three, ask, delete, put, three_members, until
 
 LOCK = "/v3lockpb.Lock/Lock"
 CAMPAIGN = "/v3electionpb.Election/Campaign"
@@ -197,6 +198,21 @@ async def test_a_caller_that_has_lost_its_key_while_waiting_does_not_win(
         call = begin(leader, path, request_of(7))
         for key in await line(three):
             await delete(leader.member, key)
+        with pytest.raises(EtcdError, match=r"session is expired|not leader"):
+            await leader.clients.answer(call, response)
+
+
+@SERVICES
+@in_virtual_time
+async def test_a_caller_whose_lease_has_ended_while_waiting_does_not_win(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
+) -> None:
+    async with with_leases(tmp_path) as (three, leader):
+        await leader.clients.ask(path, request_of(8), response)
+        call = begin(leader, path, request_of(7))
+        await line(three)
+        for lease in (7, 8):
+            await ask(leader.member, LeaseRevokeRequest(ID=lease))
         with pytest.raises(EtcdError, match=r"session is expired|not leader"):
             await leader.clients.answer(call, response)
 

@@ -67,10 +67,6 @@ class LocalClient:
         """See `member/applying/inquiries.py`."""
         return self._member.inquiries.counts
 
-    def has_lease(self, lease: int) -> bool:
-        """Whether the lease exists in what this member has applied."""
-        return self._member.leases.lessor.exists(lease)
-
     async def txn(
         self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
     ) -> TxnResponse:

@@ -56,8 +56,7 @@ class Election:
             turn = await self._places.turn(client, request.name, lease, request.value)
         except EtcdError as error:
             raise lock_queue.as_told(error) from None
-        # etcd reports a victory even if the key is gone. That is harmless only once the lease has ended.
-        if turn.came is None and client.has_lease(lease):
+        if turn.came is None:  # etcd reports a victory even then, to this caller and to its successor
             raise EtcdError(UNKNOWN, NOT_LEADER)
         won = LeaderKey(name=request.name, key=turn.key, rev=turn.created, lease=lease)
         return [client.header(turn.asked), CampaignResponse(leader=won).SerializeToString()]
