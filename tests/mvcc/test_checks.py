@@ -199,3 +199,11 @@ def test_only_plain_ranges_make_a_transaction_read_only() -> None:
     assert not checks.is_read_only(TxnRequest(success=[nested(get(b"k"))]))
     assert checks.is_serializable(TxnRequest(success=[get(b"k", serializable=True)]))
     assert not checks.is_serializable(TxnRequest(success=[get(b"k", serializable=True)], failure=[get(b"k")]))
+
+
+def test_comparisons_are_linearizable_unless_the_reads_beside_them_ask_otherwise() -> None:
+    compare = [Compare(key=b"k")]
+    assert not checks.is_serializable(TxnRequest(compare=compare))
+    assert not checks.is_serializable(TxnRequest(compare=compare, success=[get(b"k")]))
+    assert checks.is_serializable(TxnRequest(compare=compare, failure=[get(b"k", serializable=True)]))
+    assert checks.is_serializable(TxnRequest())

@@ -88,7 +88,12 @@ def is_read_only(request: TxnRequest) -> bool:
 
 
 def is_serializable(request: TxnRequest) -> bool:
-    """Is every range of a read-only transaction serializable?"""
+    """Return whether a read-only transaction may be answered from stale data: all its ranges ask for that.
+
+    Comparisons cannot ask, so they need such a range. etcd takes comparisons alone for serializable.
+    """
+    if not request.success and not request.failure:
+        return not request.compare
     return all(
         operation.HasField("request_range") and operation.request_range.serializable
         for operations in (request.success, request.failure)
