@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 import grpc
 import pytest
 
-from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest
+from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest, WatchRequest
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd
 from tests.support.server_calls import SECONDS, locked
 
@@ -95,11 +95,20 @@ def test_over_json_the_answer_is_429(by_connection: Etcd) -> None:
 
 def test_a_stream_over_the_rate_limit_is_ended(by_connection: Etcd) -> None:
     with another(by_connection) as channel:
-        keep = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
-        renewals = iter([LeaseKeepAliveRequest(ID=1).SerializeToString()] * (3 * A_SECOND))
+        watch = channel.stream_stream("/etcdserverpb.Watch/Watch")
+        requests = iter([WatchRequest(progress_request={}).SerializeToString()] * (50 * A_SECOND))
         with pytest.raises(grpc.RpcError) as told:
-            list(keep(renewals, timeout=SECONDS))
+            list(watch(requests, timeout=SECONDS))
         assert told.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+
+
+def test_renewals_are_never_refused(by_connection: Etcd) -> None:
+    with another(by_connection) as channel:
+        keep = channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
+        renewals = [LeaseKeepAliveRequest(ID=1).SerializeToString()] * (3 * A_SECOND)
+        for _ in range(3):
+            assert refused(ranges(channel, 5 * A_SECOND))
+            assert len(list(keep(iter(renewals), timeout=SECONDS))) == len(renewals)
 
 
 def test_a_user_has_one_limit_over_all_connections_and_others_theirs(by_user: Etcd) -> None:

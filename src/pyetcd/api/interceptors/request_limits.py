@@ -3,7 +3,8 @@ are off by default, and then cost nothing.
 
 Each user or connection has a token bucket that holds one second's worth of requests and refills evenly. A
 request that finds it empty is refused with ResourceExhausted (429 over JSON) before any work is done. Each
-message on a stream counts as a request, and a stream that exceeds the limit is ended.
+message on a stream counts as a request, and a stream that exceeds the limit is ended. Health checks and the
+renewals of leases are exempt, because their refusal would restart a member or take a lock from its holder.
 
 A valid token or certificate identifies the user, so the per-user limit applies only while authentication is
 on. Unix socket connections have no address and share one bucket. A bucket that has been idle for a second is
@@ -23,6 +24,7 @@ from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
 HEALTH: Final = "/grpc.health.v1.Health/"
+KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 FULL_SECONDS: Final = 1.0
 TEXT: Final = "etcdserver: too many requests of this {}, at most {} a second"
 
@@ -93,7 +95,7 @@ class RequestLimits:
     def streams(self, openers: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         """Wrap streams to count their messages. Install it directly around the services."""
         return {
-            path: opener if path.startswith(HEALTH) else self._limited(opener)
+            path: opener if path.startswith((HEALTH, KEEP_ALIVE)) else self._limited(opener)
             for path, opener in openers.items()
         }
 
