@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 from typing import Any
 
 import pytest
@@ -83,7 +84,7 @@ def test_a_call_with_a_new_token_goes_on_once_that_is_applied_unless_its_time_is
     auth.enabled = True
     identity = Identity(auth, False)
     meta = Meta(peer="", authority="", headers=[("token", "issued-after.4")], timeout_seconds=2.0)
-    waits = TokenWaits(identity, lambda: now.index, lambda: now.time, 7.0, lambda run: run(), lambda: None)
+    waits = TokenWaits(identity, lambda: now.index, lambda: now.time, 7.0, lambda run: run(), Mock(), Mock())
     assert waits.defer(meta, lambda: outcomes.append("run"), lambda error: outcomes.append(type(error)))
     waits.applied()
     assert not outcomes
@@ -96,7 +97,7 @@ def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied()
     now, resumed = SimpleNamespace(index=4), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    waits = TokenWaits(Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), lambda: None)
+    waits = TokenWaits(Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock())
     for after in (4, 5):
         meta = Meta(peer="", authority="", headers=[("token", f"issued-after.{after}")], timeout_seconds=None)
         assert waits.defer(meta, partial(resumed.append, after), resumed.append)
@@ -105,3 +106,23 @@ def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied()
         waits.applied()
         assert resumed == so_far
     assert not waits.waiting
+
+
+def test_a_read_index_ends_the_wait_only_for_the_tokens_that_came_before_it() -> None:
+    resumed, reads = [], []
+    auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
+    auth.enabled = True
+    identity, meta = Identity(auth, False), Meta(peer="", authority="", headers=[("token", "issued-after.9")])
+    waits = TokenWaits(identity, int, float, 7.0, lambda run: run(), Mock(), lambda *read: reads.append(read))
+    for name in ("first", "second", "third"):
+        assert waits.defer(meta, partial(resumed.append, name), resumed.append)
+    [(current, _)] = reads
+    current()
+    assert resumed == ["first"]
+    [_, (_, failed)] = reads
+    failed(errors.LEADER_CHANGED())
+    waits.expire(0.1)
+    assert resumed == ["first"]
+    [_, _, (current, _)] = reads
+    current()
+    assert (resumed, len(reads)) == (["first", "second", "third"], 3)

@@ -212,3 +212,23 @@ def test_what_was_given_up_while_its_token_was_not_known_yet_never_happens(
             await alone.clients.answer(kept, PutResponse)
 
     run(work())
+
+
+def test_a_token_that_nobody_has_issued_is_refused_after_one_read_index(tmp_path: Path) -> None:
+    """It names an entry far ahead, as one from before a restore does."""
+
+    async def work() -> None:
+        async with three_members(tmp_path, bcrypt_cost=4) as three:
+            leader, loop = await three.leader(), asyncio.get_running_loop()
+            for path, request in USERS:
+                await leader.clients.ask(path, request, PutResponse)
+            await asyncio.sleep(1.0)
+            for each in three.members:
+                began = loop.time()
+                call = each.clients.begin(PUT, PutRequest(key=b"k"), token="aaaaaaaaaaaaaaaa.99999")
+                each.clients.turn()
+                with pytest.raises(EtcdError, match="invalid auth token"):
+                    await each.clients.answer(call, PutResponse)
+                assert loop.time() - began < each.member.config.effective_election_timeout_seconds
+
+    run(work())
