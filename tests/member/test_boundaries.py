@@ -6,8 +6,8 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 from types import SimpleNamespace
-from unittest.mock import Mock
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -97,7 +97,9 @@ def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied()
     now, resumed = SimpleNamespace(index=4), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    waits = TokenWaits(Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock())
+    waits = TokenWaits(
+        Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock()
+    )
     for after in (4, 5):
         meta = Meta(peer="", authority="", headers=[("token", f"issued-after.{after}")], timeout_seconds=None)
         assert waits.defer(meta, partial(resumed.append, after), resumed.append)

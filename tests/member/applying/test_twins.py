@@ -19,7 +19,7 @@ import pytest
 import pyetcd
 from pyetcd.mvcc import store
 from tests.member import twin_members, virtual_time
-from tests.member.twin_members import WAYS, Way, apply, difference, read_record, write
+from tests.member.twin_members import WAYS, apply, difference, read_record, write
 from tests.support.missing import missing
 
 SEED = int(os.environ.get("TWINS_SEED", "1"))

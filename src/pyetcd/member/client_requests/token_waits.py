@@ -1,9 +1,9 @@
 """Delays calls whose token was issued by an entry that this member has not applied yet.
 
 A simple token contains the index of the entry that issued it. A lagging member cannot yet tell such a token
-from an invalid one, so the call waits until that entry is applied. A token of another cluster may name an entry
-that does not exist, so the wait also ends when a read index shows that this member is current. If neither
-happens in time, the token is invalid.
+from an invalid one, so the call waits until that entry is applied. A token of another cluster may name an
+entry that does not exist, so the wait also ends when a read index shows that this member is current. If
+neither happens in time, the token is invalid.
 
 The number of waiting calls is bounded, because anybody can invent a token, and they share one read index at a
 time. No call waits past its client's deadline.
