@@ -109,7 +109,7 @@ class Lessor:
         self._backend = backend
         self._clock = clock
         self._delete_keys = delete_keys
-        self._min_ttl = min_ttl
+        self.min_ttl = min_ttl
         self._checkpoints = checkpoints
         self._persists_checkpoints = persists_checkpoints
         self._background = background
@@ -135,7 +135,7 @@ class Lessor:
         while rows := backend.scan(schema.LEASE, start, None, SLICE_LEASES):
             for key, record in rows:
                 lease = from_record(key, record)
-                lease.ttl_seconds = max(lease.ttl_seconds, self._min_ttl)
+                lease.ttl_seconds = max(lease.ttl_seconds, self.min_ttl)
                 leases[lease.id] = lease
             start = rows[-1][0] + b"\0"
             yield
@@ -199,7 +199,7 @@ class Lessor:
             raise errors.LEASE_TTL_TOO_LARGE
         if lease_id in self._leases:
             raise errors.LEASE_EXISTS
-        lease = self._leases[lease_id] = Lease(lease_id, max(ttl, self._min_ttl))
+        lease = self._leases[lease_id] = Lease(lease_id, max(ttl, self.min_ttl))
         self._backend.put(schema.LEASE, schema.lease_key(lease_id), lease.record())
         self.granted += 1
         self.on_grant(lease.ttl_seconds)

@@ -15,6 +15,7 @@ Rules that hold here:
 * Revocations cause about `COMMIT_WINDOW` writes between two backend commits, one per key and one per lease.
   Then they ask for the next commit. That is far from filling the buffer, which would refuse clients.
 * A lost revocation is retried `retry_seconds` after its proposal. The lease stays expired meanwhile.
+* A revocation names only an ID, so it is put off while the log may give that ID to a new lease.
 * `hurry` lets a lease skip the queue when a request is waiting for its end.
 """
 
@@ -47,7 +48,7 @@ class Revoker:
     """Revokes expired leases while the lessor is primary.
 
     `expired` counts the leases revoked so far. `commits()` returns the backend's commit count, and
-    `commit_soon()` asks it for the next.
+    `commit_soon()` asks it for the next. `may_be_replaced(id)` tells whether a revocation must be put off.
     """
 
     def __init__(
@@ -58,6 +59,7 @@ class Revoker:
         commits: Callable[[], int],
         retry_seconds: float,
         commit_soon: Callable[[], object] = lambda: None,
+        may_be_replaced: Callable[[int], bool] = lambda lease_id: False,
     ) -> None:
         self.expired = 0
         self._lessor = lessor
@@ -65,6 +67,7 @@ class Revoker:
         self._propose = propose
         self._commits = commits
         self._commit_soon = commit_soon
+        self._may_be_replaced = may_be_replaced
         self._retry_seconds = retry_seconds
         self._wake_up = WakeUp(loop, self._pump)
         self._under_way = 0  # the cost of the revocations in flight
@@ -130,6 +133,9 @@ class Revoker:
 
     def _revoke(self, lease: Lease) -> None:
         now = self._loop.time()
+        if self._may_be_replaced(lease.id):
+            self._lessor.not_revoked(lease, now + TICK_SECONDS)
+            return
         try:
             self._propose(lease)
         except errors.EtcdError as error:

@@ -23,7 +23,7 @@ from pyetcd.peer.calls import (
 )
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
-from pyetcd.peer.lease_batch import ASK_ALONE, ASK_PATIENTLY
+from pyetcd.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CORRUPT
@@ -80,19 +80,32 @@ class PeerService:
 
     async def renew(self, lease_id: int) -> int:
         renewal = _Renewal()
-        self._member.renewals.renew_forwarded(lease_id, renewal)
+        self._member.renewals.renew(lease_id, renewal)
         if not renewal.ttl.has_ended:
             self._member.turn.soon()
         return await renewal.ttl.wait()
 
+    async def renew_all(self, leases: Sequence[int]) -> Sequence[int]:
+        renewals = [_Renewal() for _ in leases]
+        for lease_id, renewal in zip(leases, renewals, strict=True):
+            self._member.renewals.renew(lease_id, renewal)
+        self._member.turn.soon()
+        ttls = []
+        for renewal in renewals:
+            try:
+                ttls.append(await renewal.ttl.wait())
+            except errors.EtcdError as error:
+                ttls.append(0 if isinstance(error, errors.LEASE_NOT_FOUND) else ASK_AGAIN)
+        return ttls
+
     def renew_at_once(self, lease_id: int) -> int:
         renewal = _Attempt()
-        self._member.renewals.renew_forwarded(lease_id, renewal)
+        self._member.renewals.renew(lease_id, renewal)
         renewal.is_over = True
-        if renewal.ttl != ASK_ALONE:
+        if renewal.ttl != ASK_AGAIN:
             return renewal.ttl
         self._member.turn.soon()
-        return ASK_PATIENTLY if self._waits_for_disk(lease_id) else ASK_ALONE
+        return ASK_PATIENTLY if self._waits_for_disk(lease_id) else ASK_AGAIN
 
     def _waits_for_disk(self, lease_id: int) -> bool:
         """Return whether a renewal that has to wait needs an entry, and not only a quorum's confirmation."""
@@ -102,10 +115,8 @@ class PeerService:
         is_changing = self._leases.unapplied.last_change(lease_id) > 0
         return is_changing or (self._member.is_certain and lessor.exists(lease_id))
 
-    def renew_without_waiting(self, lease_id: int) -> int | None:
-        # An earlier message of this turn may have ended the leadership, which the lessor learns only later.
-        is_leader = self._member.consensus.node.is_leader
-        return self._member.renewals.renew_without_waiting(lease_id) if is_leader else None
+    def renew_without_waiting(self, lease_id: int) -> int:
+        return self._member.renewals.renew_without_waiting(lease_id)
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
@@ -196,7 +207,7 @@ class _Attempt:
     """A renewal that is dropped if it has to wait; fulfils `renewals.Requester`."""
 
     def __init__(self) -> None:
-        self.ttl = ASK_ALONE
+        self.ttl = ASK_AGAIN
         self.is_over = False
 
     def may_renew(self, lease_id: int) -> bool:
@@ -206,7 +217,7 @@ class _Attempt:
         self.ttl = ttl_seconds
 
     def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
-        """The follower learns this when it asks alone."""
+        """The follower learns this when it asks again."""
 
     def failed(self, error: Exception) -> None:
-        """The follower learns this when it asks alone."""
+        """The follower learns this when it asks again."""

@@ -30,7 +30,7 @@ from pyetcd.logs.gotext import GoValueError, parse_bool, parse_uint
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.headers import header
-from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
+from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, encode_release
 from pyetcd.peer.prober import PROBING_PATH
 from pyetcd.peer.wire import Unreachable
@@ -354,11 +354,11 @@ class Calls:
         return answer.TTL
 
     async def renew_many(
-        self, url: Url, leases: Sequence[int], timeout_seconds: float
+        self, url: Url, leases: Sequence[int], timeout_seconds: float, may_wait: bool = False
     ) -> Sequence[int] | None:
         """Renew leases as `lease_batch` says. Return None if the leader is Go etcd. Raises CallFailed."""
-        body = encode_numbers(leases)
-        response = await self._ask(url, "POST", LEASE_BATCH, (), body, timeout_seconds=timeout_seconds)
+        target, body = LEASE_BATCH + MAY_WAIT if may_wait else LEASE_BATCH, encode_numbers(leases)
+        response = await self._ask(url, "POST", target, (), body, timeout_seconds=timeout_seconds)
         if response.status == 404:
             return None
         ttls = decode_numbers(response.body)

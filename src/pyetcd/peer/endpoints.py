@@ -49,7 +49,7 @@ from pyetcd.peer.calls import (
     Versions,
 )
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
-from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
+from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, decode_release
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
@@ -126,10 +126,14 @@ class Serving(Protocol):
 
     def renew_at_once(self, lease_id: int) -> int:
         """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or else
-        ASK_ALONE or ASK_PATIENTLY."""
+        ASK_AGAIN or ASK_PATIENTLY."""
 
-    def renew_without_waiting(self, lease_id: int) -> int | None:
-        """Renew a lease and return its TTL, or None. Unlike `renew_at_once`, it then begins nothing."""
+    async def renew_all(self, leases: Sequence[int]) -> Sequence[int]:
+        """Renew leases side by side. Return for each its TTL, 0 if it does not exist, or ASK_AGAIN if its
+        wait has failed. Raises NotPrimary."""
+
+    def renew_without_waiting(self, lease_id: int) -> int:
+        """Renew a lease and return its TTL, or 0. Unlike `renew_at_once`, it then begins nothing."""
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         """Look up a lease after a linearizable read. Raises LEASE_NOT_FOUND or NotPrimary."""
@@ -213,7 +217,7 @@ class PeerHandlers:
         if isinstance(asked, tuple):
             return None
         ttl = self._serving.renew_without_waiting(asked.ID)
-        return None if ttl is None else _renewed(asked.ID, ttl)
+        return _renewed(asked.ID, ttl) if ttl else None
 
     async def members(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "GET":
@@ -320,7 +324,12 @@ class PeerHandlers:
         leases = decode_numbers(request.body)
         if leases is None:
             return _error(400, "error unmarshalling request")
-        return 200, (), encode_numbers([self._serving.renew_at_once(lease_id) for lease_id in leases])
+        if not request.target.endswith(MAY_WAIT):
+            return 200, (), encode_numbers([self._serving.renew_at_once(lease_id) for lease_id in leases])
+        try:
+            return 200, (), encode_numbers(await self._serving.renew_all(leases))
+        except NotPrimary:
+            return _error(400, NOT_PRIMARY)
 
     async def time_to_live(self, request: HttpRequest, meta: Meta) -> Response:
         asked = _lease_request(request, LeaseInternalRequest)

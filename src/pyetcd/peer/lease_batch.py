@@ -2,6 +2,9 @@
 
 The request has lease IDs, and the response one TTL for each. All are big-endian numbers of eight bytes. A TTL
 of 0 means that the lease does not exist.
+
+The leader answers at once, so that no renewal holds up the others. Only with the query `MAY_WAIT`, which
+releases before 0.8.0 ignore, does it wait for the outcome of all.
 """
 
 import struct
@@ -9,9 +12,10 @@ from collections.abc import Sequence
 from typing import Final
 
 LEASE_BATCH: Final = "/pyetcd/leases"
+MAY_WAIT: Final = "?wait"
 BATCH_MAX: Final = 1024
-ASK_ALONE: Final = -1  # in place of a TTL: this renewal has to wait, and must not hold up the others
-ASK_PATIENTLY: Final = -2  # the same, and it waits for a disk; earlier releases take it for ASK_ALONE
+ASK_AGAIN: Final = -1  # in place of a TTL: this renewal has to wait
+ASK_PATIENTLY: Final = -2  # the same, and it waits for a disk; earlier releases take it for ASK_AGAIN
 
 
 def encode_numbers(numbers: Sequence[int]) -> bytes:

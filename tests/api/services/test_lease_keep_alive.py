@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from pyetcd._native import Meta
 from pyetcd.api.leadership import Leadership
-from pyetcd.api.services.keep_alive import BACKLOG_BYTES, OVERRUN, WAITING_MAX, Answers, KeepAlive
+from pyetcd.api.services.keep_alive import BACKLOG_BYTES, OVERRUN, SLICE, KeepAlive, KeepAlives
 from pyetcd.api.services.watch import MALFORMED
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
@@ -70,6 +70,7 @@ class Line:
         self.end: tuple[int, str] | None = None
         self.backlog = 0
         self.revision = 3
+        self.capacity = 1 << 20
         config = replace(ServerConfig(), features=FeatureGates().with_text(features))
         lessor = Lessor(
             Backend(),
@@ -103,17 +104,15 @@ class Line:
             auth=SimpleNamespace(enabled=False),
         )
         self.member = member
-        member.renewals = Renewals(self.leases, member, config.feature("FastLeaseKeepAlive"))
-        outbox = SimpleNamespace(finish=self.finish)
+        member.renewals = Renewals(self.leases, member, lambda *callbacks: member.when_current(*callbacks))
         self.leadership = Leadership(member)
-        self.stream = KeepAlive(
-            cast(Any, member),
-            cast(Any, outbox),
-            Answers(cast(Any, self), self.loop),
-            self.leadership,
-            CALL,
-            Meta(peer="", authority="", headers=()),
-        )
+        self.shared = KeepAlives(self, self.loop, self.loop.time)
+        self.stream = self.open(CALL, self)
+
+    def open(self, call: int, outbox: Any) -> KeepAlive:
+        meta = Meta(peer="", authority="", headers=())
+        self.shared.open[call] = KeepAlive(self.member, outbox, self.shared, self.leadership, call, meta)
+        return self.shared.open[call]
 
     def renew(self, lease_id: int, again: Any, answered: Any, fail: Any) -> None:
         """As `member.leasing.leader_leases` where this member is about to know by itself."""
@@ -228,8 +227,9 @@ def test_a_log_that_stays_behind_ends_the_stream() -> None:
     assert line.answers == []
 
 
-def test_without_the_fast_path_a_renewal_waits_for_entries_that_may_revoke_its_lease() -> None:
-    line = primary("FastLeaseKeepAlive=false")
+@pytest.mark.parametrize("is_fast", ["true", "false"])
+def test_a_renewal_waits_for_entries_that_may_revoke_its_lease(is_fast: str) -> None:
+    line = primary(f"FastLeaseKeepAlive={is_fast}")
     line.grant(1)
     line.ask(1)
     assert line.answers == [(1, TTL)]
@@ -238,11 +238,6 @@ def test_without_the_fast_path_a_renewal_waits_for_entries_that_may_revoke_its_l
     assert line.answers == [(1, TTL)]
     line.catch_up()
     assert line.answers == [(1, TTL), (1, TTL)]
-    fast = primary()
-    fast.grant(1)
-    fast.committed_index += 1
-    fast.ask(1)
-    assert fast.answers == [(1, TTL)]
 
 
 def test_a_lease_that_has_run_out_is_answered_when_its_revocation_is_applied() -> None:
@@ -273,7 +268,8 @@ def test_no_lease_ends_while_a_renewal_that_came_in_time_waits() -> None:
     lessor = line.leases.lessor
     assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(3)))) == ([], 0)
     line.member.is_certain = True
-    reads.pop()[0]()
+    for run, _ in reads:
+        run()
     assert line.answers == [(1, TTL), (2, TTL)]
     line.loop.advance(0)
     assert [each.request for each in line.proposals] == [LeaseRevokeRequest(ID=3)]
@@ -284,6 +280,7 @@ def test_a_renewal_that_came_too_late_saves_no_lease_by_waiting() -> None:
     line.loop.now += 1
     line.ask(1)
     reads.pop()[0]()
+    line.member.is_certain = True
     line.apply()
     reads.pop()[0]()
     assert line.answers == [(1, 0)]
@@ -318,7 +315,8 @@ def test_a_renewal_counts_although_the_one_before_it_fails(is_permitted: bool, r
     line.member.identity = SimpleNamespace(caller=lambda meta: None)
     line.ask(2)
     assert line.end is None, "a refusal waits for its turn"
-    reads.pop()[1](errors.TIMEOUT())
+    for _, fail in reads:
+        fail(errors.TIMEOUT())
     line.loop.advance(3)
     assert [each.request.ID for each in line.proposals] == revoked
 
@@ -335,7 +333,7 @@ def test_a_renewal_without_permission_saves_no_lease_by_waiting() -> None:
 def test_a_lease_that_nobody_renews_ends_while_one_renewal_after_another_waits() -> None:
     line, _ = uncertain_at_the_last_second(1, 2)
     for _ in range(int(ServerConfig().request_timeout_seconds) + 2):
-        line.member.renewals.renew_forwarded(1, Mock(may_renew=lambda lease_id: True))
+        line.member.renewals.renew(1, Mock(may_renew=lambda lease_id: True))
         line.loop.advance(1)
         line.leases.tick(line.loop.now)
     line.loop.advance(0)
@@ -343,7 +341,7 @@ def test_a_lease_that_nobody_renews_ends_while_one_renewal_after_another_waits()
 
 
 def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
-    line = primary("FastLeaseKeepAlive=false")
+    line = primary()
     line.grant(1)
     line.committed_index += 1
     line.ask(1)
@@ -355,7 +353,7 @@ def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
 
 
 def test_a_lease_does_not_end_while_its_renewal_waits_for_the_log() -> None:
-    line = primary("FastLeaseKeepAlive=false")
+    line = primary()
     line.grant(1)
     line.loop.advance(TTL - 0.1)
     line.committed_index += 1
@@ -492,18 +490,99 @@ def test_a_client_that_does_not_read_gets_nothing_renewed_until_it_does() -> Non
     assert line.answers == [(1, TTL)] * 3
 
 
-def test_a_client_that_asks_and_never_reads_is_cut_off() -> None:
+def test_a_client_that_asks_and_never_reads_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyetcd.api.services.keep_alive.UNANSWERED_MAX", 100)
     line = primary()
     line.backlog = BACKLOG_BYTES + 1
     line.ask(1)
     line.loop.settle()
-    line.ask(*range(WAITING_MAX))
+    line.ask(*range(100))
     assert line.end is None
     line.ask(1)
     assert line.end == (RESOURCE_EXHAUSTED, OVERRUN)
     line.ask(1)
     line.stream.on_writable()
-    assert line.answers == [(1, 0)]
+    assert (line.answers, line.shared.unanswered) == ([(1, 0)], 0)
+
+
+def following() -> tuple[Line, list[Any]]:
+    """Return a line at a follower, and the renewals that it forwards."""
+    line, forwarded = Line(), []
+
+    def renew(lease: int, again: Any, answered: Any, fail: Any) -> None:
+        forwarded.append(SimpleNamespace(lease=lease, answered=answered, fail=fail))
+
+    line.member.leader_leases = SimpleNamespace(renew=renew, capacity=1 << 20)
+    return line, forwarded
+
+
+def flood(stream: KeepAlive, count: int) -> None:
+    for _ in range(count):
+        stream.on_message(LeaseKeepAliveRequest(ID=9).SerializeToString())
+
+
+def test_a_follower_forwards_each_renewal_at_once_and_answers_in_order() -> None:
+    line, forwarded = following()
+    line.ask(1, 2, 3, 4)
+    first, second, third, fourth = forwarded
+    fourth.answered(40)
+    third.fail(errors.TIMEOUT())
+    second.fail(errors.LEASE_NOT_FOUND())
+    assert (line.answers, line.end) == ([], None)
+    first.answered(10)
+    assert (line.answers, line.end) == ([(1, 10), (2, 0)], (UNAVAILABLE, errors.TIMEOUT.message))
+    assert (line.shared.unanswered, line.shared.under_way) == (0, 0)
+
+
+def test_a_renewal_whose_answer_was_held_up_is_repeated_first() -> None:
+    """Its client would otherwise count the TTL from seconds after the leader began to."""
+    line, forwarded = following()
+    line.ask(1, 2, 3, 4)
+    for renewal, ttl in zip(forwarded[1:], (TTL, 0, TTL), strict=True):
+        renewal.answered(ttl)
+    line.loop.advance(3)
+    forwarded[0].answered(0)
+    assert (line.answers, [each.lease for each in forwarded[4:]]) == ([(1, 0)], [2, 4])
+    forwarded[4].answered(TTL)
+    forwarded[5].fail(errors.LEASE_NOT_FOUND())
+    assert line.answers == [(1, 0), (2, TTL), (3, 0), (4, 0)]
+
+
+def test_a_long_queue_is_answered_in_slices() -> None:
+    line, forwarded = following()
+    line.ask(*range(1, 3 * SLICE))
+    for renewal in reversed(forwarded):
+        renewal.answered(TTL)
+    line.stream.on_half_close()
+    line.shared.flush()
+    assert (len(line.sent), line.end) == (SLICE, None)
+    assert (line.answers, line.end) == ([(lease, TTL) for lease in range(1, 3 * SLICE)], (OK, ""))
+
+
+def test_a_stream_leaves_room_for_the_renewals_of_others_even_when_it_is_gone() -> None:
+    line, forwarded = following()
+    line.member.leader_leases.capacity = 8
+    greedy = line.open(CALL + 1, Mock())
+    flood(greedy, 100)
+    greedy.on_cancel()
+    line.ask(1, 2, 3)
+    assert [each.lease for each in forwarded] == [9, 9, 9, 9, 1, 2]
+    forwarded[5].answered(TTL)
+    assert forwarded[-1].lease == 3
+    for renewal in forwarded[:4]:
+        renewal.answered(TTL)
+    assert line.shared.under_way == 2
+
+
+def test_only_the_longest_queues_are_closed_when_too_many_requests_wait(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyetcd.api.services.keep_alive.UNANSWERED_MAX", 100)
+    (line, _), outbox = following(), Mock()
+    flood(line.open(CALL + 1, outbox), 95)
+    line.ask(*range(10))
+    outbox.finish.assert_called_once_with(CALL + 1, RESOURCE_EXHAUSTED, OVERRUN)
+    assert (line.end, line.shared.unanswered) == (None, 10)
 
 
 def test_a_cancelled_stream_is_forgotten_whatever_it_waited_for() -> None:

@@ -16,7 +16,7 @@ from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed
-from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
+from pyetcd.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from tests.member import virtual_time
@@ -283,11 +283,12 @@ class Forwarding:
     def __init__(self, has_batches: bool = True) -> None:
         self.asking = Asking()
         self.has_batches = has_batches
+        self.lets_batches_wait = True
         self.failure: Exception | None = None  # of a batch
         self.requests: list[object] = []
         self.heard: list[tuple[int, object, float]] = []
         self._tasks: list[asyncio.Task[None]] = []
-        self._leases = LeaderLeases(
+        self.leases = LeaderLeases(
             FakeLeases(),
             self.asking.node,
             self.asking.leader,
@@ -300,12 +301,17 @@ class Forwarding:
         await asyncio.sleep(1.0 if lease_id == 13 else 0.001)
         return lease_id
 
-    async def renew_many(self, url: Url, leases: list[int], seconds: float) -> list[int] | None:
+    async def renew_many(
+        self, url: Url, leases: list[int], seconds: float, may_wait: bool
+    ) -> list[int] | None:
         self.requests.append(leases)
+        if may_wait and self.lets_batches_wait:
+            await asyncio.sleep(1.0)
+            return leases
         await asyncio.sleep(0.001)
         if self.failure is not None:
             raise self.failure
-        return [ASK_ALONE if each == 13 else each for each in leases] if self.has_batches else None
+        return [ASK_AGAIN if each == 13 else each for each in leases] if self.has_batches else None
 
     async def ask(self, *leases: int) -> list[tuple[int, object]]:
         """Renew these at once, and return who has heard what after two seconds."""
@@ -315,7 +321,7 @@ class Forwarding:
             def hear(what: object = "again", lease_id: int = each) -> None:
                 self.heard.append((lease_id, type(what) if isinstance(what, Exception) else what, now()))
 
-            self._leases.renew(each, hear, hear, hear)
+            self.leases.renew(each, hear, hear, hear)
         await asyncio.sleep(2.0)
         return [(lease_id, what) for lease_id, what, _ in self.heard]
 
@@ -347,6 +353,32 @@ def test_renewals_behind_another_share_a_request_and_none_waits_for_a_slow_one()
         assert follower.heard[0][2] - begun < 0.01
         assert len(await follower.ask(*range(100, 102 + BATCH_MAX))) == 2 + BATCH_MAX
         assert follower.requests == [100, list(range(101, 101 + BATCH_MAX)), 101 + BATCH_MAX]
+
+    play(scenario)
+
+
+@pytest.mark.parametrize(("lets_batches_wait", "then"), [(True, []), (False, [13, 13])])
+@pytest.mark.usefixtures("busy")
+def test_renewals_that_have_to_wait_share_a_request_too(lets_batches_wait: bool, then: list[int]) -> None:
+    async def scenario() -> None:
+        follower = Forwarding()
+        follower.lets_batches_wait = lets_batches_wait
+        assert await follower.ask(5, 13, 7, 13) == [(5, 5), (7, 7), (13, 13), (13, 13)]
+        assert follower.requests == [5, [13, 7, 13], [13, 13], *then]
+
+    play(scenario)
+
+
+@pytest.mark.parametrize("has_batches", [True, False])
+@pytest.mark.usefixtures("busy")
+def test_many_renewals_may_be_under_way_once_the_leader_has_answered_a_batch(has_batches: bool) -> None:
+    async def scenario() -> None:
+        follower = Forwarding(has_batches)
+        assert follower.leases.capacity < BATCH_MAX
+        await follower.ask(5, 6, 7)
+        assert (follower.leases.capacity > BATCH_MAX) == has_batches
+        follower.asking.node.term += 1
+        assert follower.leases.capacity < BATCH_MAX
 
     play(scenario)
 

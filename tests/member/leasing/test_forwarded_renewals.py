@@ -15,6 +15,7 @@ from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.peer.calls import LEASES, LEASES_INTERNAL
 from pyetcd.peer.endpoints import PeerHandlers, Response
+from pyetcd.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.port import PeerPort
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest
 from pyetcd.raft import Message, MessageType
@@ -87,6 +88,32 @@ def test_a_leader_that_was_deposed_in_this_turn_takes_no_shortcut(tmp_path: Path
             node.step(Message(MessageType.MsgHeartbeat, to=node.id, from_=successor.id, term=node.term + 1))
             assert leader.leases.lessor.is_primary
             assert shortcut(leader) is None
+
+    run(work())
+
+
+def test_a_leader_that_hands_over_takes_no_shortcut(tmp_path: Path) -> None:
+    """Its successor needs no election timeout, and may revoke the lease before this member hears of it."""
+
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, voters):
+            leader.consensus.node.transfer_leader(voters.others(leader)[0].id)
+            assert shortcut(leader) is None
+
+    run(work())
+
+
+def test_a_batch_waits_for_its_renewals_only_if_it_says_that_it_may(tmp_path: Path) -> None:
+    async def batch(member: Member, query: str) -> tuple[int, ...] | int | None:
+        request = Request("POST", LEASE_BATCH + query, body=encode_numbers([LEASE + 1, LEASE]))
+        status, _, body = await PeerHandlers(PeerService(member)).handle(request, Meta())
+        return decode_numbers(body) if status == 200 else status
+
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, voters):
+            assert await batch(leader, "") == (ASK_AGAIN, TTL_SECONDS)
+            assert await batch(leader, MAY_WAIT) == (0, TTL_SECONDS)
+            assert await batch(voters.others(leader)[0], MAY_WAIT) == 400
 
     run(work())
 

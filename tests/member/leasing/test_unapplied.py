@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.lease.lease import MAX_TTL_SECONDS
-from pyetcd.member.leasing._unapplied import Unapplied
+from pyetcd.member.leasing._unapplied import Unapplied, WholeLog
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Compacted, Entry
 
@@ -105,3 +105,22 @@ def test_a_reused_id_gets_the_ttl_of_the_grant_that_will_succeed() -> None:
     log.applied_index, log.committed_index = 2, 4
     assert unapplied.granted_ttl(7) == 5
     assert (unapplied.last_change(7), unapplied.last_change(8)) == (4, 0)
+
+
+@pytest.mark.parametrize(
+    ("requests", "is_replaced"),
+    [
+        ([as_go(lease_revoke={"ID": 7}), grant(5)], True),
+        ([as_go(lease_revoke={"ID": 7}), grant(5, lease=8)], False),
+        ([grant(5)], False),
+    ],
+)
+def test_entries_that_are_not_committed_may_replace_a_lease_too(
+    requests: list[bytes], is_replaced: bool
+) -> None:
+    log = Log(*requests)
+    log.committed_index = 0
+    logged = Unapplied(WholeLog(log, lambda: len(requests)), log.entries_after, bool, MIN_TTL)
+    assert logged.may_replace(7) == is_replaced
+    log.applied_index = 1
+    assert not logged.may_replace(7)

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from pyetcd._native import FAILURES, Meta, delimited
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.leadership import Leadership
-from pyetcd.api.services.keep_alive import Answers, KeepAlive
+from pyetcd.api.services.keep_alive import KeepAlive, KeepAlives
 from pyetcd.auth.caller import Caller
 from pyetcd.lease.lease import NO_LEASE, Lease
 from pyetcd.member.applying.quota import LEASE_COST
@@ -40,14 +40,12 @@ Work: TypeAlias = Answer | Generator[None, None, Answer]
 class Leases:
     """etcdserverpb.Lease."""
 
-    def __init__(self, member: Member, outbox: Outbox, leadership: Leadership, loop: object = None) -> None:
-        """`loop` is unused. Earlier releases required it."""
+    def __init__(self, member: Member, outbox: Outbox, leadership: Leadership) -> None:
         self._member = member
         self._leases = member.leases
         self._outbox = outbox
-        self._answers = Answers(outbox.server, outbox)
+        self._streams = KeepAlives(outbox.server, outbox, member.leases.clock)
         self._leadership = leadership
-        self._open: dict[int, KeepAlive] = {}
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.Lease/LeaseGrant": self.grant,
@@ -61,8 +59,10 @@ class Leases:
 
     def grant(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(LeaseGrantRequest, payload)
-        if request.ID == NO_LEASE:
-            request.ID = self._member.new_lease_id()
+        min_ttl = self._leases.lessor.min_ttl
+        if request.ID == NO_LEASE or min_ttl > request.TTL:
+            request.ID = request.ID or self._member.new_lease_id()
+            request.TTL = max(request.TTL, min_ttl)  # the client is told this, and the leader's may be less
             payload = request.SerializeToString()
         self._member.writes.propose(GRANT, payload, request, self._done, call, LEASE_COST, meta)
         return None
@@ -227,18 +227,13 @@ class Leases:
     # Streams
 
     def keep_alive(self, call: int, meta: Meta) -> KeepAlive:
-        stream = KeepAlive(
-            self._member, self._outbox, self._answers, self._leadership, call, meta, self._forget
-        )
+        stream = KeepAlive(self._member, self._outbox, self._streams, self._leadership, call, meta)
         self._leadership.admit(call, meta, stream.end)
-        self._open[call] = stream
+        self._streams.open[call] = stream
         return stream
 
     def open_streams(self) -> list[KeepAlive]:
-        return list(self._open.values())
-
-    def _forget(self, call: int) -> None:
-        self._open.pop(call, None)
+        return list(self._streams.open.values())
 
 
 def _at_once(job: Job[Answer]) -> Work:

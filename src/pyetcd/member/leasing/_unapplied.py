@@ -1,8 +1,8 @@
 """Knows which leases the committed entries grant or revoke, before this member has applied them.
 
 A leader whose disk is slow applies an entry seconds after its followers have committed it and answered their
-clients. If renewals waited for that, a stream would pass only one in that time, and a client with several
-leases would lose them. So the leader looks into those entries, and waits only for a lease that they revoke.
+clients. If all renewals waited for that, their clients would give their leases up. So the leader looks into
+those entries, and waits only for a lease that they revoke.
 """
 
 from __future__ import annotations
@@ -29,6 +29,22 @@ class LogIndexes(Protocol):
     def committed_index(self) -> int: ...
     @property
     def applied_index(self) -> int: ...
+
+
+class WholeLog:
+    """Counts all entries of a leader's log as committed, because they precede what it proposes next."""
+
+    def __init__(self, log: LogIndexes, last_index: Callable[[], int]) -> None:
+        self._log = log
+        self._last_index = last_index
+
+    @property
+    def committed_index(self) -> int:
+        return self._last_index()
+
+    @property
+    def applied_index(self) -> int:
+        return self._log.applied_index
 
 
 class Unapplied:
@@ -63,6 +79,14 @@ class Unapplied:
         except Compacted:  # a snapshot is replacing the log
             return True
         return self._revocations.get(lease_id, 0) > applied
+
+    def may_replace(self, lease_id: int) -> bool:
+        """Return whether such entries may revoke this lease, and then grant another one with its ID."""
+        applied = self._log.applied_index
+        if not self.may_revoke(lease_id):
+            return False
+        grants = self._grants.get(lease_id)
+        return grants is not None and grants[-1][0] > applied
 
     def last_change(self, lease_id: int) -> int:
         """Return the index of the last such entry that may grant or revoke this lease, or 0."""

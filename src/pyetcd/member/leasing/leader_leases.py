@@ -4,15 +4,16 @@ A renewal leaves at once, unless the member forwards very many and some are unde
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
 (`peer/lease_batch.py`).
 
-A single renewal may wait at the leader, but since 0.7.0 a batch never does. So batches also take over once
-single ones fill half of the places for urgent requests. A renewal that the leader then says must wait for its
-disk is no longer urgent.
+A single renewal may wait at the leader, but a batch at first never does. So batches also take over once
+single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
+again, in requests that may. If they wait for the leader's disk, they are no longer urgent.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pyetcd._native import FAILURES
@@ -21,13 +22,14 @@ from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls, Unanswered
-from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
+from pyetcd.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
 from pyetcd.raft import Node
 
 ASK_SECONDS = 2.0  # for one answer, before another URL is tried
 LINGER_SECONDS = 0.005
+UNDER_WAY_MAX = 32 * BATCH_MAX  # renewals; each takes up to 1 KiB while it waits
 _BUSY_RENEWALS_PER_SECOND = 200  # up to this rate, lingering would seldom find a second renewal
 
 T = TypeVar("T")
@@ -68,6 +70,13 @@ class LeaderLeases:
         self._gathered: list[_Renewal] = []
         self._lingers = False
         self._term_without_batches = -1  # whose leader is Go etcd
+        self._term_with_batches = -1  # whose leader has answered one
+
+    @property
+    def capacity(self) -> int:
+        """How many renewals this member should have under way. Without batches, more would only queue."""
+        is_ample = self._term_with_batches == self._node.term or self._is_leading()
+        return UNDER_WAY_MAX if is_ample else 2 * ASKED_AT_ONCE
 
     def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
         """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
@@ -130,9 +139,10 @@ class LeaderLeases:
         self._spawn(self._forward(renewals, is_batch, is_urgent))
 
     async def _forward(self, renewals: Sequence[_Renewal], is_batch: bool, is_urgent: bool) -> None:
+        """Send one request. Unless it `is_batch`, the leader may wait before it answers."""
         try:
-            if is_batch:
-                await self._forward_batch(renewals)
+            if is_batch or len(renewals) > 1:
+                await self._forward_batch(renewals, not is_batch, is_urgent)
             else:
                 lease_id, again, answered, fail = renewals[0]
                 await self._ask_leader(
@@ -146,32 +156,48 @@ class LeaderLeases:
             self._under_way -= 1
         self._send_gathered()
 
-    async def _forward_batch(self, renewals: Sequence[_Renewal]) -> None:
-        leases, term = [renewal.lease_id for renewal in renewals], self._node.term
-        try:
-            ttls = await self._leader.ask(
-                lambda url: self._calls.renew_many(url, leases, self._ask_seconds),
-                is_repeatable=True,
-                is_urgent=True,
+    async def _forward_batch(self, renewals: Sequence[_Renewal], may_wait: bool, is_urgent: bool) -> None:
+        leases = [renewal.lease_id for renewal in renewals]
+
+        async def question(url: Url, seconds: float) -> Sequence[int] | None:
+            term = self._node.term
+            ttls = await self._calls.renew_many(
+                url, leases, seconds if may_wait else self._ask_seconds, may_wait
             )
-        except WeLead:
+            if ttls is None:
+                self._term_without_batches = term
+            else:
+                self._term_with_batches = term
+            return ttls
+
+        def again() -> None:
             for renewal in renewals:
-                self._leases.when_primary(renewal.again, renewal.fail)
-            return
-        except FAILURES as error:  # callers are waiting, so every error must reach them
+                renewal.again()
+
+        def fail(error: Exception) -> None:
             for renewal in renewals:
                 renewal.fail(error)
-            return
+
+        await self._ask_leader(question, again, partial(self._answered, renewals, may_wait), fail, is_urgent)
+
+    def _answered(self, renewals: Sequence[_Renewal], could_wait: bool, ttls: Sequence[int] | None) -> None:
+        """Pass on the TTLs of a batch, and ask again for the renewals that have none."""
         if ttls is None:
-            self._term_without_batches = term
-            ttls = [ASK_ALONE] * len(leases)
+            for renewal in renewals:
+                self._send([renewal])
+            return
+        left: dict[int, list[_Renewal]] = {}  # by what the leader has answered
         for renewal, ttl in zip(renewals, ttls, strict=True):
             if ttl > 0:
                 renewal.answered(ttl)
             elif ttl == 0:
                 renewal.fail(errors.LEASE_NOT_FOUND())
+            elif could_wait:  # a leader of an earlier release lets no batch wait
+                self._send([renewal], is_urgent=False)
             else:
-                self._send([renewal], is_urgent=ttl == ASK_ALONE)
+                left.setdefault(ttl, []).append(renewal)
+        for ttl, waiting in left.items():
+            self._send(waiting, is_urgent=ttl == ASK_AGAIN)
 
     async def _ask_leader(
         self,

@@ -24,9 +24,7 @@ from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.lessor import Lessor
 from pyetcd.lease.revoker import Revoker
-from pyetcd.member.applying.state import min_ttl_seconds
-from pyetcd.member.leasing._unapplied import LogIndexes as LogIndexes
-from pyetcd.member.leasing._unapplied import Unapplied
+from pyetcd.member.leasing._unapplied import LogIndexes, Unapplied, WholeLog
 from pyetcd.member.requests import Done, Token
 from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors
@@ -135,9 +133,11 @@ class Leases:
         last_index: Callable[[], int] = lambda: 0,
         entries_after: Callable[[int], list[Entry]] = _no_entries,
         has_alarm: Callable[[], bool] = lambda: False,
+        longest_election_seconds: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log.
-        Without `entries_after`, any entry that is not applied may revoke any lease."""
+        Without `entries_after`, any entry that is not applied may revoke any lease.
+        `longest_election_seconds` returns the longest election timeout that a voter has announced."""
         self._config = config
         self._log = log
         self._last_index = last_index
@@ -146,8 +146,13 @@ class Leases:
         self._term = 0  # in which this member is, or was last, primary
         self._flush_soon = flush_soon
         self._background = background
+        self._entries_after = entries_after
+        self._has_alarm = has_alarm
+        self._longest_election_seconds = longest_election_seconds
+        self.clock: Callable[[], float] = loop.time
         self.lessor = lessor
-        self.unapplied = Unapplied(log, entries_after, has_alarm, min_ttl_seconds(config))
+        self.unapplied = self._look_into(log)
+        self._logged = self._look_into(WholeLog(log, last_index))
         self.revoker = Revoker(
             self.lessor,
             loop,
@@ -155,6 +160,7 @@ class Leases:
             lambda: backend.commits,
             config.request_timeout_seconds,
             backend.commit_soon,
+            self._may_be_replaced,
         )
         self._on_revoked: Done[tuple[int, Lease]] = self._revoked
         self._failed: deque[tuple[int, Lease, Exception]] = deque()  # revocations, each with the log's end
@@ -164,6 +170,9 @@ class Leases:
         self._until_changed = Parked(config.request_timeout_seconds, errors.TIMEOUT)
         self._until_ended: dict[int, Parked] = {}  # by lease
         self._holds: deque[Hold] = deque()  # the oldest first
+
+    def _look_into(self, log: LogIndexes) -> Unapplied:
+        return Unapplied(log, self._entries_after, self._has_alarm, self.lessor.min_ttl)
 
     # Member events
 
@@ -178,8 +187,22 @@ class Leases:
         self._term = term
         self.revoker.forget()  # a revocation of an earlier term has been applied by now, or never will be
         self._failed.clear()
-        self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
+        self._logged = self._look_into(
+            WholeLog(self._log, self._last_index)
+        )  # its end may have been replaced
+        self._background(self.lessor.promote(self._extension_seconds()))
         self._until_primary.release(0)
+
+    def _extension_seconds(self) -> float:
+        """Return by how much a new primary extends all leases: for as long as its predecessor may go on
+        renewing them. If that has a longer election timeout, it also has a longer minimum TTL."""
+        own_seconds, longest_seconds = (
+            self._config.effective_election_timeout_seconds,
+            self._longest_election_seconds(),
+        )
+        if longest_seconds <= own_seconds:
+            return own_seconds
+        return longest_seconds + math.ceil(1.5 * longest_seconds) - self.lessor.min_ttl
 
     def demote(self) -> None:
         """Stop being the primary, and wake the waiting requests so that they can go to the leader."""
@@ -273,6 +296,13 @@ class Leases:
 
     # Proposals
 
+    def _may_be_replaced(self, lease_id: int) -> bool:
+        """Return whether an entry that is proposed now could meet a later lease with this ID.
+
+        The leader's own entries enter the log ahead of those that are still queued.
+        """
+        return self._logged.may_replace(lease_id)
+
     def _revoke(self, lease: Lease) -> None:
         request = LeaseRevokeRequest(ID=lease.id)
         payload = request.SerializeToString()
@@ -301,6 +331,12 @@ class Leases:
             self.revoker.done(lease, error)
 
     def _checkpoint(self, request: LeaseCheckpointRequest, done: CheckpointDone) -> None:
+        kept = [
+            each
+            for each in request.checkpoints
+            if not each.remaining_TTL or not self._may_be_replaced(each.ID)
+        ]
+        request = LeaseCheckpointRequest(checkpoints=kept)
         payload = request.SerializeToString()
         self._propose(self._term, CHECKPOINT, payload, request, _checkpointed, done)
         self._flush_soon()

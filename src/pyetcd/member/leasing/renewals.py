@@ -5,19 +5,19 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | case | the renewal waits for |
 | --- | --- |
 | this member was suspended or cut off, and may no longer lead | a quorum's confirmation that it leads |
-| a committed entry revokes the lease, unless FastLeaseKeepAlive skips this | that entry |
+| a committed entry revokes the lease | that entry |
 | the lease is unknown, and a committed entry may grant it, but not surely | that entry |
 | the lease is still unknown | the confirmation: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 
-As in etcd, FastLeaseKeepAlive concerns only the leader's own clients, and no forwarded renewal. None waits
-for all committed entries, because a slow disk would then hold up its stream again and again.
+None waits for all committed entries, because a slow disk would then hold up its stream again and again. So
+there is nothing for etcd's gate FastLeaseKeepAlive to skip.
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
-lease gets its TTL when the wait begins, or when the renewal queues behind another. And until the wait is
-over, no lease ends that was alive when it began. Both only delay ends and promise nothing, so a leader that
-has been replaced may do them too.
+lease gets its TTL when the wait begins. And until the wait is over, no lease ends that was alive when it
+began, because its next renewal may wait for this answer, in a client or at a Go follower. Both only delay
+ends and promise nothing, so a leader that has been replaced may do them too.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from pyetcd.member.leasing.leases import Fail, Leases, Run
 
 
 class Requester(Protocol):
-    """Receives the outcome of a renewal."""
+    """Receives the outcome of a renewal, once. A refusal by `may_renew` is an outcome too."""
 
     def may_renew(self, lease_id: int) -> bool:
         """Called before each attempt. False drops the renewal: the client is gone or lacks permission."""
@@ -50,7 +50,6 @@ class Certainty(Protocol):
 
     @property
     def is_certain(self) -> bool: ...
-    def when_current(self, run: Callable[[], None], fail: Callable[[Exception], None]) -> None: ...
 
 
 class _Waiting:
@@ -87,57 +86,41 @@ class _Waiting:
 
 
 class Renewals:
-    """Renews leases on the leader. `is_fast` is the feature gate FastLeaseKeepAlive.
-
-    `when_confirmed` is `Reads.confirm`. Without it, a whole linearizable read takes its place.
-    """
+    """Renews leases on the leader. `when_confirmed` is `Reads.confirm`."""
 
     def __init__(
-        self,
-        leases: Leases,
-        member: Certainty,
-        is_fast: bool,
-        when_confirmed: Callable[[Run, Fail], None] | None = None,
+        self, leases: Leases, member: Certainty, when_confirmed: Callable[[Run, Fail], None]
     ) -> None:
         self._leases = leases
         self._member = member
-        self._is_fast = is_fast
         self._when_confirmed = when_confirmed
 
-    def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
-        """Renew a lease for a client. Former callers pass `caught_up` if they have waited for the log."""
-        self._begin(lease_id, requester, self._is_fast or caught_up)
+    @property
+    def is_primary(self) -> bool:
+        return self._leases.lessor.is_primary
 
-    def renew_forwarded(self, lease_id: int, requester: Requester) -> None:
-        """Renew a lease for a follower."""
-        self._begin(lease_id, requester, is_fast=False)
-
-    def renew_without_waiting(self, lease_id: int) -> int | None:
-        """Renew a lease and return its TTL, or do nothing if any case of the table might apply."""
-        if not self._member.is_certain or self._leases.unapplied.may_revoke(lease_id):
-            return None
-        ttl = self._leases.lessor.renew(lease_id)
-        return None if isinstance(ttl, NotRenewed) else ttl
-
-    def _begin(self, lease_id: int, requester: Requester, is_fast: bool) -> None:
+    def renew(self, lease_id: int, requester: Requester) -> None:
+        """Renew a lease, and tell the requester the outcome."""
         if self._member.is_certain:
-            self._try(lease_id, requester, is_fast)
+            self._try(lease_id, requester)
         elif requester.may_renew(lease_id):
-            self._confirm(lease_id, self._waiting(lease_id, requester), is_fast, is_applied=False)
+            self._confirm(lease_id, self._waiting(lease_id, requester), is_applied=False)
+
+    def renew_without_waiting(self, lease_id: int) -> int:
+        """Renew a lease and return its TTL, or do nothing and return 0 if a case of the table might apply."""
+        if not self._member.is_certain or self._leases.unapplied.may_revoke(lease_id):
+            return 0
+        ttl = self._leases.lessor.renew(lease_id)
+        return 0 if isinstance(ttl, NotRenewed) else ttl
 
     def _try(
-        self,
-        lease_id: int,
-        requester: Requester,
-        is_fast: bool,
-        is_applied: bool = False,
-        is_confirmed: bool = False,
+        self, lease_id: int, requester: Requester, is_applied: bool = False, is_confirmed: bool = False
     ) -> None:
         """Make one attempt. The last two say which waits the renewal has behind it."""
         if not requester.may_renew(lease_id):
             return
         lessor, unapplied = self._leases.lessor, self._leases.unapplied
-        if not (is_fast or is_applied) and lessor.is_primary and unapplied.may_revoke(lease_id):
+        if not is_applied and lessor.is_primary and unapplied.may_revoke(lease_id):
             self._apply(lease_id, self._waiting(lease_id, requester), is_confirmed)
             return
         ttl = lessor.renew(lease_id)
@@ -152,7 +135,7 @@ class Renewals:
         elif not is_applied and unapplied.last_change(lease_id):
             self._apply(lease_id, self._waiting(lease_id, requester), is_confirmed)
         elif not is_confirmed:
-            self._confirm(lease_id, self._waiting(lease_id, requester), is_fast, is_applied)
+            self._confirm(lease_id, self._waiting(lease_id, requester), is_applied)
         else:
             requester.renewed(lease_id, 0)
 
@@ -165,24 +148,19 @@ class Renewals:
         self._leases.lessor.extend(lease_id)
         return _Waiting(self._leases, requester)
 
-    def _confirm(self, lease_id: int, waiting: _Waiting, is_fast: bool, is_applied: bool) -> None:
+    def _confirm(self, lease_id: int, waiting: _Waiting, is_applied: bool) -> None:
         """Try again once a quorum has confirmed that this member leads."""
-        waiting.hold.retry = partial(self._try, lease_id, waiting, is_fast, is_applied, is_confirmed=True)
-        if self._when_confirmed is None:
-            self._member.when_current(waiting.hold.resume, waiting.give_up)
-        else:
-            self._when_confirmed(waiting.hold.resume, waiting.give_up)
+        waiting.hold.retry = partial(self._try, lease_id, waiting, is_applied, is_confirmed=True)
+        self._when_confirmed(waiting.hold.resume, waiting.give_up)
 
     def _apply(self, lease_id: int, waiting: _Waiting, is_confirmed: bool) -> None:
         """Try again once the committed entries of this lease are applied."""
-        waiting.hold.retry = partial(
-            self._try, lease_id, waiting, is_fast=False, is_applied=True, is_confirmed=is_confirmed
-        )
+        waiting.hold.retry = partial(self._try, lease_id, waiting, is_applied=True, is_confirmed=is_confirmed)
         self._leases.when_changed(lease_id, waiting.hold.resume, waiting.give_up)
 
     def _propose(self, lease_id: int, waiting: _Waiting, obstacle: NotRenewed) -> None:
         """Try again once the expired lease is revoked, or its checkpoint is cleared."""
-        retry, fail = partial(self._try, lease_id, waiting, is_fast=True), waiting.failed
+        retry, fail = partial(self.renew, lease_id, waiting), waiting.failed
         if obstacle is NotRenewed.EXPIRED:
             self._leases.when_ended(lease_id, retry, fail)
         else:
