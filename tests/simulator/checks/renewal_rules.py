@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import LEASES
-from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers
+from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 from tests.simulator.world.wire import Request
@@ -33,7 +33,7 @@ def watch_renewals(member: Member, fail: Callable[[str], None]) -> None:
     arrivals: dict[int, _Arrival] = {}
 
     def arriving(call: int, request: Request, meta: object) -> bool:
-        if request.target in (LEASES, LEASE_BATCH) and node.is_leader:
+        if request.target in (LEASES, LEASE_BATCH, LEASE_BATCH + MAY_WAIT) and node.is_leader:
             state = node.committed_index, member.is_certain, node.answered_round(), node.term
             arrivals[call] = _Arrival(request, *state)
         return handle(call, request, meta)

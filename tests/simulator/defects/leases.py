@@ -2,7 +2,33 @@
 
 from tests.simulator.defects.defect import defect
 
+_ONE_AT_A_TIME = (
+    "api/services/keep_alive.py",
+    "self.member.leader_leases.capacity - shared.under_way",
+    "1",
+)
+
 ONCE_THERE = (
+    defect(
+        "a stream forwards one renewal in each round trip",
+        _ONE_AT_A_TIME,
+        schedule="a_distant_follower_keeps_many_leases_of_one_stream",
+    ),
+    defect(
+        "an expiry ends a later lease with the same ID",
+        ("lease/revoker.py", "if self._may_be_replaced(lease.id):", "if False:"),
+        schedule="an_expiry_spares_the_next_lease_of_its_id",
+    ),
+    defect(
+        "only the member that answers a grant raises its TTL",
+        ("api/services/lease.py", "max(request.TTL, min_ttl)", "request.TTL"),
+        schedule="a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said",
+    ),
+    defect(
+        "a new leader extends leases only by its own election timeout",
+        ("member/leasing/leases.py", "if longest_seconds <= own_seconds:", "if True:"),
+        schedule="a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said",
+    ),
     defect(
         "a lease with very many keys ends in one step",
         (
@@ -108,7 +134,7 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "forwarded renewals queue behind a disk if a batch cannot answer them",
-        ("member/leasing/leader_leases.py", "is_urgent=ttl == ASK_ALONE", "is_urgent=False"),
+        ("member/leasing/leader_leases.py", "is_urgent=ttl == ASK_AGAIN", "is_urgent=False"),
         schedule="many_renewals_of_revoked_leases_hold_up_no_other",
     ),
     defect(
@@ -137,9 +163,9 @@ IMAGINED = (
         schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
     ),
     defect(
-        "a renewal that queues at the leader does not count",
-        ("api/services/keep_alive.py", "lessor.extend(lease_id)", "pass"),
-        schedule="renewals_count_while_they_queue_at_the_leader",
+        "a renewal waits for the outcome of the one before it",
+        _ONE_AT_A_TIME,
+        schedule="renewals_count_while_answers_queue_at_a_follower",
     ),
     defect(
         "a lease ends while its renewal waits for its token",
@@ -152,8 +178,8 @@ IMAGINED = (
         schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
     ),
     defect(
-        "a forwarded renewal is confirmed behind a committed revocation",
-        ("member/leasing/renewals.py", "requester, is_fast=False)", "requester, is_fast=True)"),
+        "a renewal is confirmed behind a committed revocation",
+        ("member/leasing/renewals.py", "if not is_applied and lessor.is_primary and", "if False and"),
         schedule="a_lagging_leader_confirms_no_renewal_of_a_revoked_lease",
     ),
     defect(

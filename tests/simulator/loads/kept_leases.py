@@ -6,13 +6,15 @@ They are for runs in which only disks fail. Every renewal then reaches a leader 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse,
     LeaseRevokeRequest,
     LeaseRevokeResponse,
 )
@@ -24,15 +26,24 @@ from tests.simulator.world.surroundings import Surroundings
 KEEP_ALIVE = LEASE + "LeaseKeepAlive"
 CALL_SECONDS = 20.0
 SESSION_SECONDS = 30
+FOR_GOOD_SECONDS = 3600
 
 
-async def granted(around: Surroundings, machine: Machine, ttl: int) -> LeaseGrantResponse:
-    request = LeaseGrantRequest(TTL=ttl)
+async def granted(around: Surroundings, machine: Machine, ttl: int, lease: int = 0) -> LeaseGrantResponse:
+    request = LeaseGrantRequest(ID=lease, TTL=ttl)
     return await unary(around, machine.client_address, GRANT, request, LeaseGrantResponse, CALL_SECONDS)
 
 
+async def revoke(around: Surroundings, machine: Machine, lease: int) -> None:
+    path, request = LEASE + "LeaseRevoke", LeaseRevokeRequest(ID=lease)
+    await unary(around, machine.client_address, path, request, LeaseRevokeResponse, CALL_SECONDS)
+
+
 class Keeper:
-    """Renews leases on one stream after each pause, as Go's client does, whatever becomes of the answers."""
+    """Renews leases on one stream after each pause, as Go's client does, however late the answers are.
+
+    They must come in order, and confirm its own leases but none that was gone when it asked.
+    """
 
     def __init__(self, around: Surroundings, machine: Machine, leases: Sequence[int], pause: float) -> None:
         self._around = around
@@ -40,13 +51,15 @@ class Keeper:
         self._leases = leases
         self._pause = pause
         self._stream = Stream(around, self._address, KEEP_ALIVE)
+        self._asked: deque[tuple[int, bool | None]] = deque()  # each lease, and whether it must exist
 
     async def run(self) -> None:
         while True:
-            if await _has_ended(self._stream):
+            if await self._has_ended():
                 self._stream = Stream(self._around, self._address, KEEP_ALIVE)
+                self._asked.clear()
             for lease in self._leases:
-                self.renew(lease)
+                self.renew(lease, exists=True)
             await asyncio.sleep(self._pause)
 
     async def begin_sessions(self, machines: Sequence[Machine]) -> None:
@@ -61,33 +74,49 @@ class Keeper:
         """Keep renewing a lease that never existed."""
         while True:
             await asyncio.sleep(self._around.chance.uniform(1.0, 8.0))
-            self.renew(NEVER_GRANTED)
+            self.renew(NEVER_GRANTED, exists=False)
 
-    def renew(self, lease: int) -> None:
+    def renew(self, lease: int, exists: bool | None = None) -> None:
+        self._asked.append((lease, exists))
         self._stream.send(LeaseKeepAliveRequest(ID=lease))
 
+    async def _has_ended(self) -> bool:
+        """Check the answers that have come, and return whether the member has ended the stream."""
+        try:
+            while True:
+                answer = LeaseKeepAliveResponse.FromString(await self._stream.receive(0.0))
+                lease, exists = self._asked.popleft()
+                assert lease == answer.ID, f"a stream answers for lease {answer.ID} in place of {lease}"
+                assert exists in (None, answer.TTL > 0), f"lease {lease} is told a TTL of {answer.TTL}"
+        except CallFailed as error:
+            return error.call is None
 
-async def _has_ended(stream: Stream) -> bool:
-    """Read the answers that have come, and return whether the member has ended the stream."""
-    try:
-        while True:
-            await stream.receive(0.0)
-    except CallFailed as error:
-        return error.call is None
 
-
-async def renew_revoked(around: Surroundings, machines: Sequence[Machine], ttl: int) -> None:
-    """Keep revoking leases, and renewing each just afterwards. `checks/renewal_rules` judges the answers."""
+async def renew_revoked(
+    around: Surroundings, machines: Sequence[Machine], keepers: Sequence[Keeper], ttl: int
+) -> None:
+    """Keep revoking leases, and renewing each just afterwards on the streams of other leases."""
     chance = around.chance
     while True:
         with suppress(CallFailed):
             lease = (await granted(around, chance.choice(machines), ttl)).ID
             await asyncio.sleep(chance.uniform(0.0, ttl / 2))
-            address, request = chance.choice(machines).client_address, LeaseRevokeRequest(ID=lease)
-            await unary(around, address, LEASE + "LeaseRevoke", request, LeaseRevokeResponse, CALL_SECONDS)
-            stream = Stream(around, chance.choice(machines).client_address, KEEP_ALIVE)
-            stream.send(LeaseKeepAliveRequest(ID=lease))
-            with suppress(CallFailed):
-                await stream.receive(CALL_SECONDS)
-            stream.close()
+            await revoke(around, chance.choice(machines), lease)
+            for keeper in keepers:
+                keeper.renew(lease, exists=False)
+        await asyncio.sleep(chance.random())
+
+
+async def reuse_ids(
+    around: Surroundings, machines: Sequence[Machine], ttl: int, kept: Callable[[int], None]
+) -> None:
+    """Keep revoking a lease shortly before it expires, and granting its ID for good. `kept` gets the ID."""
+    chance = around.chance
+    while True:
+        machine = chance.choice(machines)
+        with suppress(CallFailed):
+            lease = (await granted(around, machine, ttl)).ID
+            await asyncio.sleep(ttl + chance.uniform(-1.0, 2.0))  # a lagging leader begins its time late
+            await revoke(around, machine, lease)
+            kept((await granted(around, machine, FOR_GOOD_SECONDS, lease)).ID)
         await asyncio.sleep(chance.random())

@@ -26,6 +26,8 @@ from tests.simulator.schedules.stage import Schedule
 OWN_GATES = ("ApplyAheadOfDisk", "FastFollowerReads", "SeamlessFailover", "TurnAwayWhenStranded")
 TIMINGS_MS = ((100, 1000), (100, 1000), (500, 5000))  # etcd's and k3s'
 SYNC_SECONDS = (0.1, 3.0)
+ROUND_TRIPS_SECONDS = (0.0, 0.0, 0.05, 0.1)
+LEASES_PER_STREAM = (8, 8, 8, 150)
 
 
 class Scene(NamedTuple):
@@ -46,6 +48,10 @@ def _scene(choice: random.Random, disks: str, seconds: float) -> Scene:
     shortest = max(SYNC_SECONDS[0], longest * choice.choice((1.0, 0.9, 0.6, 0.0)))
     pace = choice.choice((0.5, 3.0, 10.0))
     spell = Spell(disks, (shortest, longest), seconds, pace, choice.random() < 0.6, choice.random() < 0.3)
+    spell = spell._replace(
+        distance_seconds=choice.choice(ROUND_TRIPS_SECONDS),
+        leases_per_stream=choice.choice(LEASES_PER_STREAM),
+    )
     share_on = choice.choice((0.0, 0.5, 1.0))
     gates = {name: choice.random() < share_on for name in OWN_GATES}
     gates["FastLeaseKeepAlive"] = choice.random() < 0.6

@@ -23,12 +23,13 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.raft import Message, MessageType
-from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper, granted
+from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper, granted, revoke
 from tests.simulator.loads.leases import NEVER_GRANTED
 from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
 from tests.simulator.schedules.guarantees import leased_key, renewed
 from tests.simulator.schedules.healing_limits import has_said
+from tests.simulator.schedules.slow_spells import move_apart
 from tests.simulator.schedules.stage import KV, Schedule, Stage
 from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed, Stream
@@ -126,8 +127,71 @@ async def a_lagging_leader_confirms_no_renewal_of_a_revoked_lease(stage: Stage) 
     leader.disk.hang("log")
     await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=revoked), LeaseRevokeResponse)
     assert leader.member.leases.lessor.exists(revoked), "it has applied the revocation"
-    assert await renewed(stage, follower, revoked) == 0
-    assert await renewed(stage, follower, other) == 60
+    for machine in (follower, leader):
+        assert await renewed(stage, machine, revoked) == 0
+        assert await renewed(stage, machine, other) == 60
+
+
+async def an_expiry_spares_the_next_lease_of_its_id(stage: Stage) -> None:
+    """The leader has applied neither the client's revocation nor its new grant."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    await granted(stage.around, follower, TTL, lease=7)
+    await asyncio.sleep(TTL - 0.5)
+    leader.disk.hang("log")
+    await revoke(stage.around, follower, 7)
+    await granted(stage.around, follower, 600, lease=7)
+    await asyncio.sleep(1.5)
+    leader.disk.end_hang()
+    await asyncio.sleep(TTL)
+    assert await renewed(stage, follower, 7) == 600, "the new lease has ended"
+
+
+async def a_distant_follower_keeps_many_leases_of_one_stream(stage: Stage) -> None:
+    """As many on that stream are unknown, so that the leader must ask a quorum about each."""
+    follower, _ = stage.others(await stage.leader())
+    move_apart(stage, stage.machines, 0.1)
+    grants = await asyncio.gather(*(granted(stage.around, follower, 3) for _ in range(1500)))
+    keeper = Keeper(stage.around, follower, [each.ID for each in grants], 1.0)
+    keeping = asyncio.create_task(keeper.run())
+    for _ in range(3):
+        for _ in grants:
+            keeper.renew(NEVER_GRANTED, exists=False)
+        await asyncio.sleep(1.5)
+    assert len(follower.member.leases.lessor) == len(grants), "leases have ended"
+    assert not keeping.done(), keeping.exception()
+    keeping.cancel()
+
+
+async def _with_a_longer_election_timeout(stage: Stage) -> Machine:
+    """Restart a follower with a timeout of 10 s, and thus a minimum TTL of 15 s."""
+    follower, _ = stage.others(await stage.leader())
+    follower.kill()
+    follower.own_settings = {"election_timeout_ms": 10_000}
+    stage.start_again(follower)
+    await stage.serves()
+    return follower
+
+
+async def a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said(stage: Stage) -> None:
+    patient = await _with_a_longer_election_timeout(stage)
+    grant = await granted(stage.around, patient, TTL)
+    await asyncio.sleep(grant.TTL - 0.5)
+    assert await renewed(stage, patient, grant.ID) == grant.TTL == 15
+
+
+async def a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said(stage: Stage) -> None:
+    patient = await _with_a_longer_election_timeout(stage)
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, TTL)
+    for former, successor in ((leader, patient), (patient, leader)):
+        await asyncio.sleep(0.2)
+        told = await renewed(stage, former, lease)
+        request = MoveLeaderRequest(targetID=successor.member.id)
+        await stage.ask(former, MOVE_LEADER, request, MoveLeaderResponse)
+    assert told == 15
+    await asyncio.sleep(told - 0.5)
+    assert await stage.get(leader, b"leased"), "the lease has ended early"
 
 
 async def _lagging(stage: Stage, leader: Machine) -> asyncio.Task[None]:
@@ -155,20 +219,28 @@ async def _check_keeps(
         await asyncio.sleep(0.5)
     assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
     for task in tasks:
+        assert not task.done(), task.exception()
         task.cancel()
 
 
-async def renewals_count_while_they_queue_at_the_leader(stage: Stage) -> None:
-    """Each renewal before them waits until the leader has applied a revocation."""
-    leader = await stage.leader()
+async def _check_keeps_behind_revoked_leases(stage: Stage, machine: Machine) -> None:
+    """Each answer before the lease's waits until the leader has applied a revocation."""
+    follower, _ = stage.others(await stage.leader())
 
     async def renew_a_revoked_lease(keeper: Keeper) -> None:
-        follower, _ = stage.others(leader)
         lease = (await granted(stage.around, follower, 60)).ID
-        await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse)
-        keeper.renew(lease)
+        await revoke(stage.around, follower, lease)
+        keeper.renew(lease, exists=False)
 
-    await _check_keeps(stage, leader, TTL, renew_a_revoked_lease)
+    await _check_keeps(stage, machine, TTL, renew_a_revoked_lease)
+
+
+async def renewals_count_while_answers_queue_at_the_leader(stage: Stage) -> None:
+    await _check_keeps_behind_revoked_leases(stage, await stage.leader())
+
+
+async def renewals_count_while_answers_queue_at_a_follower(stage: Stage) -> None:
+    await _check_keeps_behind_revoked_leases(stage, stage.others(await stage.leader())[0])
 
 
 async def a_revoked_lease_holds_up_its_stream_only_once(stage: Stage) -> None:
@@ -316,13 +388,15 @@ SCHEDULES = (
     Schedule(a_leader_returns_after_its_revocation_has_timed_out),
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
+    Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
+    Schedule(a_distant_follower_keeps_many_leases_of_one_stream),
+    Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
+    Schedule(a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said),
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
     Schedule(a_lease_outlasts_the_wait_for_a_new_token, settings={"features": OFF}),
     Schedule(a_slow_leader_answers_for_a_revoked_lease_through_a_follower, settings={"features": OFF}),
-    Schedule(
-        renewals_count_while_they_queue_at_the_leader,
-        settings={"features": OFF.with_text("FastLeaseKeepAlive=false")},
-    ),
+    Schedule(renewals_count_while_answers_queue_at_the_leader, settings={"features": OFF}),
+    Schedule(renewals_count_while_answers_queue_at_a_follower, settings={"features": OFF}),
     Schedule(a_revoked_lease_holds_up_its_stream_only_once, settings={"features": OFF}),
     Schedule(calls_for_times_to_live_hold_up_no_renewal, settings={"features": OFF}),
     Schedule(many_renewals_of_revoked_leases_hold_up_no_other, settings={"features": OFF}),

@@ -1,6 +1,7 @@
 """Spells in which disks stay slow and nothing else fails. `runs/slow_spells.py` draws them at random.
 
 * No lease is revoked that is renewed in time, through any member. One that nobody renews still ends.
+* No member confirms the renewal of a revoked lease, and no expiry ends a later lease with the same ID.
 * Equally slow disks begin no handover, and cost no sitting leader its place.
 """
 
@@ -10,6 +11,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import permutations
 from typing import Any, NamedTuple
 
 from google.protobuf.empty_pb2 import Empty
@@ -43,7 +45,10 @@ Work = Coroutine[Any, Any, None]
 
 
 class Spell(NamedTuple):
-    """For `seconds`, each sync of these `disks` takes between the two `sync_seconds`."""
+    """For `seconds`, each sync of these `disks` takes between the two `sync_seconds`.
+
+    A round trip between members takes `distance_seconds`, and a client has up to `leases_per_stream`.
+    """
 
     disks: str
     sync_seconds: tuple[float, float]
@@ -51,6 +56,8 @@ class Spell(NamedTuple):
     puts_per_second: float = 10.0
     changes_members: bool = False
     has_bursts: bool = False
+    distance_seconds: float = 0.0
+    leases_per_stream: int = 8
 
 
 async def endure(spell: Spell, stage: Stage) -> None:
@@ -64,9 +71,12 @@ async def endure(spell: Spell, stage: Stage) -> None:
     def begin(work: Work) -> None:
         tasks.append(asyncio.create_task(work))
 
-    kept = await _keep_leases(stage, ttl, begin)
+    if spell.distance_seconds:
+        move_apart(stage, founders, spell.distance_seconds)
+    kept = await _keep_leases(stage, ttl, spell.leases_per_stream, begin)
+    reused: list[int] = []
+    begin(kept_leases.reuse_ids(around, founders, ttl, reused.append))
     abandoned = (await kept_leases.granted(around, leader, ttl + 5)).ID
-    begin(kept_leases.renew_revoked(around, founders, 2 * ttl))
     begin(_write(stage, founders, spell.puts_per_second))
     if spell.has_bursts:
         begin(_write_bursts(stage, founders))
@@ -88,24 +98,36 @@ async def endure(spell: Spell, stage: Stage) -> None:
         machine.heal()
     await _check_recovers(stage, founders)
     _check_kept(founders, kept)
+    for lease in reused[:]:
+        await stage.revision(founders[0])
+        assert _has(founders[0], lease), "an expiry has ended a later lease with the same ID"
     for task in tasks:
         if task.done():
             task.result()
         task.cancel()
 
 
-async def _keep_leases(stage: Stage, ttl: int, begin: Callable[[Work], None]) -> dict[int, str]:
-    """Begin two clients at each member: one that renews at the last moment, and one with several leases and
-    ever new ones. Return how each lease is renewed."""
+def move_apart(stage: Stage, machines: Sequence[Machine], round_trip_seconds: float) -> None:
+    for one, other in permutations(machines, 2):
+        stage.cluster.network.slow_down((one.name, other.name), round_trip_seconds / 2)
+
+
+async def _keep_leases(stage: Stage, ttl: int, most: int, begin: Callable[[Work], None]) -> dict[int, str]:
+    """Begin two clients at each member: one that renews at the last moment, and one with several leases,
+    ever new ones and revoked ones. Return how each lease is renewed."""
     around, founders, kept = stage.around, list(stage.machines), {}
+    keepers = []
     for machine in founders:
-        for count, pause in ((1, ttl - SPARE_SECONDS), (around.chance.choice((1, 8)), ttl / 3)):
-            leases = [(await kept_leases.granted(around, machine, ttl)).ID for _ in range(count)]
+        for count, pause in ((1, ttl - SPARE_SECONDS), (around.chance.choice((1, most, most)), ttl / 3)):
+            grants = await asyncio.gather(*(kept_leases.granted(around, machine, ttl) for _ in range(count)))
+            leases = [each.ID for each in grants]
             kept |= dict.fromkeys(leases, f"of {ttl} s, renewed every {pause:.1f} s through {machine.name}")
             keeper = kept_leases.Keeper(around, machine, leases, pause)
             begin(keeper.run())
         begin(keeper.begin_sessions(founders))
         begin(keeper.renew_unknown())
+        keepers.append(keeper)
+    begin(kept_leases.renew_revoked(around, founders, keepers, 2 * ttl))
     return kept
 
 
@@ -200,6 +222,10 @@ async def a_very_slow_leader_keeps_the_leases_of_its_own_clients_too(stage: Stag
     await endure(Spell(LEADER, (3.0, 3.0), 25.0, puts_per_second=2.0), stage)
 
 
+async def a_slow_and_distant_leader_keeps_the_leases_of_crowded_streams(stage: Stage) -> None:
+    await endure(Spell(LEADER, (2.0, 2.0), 15.0, 2.0, distance_seconds=0.1, leases_per_stream=150), stage)
+
+
 async def changes_of_members_on_equally_slow_disks_cause_no_handover(stage: Stage) -> None:
     await endure(Spell(ALL, (2.3, 2.6), 60.0, puts_per_second=2.0, changes_members=True), stage)
 
@@ -224,8 +250,9 @@ SCHEDULES = (
     Schedule(a_slow_leader_keeps_the_leases_that_are_renewed, settings={"features": CAUTIOUS}),
     Schedule(
         a_very_slow_leader_keeps_the_leases_of_its_own_clients_too,
-        settings={"features": CAUTIOUS.with_text("FastLeaseKeepAlive=false")},
+        settings={"features": CAUTIOUS},
     ),
+    Schedule(a_slow_and_distant_leader_keeps_the_leases_of_crowded_streams, settings={"features": CAUTIOUS}),
     Schedule(changes_of_members_on_equally_slow_disks_cause_no_handover),
     Schedule(five_equally_slow_disks_cause_no_handover, size=5),
 )
