@@ -1,7 +1,8 @@
 """The proxy's LeaseKeepAlive service: merges concurrent renewals of a lease into one upstream request.
 
-A request joins the renewal that is in flight for the same lease and token, and all joined requests get its
-response. The proxy never answers from a cache, and never keeps a lease alive for clients that have gone.
+One renewal is in flight for each lease and token. The requests that arrive meanwhile share the next one,
+because the lease may have been revoked since the first left. The proxy never answers from a cache, and never
+keeps a lease alive for clients that have gone.
 
 The requests of one token share an upstream stream. If it breaks, pending renewals are sent again, because
 renewing twice is harmless.
@@ -10,6 +11,7 @@ renewing twice is harmless.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from typing import Final
 
 from pyetcd._native import Meta
@@ -22,7 +24,7 @@ from pyetcd.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.proxy.upstream import Line, Upstream
 
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
-UNANSWERED_MAX: Final = 10_000  # requests per client stream
+UNANSWERED_MAX: Final = 100_000  # requests per client stream; Go's client repeats each twice a second
 UNSENT_BYTES_MAX: Final = 1 << 20
 PAUSES_SECONDS: Final = (0.01, 0.5)
 IDLE_SECONDS: Final = 60.0  # an upstream stream is closed after this long without requests
@@ -36,40 +38,41 @@ class KeepAliveLine:
         self._service = service
         self._upstream = upstream
         self._token = token
-        self._waiting: dict[int, list[KeepAlives]] = {}
+        self._sent: dict[int, list[KeepAlives]] = {}  # by lease
+        self._unsent: dict[int, list[KeepAlives]] = {}
+        self._due: deque[int] = deque()  # those of `_unsent` that wait only for the stream
         self._line: Line | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._pause = PAUSES_SECONDS[0]
 
     def ask(self, lease: int, who: KeepAlives) -> None:
-        waiting = self._waiting.get(lease)
-        if waiting is not None:
-            waiting.append(who)
-            return
-        self._waiting[lease] = [who]
+        if lease not in self._unsent and lease not in self._sent:
+            self._due.append(lease)
+        self._unsent.setdefault(lease, []).append(who)
         if self._line is not None:
-            self._send(lease)
-        else:
-            if self._timer is not None and len(self._waiting) == 1:
-                self._timer.cancel()  # the idle timer
-                self._timer = None
-            if self._timer is None:
-                self._open()
+            self._send_due()
+        elif self._timer is None:
+            self._open()
 
     def forget(self, who: KeepAlives) -> None:
-        """Forget a client that has gone. Its pending renewals may still complete."""
-        for waiting in self._waiting.values():
-            while who in waiting:
-                waiting.remove(who)
+        """Forget a client that has gone. Its renewals that were sent may still complete."""
+        for waiting in (*self._sent.values(), *self._unsent.values()):
+            if who in waiting:
+                waiting[:] = [each for each in waiting if each is not who]
+        self._unsent = {lease: waiting for lease, waiting in self._unsent.items() if waiting}
+        self._due = deque(lease for lease in self._due if lease in self._unsent)
 
     def on_message(self, message: bytes) -> None:
         assert self._line is not None
         self._line.read()
         self._pause = PAUSES_SECONDS[0]
         lease = LeaseKeepAliveResponse.FromString(message).ID
-        for who in self._waiting.pop(lease, ()):
+        for who in self._sent.pop(lease, ()):
             who.answer(message)
-        if not self._waiting and self._timer is None:
+        if lease in self._unsent:
+            self._due.append(lease)
+        self._send_due()
+        if not self._sent and self._timer is None:
             self._timer = self._upstream.loop.call_later(IDLE_SECONDS, self._close_if_idle)
 
     def on_end(self, code: int, text: str) -> None:
@@ -77,17 +80,20 @@ class KeepAliveLine:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        for lease in [lease for lease, waiting in self._waiting.items() if not waiting]:
-            del self._waiting[lease]
-        if not self._waiting:
+        sent, self._sent = self._sent, {}
+        for lease, waiting in sent.items():
+            if waiting:
+                self._unsent.setdefault(lease, []).extend(waiting)
+        self._due = deque(self._unsent)
+        if not self._unsent:
             self._service.idle(self._token)
         elif text == TURNED_AWAY:  # the member has paused already
             self._open()
         elif may_reopen(code) and text != NO_LEADER.message:
             self._open_later()
         else:
-            waiting, self._waiting = self._waiting, {}
-            for who in {who for each in waiting.values() for who in each}:
+            unsent, self._unsent = self._unsent, {}
+            for who in {who for each in unsent.values() for who in each}:
                 who.end(code, text)
             self._service.idle(self._token)
 
@@ -102,18 +108,18 @@ class KeepAliveLine:
         except EtcdError as error:
             self.on_end(error.code, error.message)
             return
-        for lease in list(self._waiting):
-            self._send(lease)
+        self._send_due()
 
-    def _send(self, lease: int) -> None:
+    def _send_due(self) -> None:
+        """Send renewals until the stream takes no more. Its next response or its end lets the rest go on."""
         assert self._line is not None
-        if not self._line.send(LeaseKeepAliveRequest(ID=lease).SerializeToString()):
-            for who in set(self._waiting.pop(lease)):
-                who.end(UNAVAILABLE, TOO_MANY)
+        while self._due and self._line.send(LeaseKeepAliveRequest(ID=self._due[0]).SerializeToString()):
+            lease = self._due.popleft()
+            self._sent[lease] = self._unsent.pop(lease)
 
     def _close_if_idle(self) -> None:
         self._timer = None
-        if not self._waiting and self._line is not None:
+        if not self._sent and not self._unsent and self._line is not None:
             self._line.cancel()
             self._line = None
             self._service.idle(self._token)
