@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -71,7 +72,7 @@ until = partial(waiting.until, seconds=WAIT_SECONDS, pause_seconds=0.2)
 class Node:
     """One Patroni; made by `Nodes`."""
 
-    def __init__(self, name: str, etcd: str, places: Path) -> None:
+    def __init__(self, name: str, etcd: Mapping[str, object], places: Path) -> None:
         binaries, program = find_postgresql(), find_patroni()
         assert binaries is not None
         assert program is not None
@@ -86,13 +87,13 @@ class Node:
         self._output = self._directory / "output"
         self.start()
 
-    def _configuration(self, etcd: str, binaries: Path) -> dict[str, Any]:
+    def _configuration(self, etcd: Mapping[str, object], binaries: Path) -> dict[str, Any]:
         return {
             "scope": SCOPE,
             "name": self.name,
             "log": {"level": "INFO"},
             "restapi": {"listen": f"127.0.0.1:{self.rest_port}"},
-            "etcd3": {"hosts": [etcd]},
+            "etcd3": etcd,
             "bootstrap": {
                 "dcs": {"ttl": TTL_SECONDS, "loop_wait": 1, "retry_timeout": 5},
                 "initdb": [
@@ -186,12 +187,12 @@ class Node:
 
 
 class Nodes:
-    """Two Patroni nodes in a temporary directory."""
+    """Two Patroni nodes in a temporary directory. `login` has the `username` and `password` for etcd."""
 
-    def __init__(self, etcd: str) -> None:
+    def __init__(self, address: str, **login: str) -> None:
         self._directory = tempfile.TemporaryDirectory(prefix="patroni-", ignore_cleanup_errors=True)
         places = Path(self._directory.name)
-        self.nodes = [Node(name, etcd, places) for name in ("one", "two")]
+        self.nodes = [Node(name, {"hosts": [address], **login}, places) for name in ("one", "two")]
 
     def leading(self) -> Node:
         """Wait until one node is the primary and the other its replica. Return the primary."""

@@ -5,15 +5,19 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+import pyetcd
 from tests.interop.gateway_streams import Lines
 from tests.interop.patroni_nodes import Nodes, need_programs, until
-from tests.interop.servers import Etcd, GoEtcd, Server
+from tests.interop.servers import ETCD, Etcd, GoEtcd, Server
+from tests.support.server_calls import locked
 
 PREFIX = "/service/demo/"
 LEADER = PREFIX + "leader"
@@ -177,3 +181,30 @@ def test_a_real_patroni_elects_a_leader_and_fails_over(etcd: Etcd, nodes: Nodes)
     until(heir.leads, "the replica takes over from a leader that stops")
     assert lock_holder(etcd) == heir.name
     assert heir.sql(rows) == "3"
+
+
+def continue_at_a_second_site(etcd: Etcd) -> None:
+    """Follow the manual's steps. The new cluster's log begins anew, and it knows no token."""
+    data, old = etcd.directory / "data", etcd.directory / "old"
+    etcd.stop()
+    data.rename(old)
+    restore = [ETCD.with_name("etcdutl"), "snapshot", "restore", old / "member/snap/db", "--skip-hash-check"]
+    place = [f"--data-dir={data}", f"--initial-cluster=default={etcd.peer_url}"]
+    place += [f"--initial-advertise-peer-urls={etcd.peer_url}", "--initial-cluster-token=second-site"]
+    subprocess.run([*restore, *place, "--bump-revision=1000000000", "--mark-compacted"], check=True)
+    etcd.start()
+
+
+@pytest.mark.timeout(REAL_SECONDS)
+def test_a_real_patroni_with_a_password_continues_at_a_second_site(etcd: Etcd) -> None:
+    need_programs()
+    for _ in range(1000):  # so that the new log does not reach the index in Patroni's token
+        etcd.put(b"other", b"")
+    locked(etcd, "root")
+    with closing(Nodes(f"127.0.0.1:{etcd.port}", username="root", password="p")) as nodes:
+        nodes.leading()
+        continue_at_a_second_site(etcd)
+        with pyetcd.connect(etcd.client_url, user="root", password="p") as client:
+            client.delete(PREFIX + "members/", prefix=True)
+            until(lambda: client.count(PREFIX + "members/") == 2, "both log in again", details=nodes.output)
+        nodes.leading().sql("create table written (x int)")
