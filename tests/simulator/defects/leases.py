@@ -15,6 +15,11 @@ ONCE_THERE = (
         schedule="a_distant_follower_keeps_many_leases_of_one_stream",
     ),
     defect(
+        "a leader confirms renewals by itself while it hands over",
+        ("member/_assembly/building.py", "is_certain and not node.transferee", "is_certain"),
+        schedule="a_leader_that_has_handed_over_unawares_confirms_no_renewal",
+    ),
+    defect(
         "an expiry ends a later lease with the same ID",
         ("lease/revoker.py", "if self._may_be_replaced(lease.id):", "if False:"),
         schedule="an_expiry_spares_the_next_lease_of_its_id",
@@ -145,7 +150,7 @@ IMAGINED = (
     defect(
         "the renewal of an unknown lease waits until all entries are applied",
         ("member/client_requests/reads.py", "read.needs_entries = False", "pass"),
-        schedule="a_revoked_lease_holds_up_its_stream_only_once",
+        schedule="only_a_revocation_makes_an_answer_wait_for_the_leaders_disk",
     ),
     defect(
         "forwarded renewals queue behind calls that wait for the leader's disk",
@@ -160,7 +165,7 @@ IMAGINED = (
     defect(
         "a forwarded renewal waits for the grant of its lease",
         ("member/leasing/_unapplied.py", "if index > applied:  #", "if False:  #"),
-        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+        schedule="only_a_revocation_makes_an_answer_wait_for_the_leaders_disk",
     ),
     defect(
         "a renewal waits for the outcome of the one before it",
@@ -175,7 +180,7 @@ IMAGINED = (
     defect(
         "a forwarded renewal waits for entries that do not concern its lease",
         ("member/_assembly/building.py", "entries_after=opened.node.entries_after,", ""),
-        schedule="a_very_slow_leader_keeps_the_leases_of_its_own_clients_too",
+        schedule="only_a_revocation_makes_an_answer_wait_for_the_leaders_disk",
     ),
     defect(
         "a renewal is confirmed behind a committed revocation",

@@ -27,6 +27,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from pyetcd.raft import Message, MessageType
 from tests.simulator.schedules.stage import KV, Schedule, Stage, failure_of
 from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.machine import Machine
@@ -114,6 +115,12 @@ async def renewal_at_a_paused_leader(stage: Stage) -> None:
     assert await renewed(stage, leader, lease) == 0
 
 
+def _take_over(heir: Machine, leader: Machine) -> None:
+    """Begin an election at once, as in an early one, while the leader suspects nothing."""
+    node = heir.member.consensus.node
+    node.step(Message(MessageType.MsgTimeoutNow, to=node.id, from_=leader.member.id, term=node.term))
+
+
 async def lease_at_a_cut_off_leader(stage: Stage) -> None:
     """A leader that has been replaced without knowing it does not deny a lease of its successor."""
     leader = await stage.leader()
@@ -122,7 +129,7 @@ async def lease_at_a_cut_off_leader(stage: Stage) -> None:
     assert leader.member is not None
     assert heir.member is not None
     stage.cluster.network.cut([(other.name, leader.name) for other in stage.others(leader)])
-    leader.member.consensus.node.transfer_leader(heir.member.id)
+    _take_over(heir, leader)
     await stage.leader(*stage.others(leader))
     stage.cut_off(leader)
     lease = await leased_key(stage, heir)
@@ -146,7 +153,7 @@ async def renewals_at_two_leaders(stage: Stage) -> None:
         await stage.revision(leader)  # its heartbeats make the leader certain
         links = [(other.name, leader.name) for other in stage.others(leader)]
         stage.cluster.network.cut(links)
-        leader.member.consensus.node.transfer_leader(heir.member.id)
+        _take_over(heir, leader)
         await stage.leader(*stage.others(leader))
         assert await renewed(stage, heir, lease) == TTL
         until, asked = 0.0, stage.world.now

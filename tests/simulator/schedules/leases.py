@@ -132,6 +132,37 @@ async def a_lagging_leader_confirms_no_renewal_of_a_revoked_lease(stage: Stage) 
         assert await renewed(stage, machine, other) == 60
 
 
+async def a_leader_that_has_handed_over_unawares_confirms_no_renewal(stage: Stage) -> None:
+    leader = await stage.leader()
+    heir, _ = stage.others(leader)
+    lease = await leased_key(stage, leader, 60)
+    await asyncio.sleep(0.3)
+    stage.cluster.network.cut([(other.name, leader.name) for other in stage.others(leader)])
+    leader.member.consensus.node.transfer_leader(heir.member.id)
+    await stage.leader(*stage.others(leader))
+    await revoke(stage.around, heir, lease)
+    assert leader.member.consensus.node.is_leader, "it has stepped down already"
+    assert await renewed(stage, leader, lease) == 0
+
+
+async def _told(stage: Stage, machine: Machine, lease: int) -> int:
+    """Renew a lease, and return its TTL. Raise CallFailed unless the answer comes much sooner than a sync."""
+    stream = Stream(stage.around, machine.client_address, KEEP_ALIVE)
+    stream.send(LeaseKeepAliveRequest(ID=lease))
+    return LeaseKeepAliveResponse.FromString(await stream.receive(0.5)).TTL
+
+
+async def only_a_revocation_makes_an_answer_wait_for_the_leaders_disk(stage: Stage) -> None:
+    """Go's client gives a lease up if the answers stay away, even though it lives."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    old = await leased_key(stage, leader, 60)
+    leader.disk.hang("log")
+    new = (await granted(stage.around, follower, 30)).ID
+    for machine in (follower, leader):
+        assert [await _told(stage, machine, lease) for lease in (old, new, NEVER_GRANTED)] == [60, 30, 0]
+
+
 async def an_expiry_spares_the_next_lease_of_its_id(stage: Stage) -> None:
     """The leader has applied neither the client's revocation nor its new grant."""
     leader = await stage.leader()
@@ -281,7 +312,7 @@ async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None
     async def revoke_all(keeper: Keeper) -> None:
         await asyncio.gather(*map(revoke_and_renew, leases))
         leases.clear()
-        keeper.renew(NEVER_GRANTED)  # a batch cannot answer it, but it needs no disk either
+        assert await _told(stage, follower, NEVER_GRANTED) == 0  # no batch answers it, but it needs no disk
 
     await _check_keeps(stage, follower, TTL, revoke_all)
 
@@ -388,6 +419,8 @@ SCHEDULES = (
     Schedule(a_leader_returns_after_its_revocation_has_timed_out),
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
+    Schedule(a_leader_that_has_handed_over_unawares_confirms_no_renewal),
+    Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
     Schedule(a_distant_follower_keeps_many_leases_of_one_stream),
     Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
