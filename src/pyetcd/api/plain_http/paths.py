@@ -28,13 +28,14 @@ from pyetcd.api.interceptors.permissions import (
     HTTP_PATHS,
     METRICS_PATHS,
     client_refusal,
+    need_of,
     refusal_for,
     require,
 )
 from pyetcd.api.plain_http import log_level as http_log_level
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS
+from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS, Need
 from pyetcd.logs import quote
 from pyetcd.member.client_requests.holder import Holder
 from pyetcd.proto.errors import EtcdError
@@ -241,7 +242,9 @@ class HttpRoutes:
         return None
 
     async def _profile(self, profiles: Profiles, path: str, query: str, meta: Meta) -> Reply:
-        """Take a profile. That may last for minutes, so it goes only to a caller who is still root."""
+        """Take a profile. That may last for minutes, so it goes only to a caller who still may have it."""
+        if need_of(self._paths, path) is Need.NOBODY:
+            return await profiles.answer(path, query)
         holder = Holder(self._member.identity, meta)
         try:
             holder.check_admin()
