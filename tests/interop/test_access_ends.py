@@ -189,6 +189,22 @@ CHANGES = {
 }
 
 
+def test_a_deleted_users_certificate_loses_even_the_leases_without_keys(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        scene = Scene(stack, tmp_path, "certificate")
+        scene.fill("staff")
+        scene.root.delete("a/", prefix=True)
+        scene.root.auth.enable()
+        rpcs = [rpc for rpc in TABLE if name_of(rpc) in ("LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")]
+
+        def refusals() -> list[bool]:
+            return [DENIED in next(scene.call("gRPC", rpc, "")) for rpc in rpcs]
+
+        assert refusals() == [False] * 3
+        delete(scene)
+        assert refusals() == [True] * 3
+
+
 def has_secret(line: str) -> bool:
     return SECRET.decode() in line or base64.b64encode(SECRET).decode() in line
 

@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
 
 from pyetcd._native import FAILURES, Meta
 from pyetcd.api.local.calls import Body, LocalCalls
+from pyetcd.api.reviews import Reviews
 from pyetcd.auth.caller import NOBODY
 from pyetcd.member import abandoned_places
 from pyetcd.member.applying.quota import txn_cost
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.watch.group import Shape
+from pyetcd.mvcc.watch.group import Shape, Watcher
 from pyetcd.mvcc.watch.hub import AUTO_ID, WatchHub
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
@@ -41,22 +44,34 @@ GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 class LocalClient:
     """Use it only on the loop. Its methods raise the EtcdError that a remote client would get."""
 
-    def __init__(self, member: Member, hub: WatchHub, local: LocalCalls, meta: Meta | None = None) -> None:
+    def __init__(
+        self, member: Member, hub: WatchHub, local: LocalCalls, reviews: Reviews, meta: Meta | None = None
+    ) -> None:
         """`meta` belongs to the call on whose behalf the client acts."""
         self.meta = meta
         self._member = member
         self._hub = hub
         self._local = local
+        self._reviews = reviews
+        self._holder = Holder(member.identity, meta)
+        self._own_key = b""
 
     def on_behalf_of(self, meta: Meta) -> LocalClient:
         """Return a client with the permissions of the caller that `meta` identifies."""
-        return LocalClient(self._member, self._hub, self._local, meta)
+        return LocalClient(self._member, self._hub, self._local, self._reviews, meta)
+
+    def require_write(self, key: bytes) -> None:
+        """Let reads and watches fail from now on unless the caller may write `key`."""
+        self._own_key = key
 
     def _check_read(self, key: bytes, end: bytes) -> None:
         auth = self._member.auth
-        if auth.enabled:
+        if auth.enabled and not self._holder.is_known:
             caller = None if self.meta is None else self._member.identity.caller(self.meta)
             auth.check_read(caller or NOBODY, key, end)
+        self._holder.check_read(key, end)
+        if self._own_key:
+            self._holder.check_write(self._own_key)
 
     def header(self, revision: int) -> bytes:
         """The encoded header field of an answer."""
@@ -122,8 +137,9 @@ class LocalClient:
 
     def watch(self, key: bytes, end: bytes | None, revision: int) -> LocalWatch:
         """Watch a key, or the range [key, end), from `revision` on. The caller must close the watch."""
-        self._check_read(key, end or b"")
-        return LocalWatch(self._hub, self._local, Shape(key, end), revision)
+        check = partial(self._check_read, key, end or b"")
+        check()
+        return LocalWatch(self._hub, self._local, self._reviews, check, Shape(key, end), revision)
 
 
 def _txn_response(answer: Answer) -> TxnResponse:
@@ -135,7 +151,18 @@ def _txn_response(answer: Answer) -> TxnResponse:
 class LocalWatch:
     """One watcher and its unread responses. The hub bounds them as it does for a slow client."""
 
-    def __init__(self, hub: WatchHub, local: LocalCalls, shape: Shape, revision: int) -> None:
+    def __init__(
+        self,
+        hub: WatchHub,
+        local: LocalCalls,
+        reviews: Reviews,
+        check: Callable[[], None],
+        shape: Shape,
+        revision: int,
+    ) -> None:
+        """`check` raises EtcdError once the watch has lost its right."""
+        self._reviews = reviews
+        self._check = check
         self._hub = hub
         self._local = local
         self._responses: deque[bytes] = deque()
@@ -143,6 +170,7 @@ class LocalWatch:
         self._news = asyncio.Event()
         self._call = local.open(self)
         self._stream = hub.open(self._call)
+        reviews.open[self._call] = self
         hub.create(self._stream, AUTO_ID, shape, revision)
 
     def sent(self, body: Body) -> int:
@@ -159,12 +187,25 @@ class LocalWatch:
     def ended(self, code: int, message: str) -> None:
         """Never called: the hub does not end local streams."""
 
+    def may_hear(self, watcher: Watcher) -> bool:
+        """`next` checks before it passes anything on."""
+        return True
+
+    def review(self) -> Iterator[None]:
+        try:
+            self._check()
+        except FAILURES:
+            self._news.set()
+        yield
+
     async def next(self) -> WatchResponse:
-        """The next response with events. Raises COMPACTED."""
+        """The next response with events. Raises COMPACTED, or the error of `check`."""
         while True:
-            while not self._responses:
+            self._check()
+            if not self._responses:
                 self._news.clear()
                 await self._news.wait()
+                continue
             data = self._responses.popleft()
             self._unread_bytes -= len(data)
             if not self._responses:
@@ -176,5 +217,6 @@ class LocalWatch:
                 return response
 
     def close(self) -> None:
+        self._reviews.open.pop(self._call, None)
         self._hub.close(self._stream)
         self._local.close(self._call, errors.OK)

@@ -242,6 +242,8 @@ class KeepAlive:
                 caller = member.identity.caller(self.meta)
                 if caller is None:
                     raise errors.USER_EMPTY
+                if member.auth.lacks(caller):
+                    raise errors.PERMISSION_DENIED
                 member.checks.write_lease(caller, lease_id)
             except EtcdError as error:
                 return error

@@ -9,6 +9,7 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.auth.caller import Caller
 from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.member import Member
 from pyetcd.member.response_budget import RoomOf
 from pyetcd.mvcc.answer import Answer, Job
@@ -35,15 +36,15 @@ class LeaseList:
         self._room = RoomOf(member.responses, meta)
         self._left_out = LeftOut(self._room)
 
-    def send_keys(self, response: LeaseTimeToLiveResponse) -> None:
+    def send_keys(self, response: LeaseTimeToLiveResponse, holder: Holder) -> None:
         """Answer with `response`, and the keys that its lease has in this member's state."""
-        self._start(self._with_keys(response))
+        self._start(self._with_keys(response, holder))
 
     def send_leases(self, caller: Caller | None) -> None:
         """Answer with all leases. The caller must be allowed to read all their keys."""
         self._start(self._leases(caller))
 
-    def _with_keys(self, response: LeaseTimeToLiveResponse) -> Job[Answer]:
+    def _with_keys(self, response: LeaseTimeToLiveResponse, holder: Holder) -> Job[Answer]:
         store = self._member.store
         lease = self._member.leases.lessor.lookup(response.ID)
         if lease is None:
@@ -55,6 +56,7 @@ class LeaseList:
         keys: list[bytes] = []
         size = 0
         for part in lease.in_slices(SLICE):
+            holder.check_keys(part)  # keys and rights may change between two slices
             keys += part
             size += sum([KEYS.packed_size(len(key)) for key in part])
             store.count_as_kept(REFERENCE_BYTES * len(part))
@@ -81,7 +83,7 @@ class LeaseList:
             body.append(delimited(b"\x12", part))  # LeaseLeasesResponse.leases
             if len(ids) > SLICE:
                 yield
-        if caller is not None and revision != member.auth.revision:
+        if member.auth.enabled and (caller is None or revision != member.auth.revision):
             raise errors.AUTH_OLD_REVISION
         return Answer(member.store.revision, body)
 
