@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import with_certificates
 from pyetcd.config.assemble import from_settings
 from pyetcd.config.checks import ConfigError, check_start
@@ -67,6 +68,20 @@ def test_a_member_that_listens_without_tls_still_verifies_the_peers_that_it_dial
     config = configured(f"--data-dir={tmp_path}", "--peer-auto-tls", "--peer-trusted-ca-file=ca")
     dialling = with_certificates(OsFiles(), config, 0.0).peer_tls
     assert (dialling.trusted_ca_file, dialling.self_signed) == ("ca", False)
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--tls-min-version=TLS1.3",
+        "--cipher-suites=TLS_AES_128_GCM_SHA256",
+        "--cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+        "--peer-cert-allowed-cn=a",
+    ],
+)
+def test_a_member_without_files_still_dials_with_its_restrictions(flag: str) -> None:
+    config = configured(flag)
+    assert Certificates(OsFiles(), config).dial(config.peer_tls, "") is not None
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ service. So the source is chosen here, by the same rules for every cloud:
 * Keys in the environment come first. Without them, only `credentials=role` lets the platform be asked.
 * An identity that is configured only in part, or in a way that the library lacks, is refused. The library
   would pass over it, and sign as the machine.
+* A credential goes only to its own cloud. If the settings leave open which that is, they are refused.
 * No error quotes a variable that may hold a secret.
 """
 
@@ -40,6 +41,8 @@ _AWS_DOMAINS: Final = {
     "us-isob-": "sc2s.sgov.gov",
     "us-isof-": "csp.hci.ic.gov",
 }
+_AZURE_AUTHORITIES: Final = ("", "login.microsoftonline.com", "login.windows.net")  # of the public cloud
+_AZURE_SOVEREIGN_DOMAINS: Final = (".usgovcloudapi.net", ".chinacloudapi.cn")
 _GOOGLE_FILES: Final = (
     "GOOGLE_APPLICATION_CREDENTIALS",
     "GOOGLE_SERVICE_ACCOUNT",
@@ -132,6 +135,8 @@ def _aws_access(query: str) -> Access:
             "an archive in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
             "or the option credentials=role"
         )
+    if not keys and not region and variable("AWS_ROLE_ARN").startswith("arn:aws-"):
+        raise ArchiveError("AWS_ROLE_ARN is outside AWS's public cloud, so the archive needs AWS_REGION")
     config |= keys or _aws_role()
     authorities = b"" if keys and endpoint.startswith("http:") else _aws_authorities()
     return Access(config, str(config.get("endpoint", "")), fetches_tokens=not keys, authorities=authorities)
@@ -208,10 +213,18 @@ def _azure_access(query: str) -> Access:
         raise ArchiveError(f"AZURE_STORAGE_CONNECTION_STRING is for another account than {account}")
     endpoint = options.get("endpoint") or connection.get("blobendpoint")
     endpoint = endpoint or variable("AZURE_STORAGE_SERVICE_ENDPOINT", "AZURE_STORAGE_ENDPOINT")
+    authority = urlsplit(variable("AZURE_AUTHORITY_HOST")).hostname or ""
+    if not endpoint and not connection and authority not in _AZURE_AUTHORITIES:
+        raise ArchiveError(
+            "AZURE_AUTHORITY_HOST is outside Azure's public cloud, so the archive needs the option endpoint"
+        )
     endpoint = endpoint or f"https://{account}.blob.{connection.get('endpointsuffix', 'core.windows.net')}"
     endpoint = _checked_url(endpoint, "the Azure endpoint")
     keys = _azure_keys(connection)
     config = keys or _azure_identity(may_use_role=bool(options.get("credentials")))
+    is_sovereign = (urlsplit(endpoint).hostname or "").endswith(_AZURE_SOVEREIGN_DOMAINS)
+    if is_sovereign and not authority and config["credential_type"] in ("client_secret", "workload_identity"):
+        raise ArchiveError("the endpoint is outside Azure's public cloud, so set AZURE_AUTHORITY_HOST")
     config |= {"account_name": account, "endpoint": endpoint, "use_emulator": False, "skip_signature": False}
     hidden = ["IDENTITY_ENDPOINT"]  # `config` has it, unless it is empty
     if variable("AZURE_CLIENT_ID"):
@@ -303,8 +316,17 @@ def _google_access(query: str) -> Access:
                 "or GOOGLE_SERVICE_ACCOUNT_KEY, or the option credentials=role"
             )
     fetches_tokens = not config or "application_credentials" in config
-    config |= {"base_url": endpoint or "https://storage.googleapis.com", "skip_signature": False}
+    config |= {"base_url": endpoint or _google_storage(config), "skip_signature": False}
     return Access(config, endpoint, fetches_tokens, hidden_variables=hidden)
+
+
+def _google_storage(config: Config) -> str:
+    """Return the endpoint in the cloud to which the credentials belong, which Google calls their universe."""
+    key = json.loads(str(config.get("service_account_key", "{}")))
+    universe = key.get("universe_domain") or variable("GOOGLE_CLOUD_UNIVERSE_DOMAIN") or "googleapis.com"
+    if universe != "googleapis.com" and "application_credentials" in config:
+        raise ArchiveError("the archive renews a user's login only in Google's public cloud; use a key")
+    return _checked_url(f"https://storage.{universe}", "the storage of Google's universe domain")
 
 
 def _google_keys(source: str) -> Config:

@@ -20,7 +20,7 @@ from typing import Final
 from pyetcd import logs
 from pyetcd._native import FAILURES, ClientTls, Tls
 from pyetcd.config.server_config import ServerConfig, TlsConfig
-from pyetcd.config.tls_choice import UnknownSuite, suite_numbers, suites_not_offered, version_numbers
+from pyetcd.config.tls_choice import LOWEST, UnknownSuite, suite_numbers, suites_not_offered, version_numbers
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
 
@@ -87,7 +87,9 @@ class Certificates:
         Their certificates must carry `server_name`, or the host of their URL if that is empty.
         Raises BadCertificate.
         """
-        if side.is_empty and not side.client_cert_file and not side.trusted_ca_file:
+        has_files = not side.is_empty or side.client_cert_file or side.trusted_ca_file or side.crl_file
+        is_strict = side.allowed_cns or side.allowed_hostnames or self._suites or self._lowest > LOWEST
+        if not has_files and not is_strict:
             return None
         held = _contents(self._files, _paths(side))
         tls = self._dialling(side, server_name)
@@ -137,7 +139,7 @@ class Certificates:
                 cert,
                 key,
                 ca,
-                client_auth=side.client_cert_auth or bool(side.trusted_ca_file),
+                client_auth=side.requires_certificates,
                 crl_file=side.crl_file or None,
                 allowed_cns=side.allowed_cns,
                 allowed_hostnames=side.allowed_hostnames,
