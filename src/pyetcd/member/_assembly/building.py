@@ -399,6 +399,7 @@ class Parts:
             timeout_seconds=timeout,
             soon=loop.call_soon,
             flush=turn.run,
+            when_current=self.when_current,
         )
         self.writes: Writes = Writes(
             config=config,
@@ -427,8 +428,9 @@ class Parts:
             last_index=lambda: opened.node.last_index,
             entries_after=opened.node.entries_after,
             has_alarm=lambda: bool(self.alarms.active()),
+            longest_election_seconds=self._longest_election_seconds,
         )
-        self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"), self.reads.confirm)
+        self.renewals = Renewals(self.leases, self, self.reads.confirm)
         self.leader_leases = LeaderLeases(
             leases=self.leases,
             node=opened.node,
@@ -612,8 +614,16 @@ class Parts:
 
     @property
     def is_certain(self) -> bool:
-        """False if this member acts as leader, but may have missed an election (see `ticker.py`)."""
-        return self.ticker.is_certain or not (self.consensus.node.is_leader or self.leases.lessor.is_primary)
+        """False if this member acts as leader, but may have a successor (see `ticker.py`). A handover needs
+        no election timeout, and the lessor learns of a demotion only at the end of the turn."""
+        node = self.consensus.node
+        if node.is_leader:
+            return self.ticker.is_certain and not node.transferee
+        return not self.leases.lessor.is_primary
+
+    def _longest_election_seconds(self) -> float:
+        announced = [self.transport.announcement(id) for id in self.consensus.node.config.voters.ids()]
+        return max([each.early_election_timeout_ms for each in announced], default=0) / 1000
 
     async def _until_applied(self) -> None:
         """Wait until all entries committed so far are applied, or raise TIMEOUT_WAIT_APPLIED_INDEX."""
