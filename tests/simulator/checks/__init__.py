@@ -1,8 +1,11 @@
 """What must hold in a run. A check raises `Violation`.
 
-* `raft_rules`, `request_rules`, `pin_rules` and `space_rules` watch each step. `durable_log` tells them
-  what is on a disk.
+* `raft_rules`, `request_rules`, `pin_rules` and `space_rules` watch each step. `log_model` and
+  `durable_log` tell them what is on a disk, and `voters` who counts. `sightings` only notes rare states.
 * `availability`, `autopilot_rules`, `shadow_rules`, `replica_rules` and `journal` watch the cluster and its
   logs.
 * `final` and `archive_history` judge a run after its last fault.
+
+A check may look into a member for what it claims, but takes the truth from elsewhere: from the simulated
+disks and networks, the clients, or a model.
 """

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
+from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
     HashKVRequest,
     HashKVResponse,
@@ -19,11 +20,12 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from tests.clusters.history import Violation, check, merge
+from tests.clusters.history import Outcome, Violation, check, merge
 from tests.simulator.checks import archive_history
 from tests.simulator.checks.journal import OF_DISKS
 from tests.simulator.loads import leases
 from tests.simulator.loads.keys import PREFIX, Operation
+from tests.simulator.rare_states import State, enter
 from tests.simulator.world.archive_store import TROUBLE
 from tests.simulator.world.client import CallFailed, unary
 from tests.simulator.world.machine import Machine
@@ -168,6 +170,7 @@ class Settling:
             raise Violation("a base is not made though all is sound")
         for name in [name for name in store.objects if name.endswith(".base")]:
             store.delete(name)
+        enter(State.BASES_DELETED)
         if not self._until(lambda: has_base() or not any(reports("healthy")), NOTICE_SECONDS):
             raise Violation("the archive counts as healthy without a base")
         if not self._until(has_base, 2 * SETTLE_SECONDS) or store.windows()[-1].end.revision < last:
@@ -244,8 +247,12 @@ class Settling:
         seen = [changes for watcher in self._run.watchers for _, changes in watcher.seen]
         written = {value for changes in seen for value in changes.values()}
         for operation in operations:
-            if operation.never_left and operation.value and operation.value in written:
-                raise Violation(f"it was given up before it left, and was done all the same: {operation}")
+            if operation.never_left and operation.value:
+                enter(State.TURNED_AWAY if TURNED_AWAY in operation.error else State.GIVEN_UP)
+                if operation.value in written:
+                    raise Violation(f"it was given up before it left, and was done all the same: {operation}")
+            elif operation.outcome is Outcome.UNKNOWN:
+                enter(State.UNANSWERED_WRITE_APPLIED, operation.value and operation.value in written)
 
     def _check_keys_only(self, machine: Machine, revision: int) -> None:
         """Check that the index, which answers a read without values, agrees with the records."""

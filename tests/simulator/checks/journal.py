@@ -7,12 +7,14 @@ from collections.abc import Callable
 
 from pyetcd import logs
 from tests.clusters.history import Violation
+from tests.simulator.rare_states import State, enter, enter_logged
 from tests.simulator.world.clock import World
 from tests.simulator.world.machine import Machine
 
 LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
 SURVEYED_SECONDS = 10.0  # a leader that is well again may still hand over for this long
 SICK = b"reach each other much sooner than this leader"
+EARLY_ELECTION = b"the leader refuses connections"
 REMOVED = b"data-dir used by this member must be removed"
 REFUSED_CHANGE = "Validation on configuration change failed"
 FAILED_PROMOTION = b"failed to auto-promote a learner"
@@ -74,6 +76,8 @@ class Journal:
 
     def add(self, machine: Machine, level: int, line: bytes) -> None:
         self.lines.append((self._world.now, machine.name, level, line))
+        enter_logged(line)
+        enter(State.LEADER_REJECTED, machine.network.rejected and EARLY_ELECTION in line)
         if REMOVED in line:
             machine.is_removed = True
         if FAILED_PROMOTION in line:  # the leader's own change, which is retried like an operator's

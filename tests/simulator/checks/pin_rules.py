@@ -25,6 +25,7 @@ from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.mvcc.revision import whole_main
 from pyetcd.mvcc.store import Store
+from tests.simulator.rare_states import State, enter
 
 
 def watch_pins(member: Member, fail: Callable[[str], None]) -> None:
@@ -47,13 +48,17 @@ class _WatchedJob:
     """A job, as far as `Jobs` uses one. `listed` is the revision of the list that it sends, if it does."""
 
     def __init__(self, job: Job[Any], store: Store, listed: int | None, fail: Callable[[str], None]) -> None:
-        self.close = job.close
         self._job = job
         self._store = store
         self._listed = listed
         self._fail = fail
+        self._has_ended = False
         self._pauses: list[float] = []  # the lowest pin at the end of each
         self._reads: list[tuple[int, float]] = []  # the store's revision and lowest pin before each
+
+    def close(self) -> None:
+        enter(State.JOB_CANCELLED, self._reads and not self._has_ended)
+        self._job.close()
 
     def __next__(self) -> None:
         reader = self._store._reader
@@ -64,7 +69,7 @@ class _WatchedJob:
         try:
             next(self._job)
         except StopIteration as stop:
-            result = stop.value
+            result, self._has_ended = stop.value, True
             raise
         finally:
             if reader.cost_bytes != cost:
@@ -76,6 +81,7 @@ class _WatchedJob:
     def _judge(self, result: object) -> None:
         if isinstance(result, Answer):
             for count, (current, pinned) in enumerate(self._reads):
+                enter(State.READ_OVERTAKEN, current > result.revision)
                 has_chosen = count > 0 or current > result.revision
                 if has_chosen and pinned > result.revision:
                     self._fail(f"reads without a pin on its revision, {result.revision}")

@@ -3,48 +3,90 @@
 * No request is applied at two places of the log.
 * A member sends a bound proposal only while its caller waits.
 * A bound proposal never reaches a process without the gate SeamlessFailover, which stands for Go etcd here.
+* A store is compacted only at a revision that an entry has named. The model of the store relies on that.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.member.member import Member
-from pyetcd.member.requests import _header_of
-from pyetcd.raft import Entry, Message
+from google.protobuf.message import DecodeError
 
-ID_BYTES_MIN = 5  # the entries of `stray_messages` have a shorter header or none, and do repeat
+from pyetcd.member.member import Member
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
+from pyetcd.raft import Entry, Message, MessageType
+from tests.simulator.checks.log_model import FOUNDING_TERM
+from tests.simulator.loads.locks import LOCK
+from tests.simulator.rare_states import State, enter
+
+ID_MIN = 1 << 21  # the entries of `stray_messages` have a lower ID or none, and do repeat
+
+
+def request_in(entry: Entry) -> InternalRaftRequest:
+    """Return an entry's request, or an empty one if it has none."""
+    try:
+        return InternalRaftRequest.FromString(b"" if entry.type else entry.data)
+    except DecodeError:
+        return InternalRaftRequest()
+
+
+def _is_bound(message: Message) -> bool:
+    return message.type is MessageType.MsgProp and message.term != 0
 
 
 class RequestRules:
     """The rules for the members of one `Cluster`."""
 
     def __init__(self) -> None:
-        self._applied_at: dict[tuple[bytes, int], int] = {}  # the index, by a request's header and hash
+        self._applied_at: dict[tuple[int, int], int] = {}  # the index, by a request's ID and hash
+        self._compactions: set[int] = set()  # their revisions
 
     def watch(self, member: Member, fail: Callable[[str], None]) -> None:
         """Check a member from now on. Call it before it starts."""
         consensus, peers = member.consensus, member.peers
         apply, send, forward = consensus._apply, consensus._send, peers._forward
+        bound_to: dict[int, int] = {}  # the first term, by a proposal's hash
+        if consensus.node.last_term <= FOUNDING_TERM:  # an empty store, or a restored one
+            self._compactions.add(member.store.compact_revision)
 
         def applying(entry: Entry) -> bool:
-            header = _header_of(entry.data)
-            if len(header) >= ID_BYTES_MIN:
-                first = self._applied_at.setdefault((header, hash(entry.data)), entry.index)
+            request = request_in(entry)
+            if request.header.ID >= ID_MIN:
+                first = self._applied_at.setdefault((request.header.ID, hash(entry.data)), entry.index)
                 if first != entry.index:
                     fail(f"applies a request twice, at {first} and {entry.index}")
+            if member.store.compact_revision not in self._compactions:
+                fail(f"is compacted at {member.store.compact_revision}, which no entry has asked for")
+            self._note(request)
             return apply(entry)
 
         def sending(messages: list[Message]) -> None:
-            entries = [entry for each in messages if each.is_bound_proposal for entry in each.entries]
+            entries = [entry for each in messages if _is_bound(each) for entry in each.entries]
+            term = consensus.node.term
+            enter(
+                State.PROPOSED_AGAIN,
+                [each for each in entries if bound_to.setdefault(hash(each.data), term) < term],
+            )
             is_prompt = not consensus.node.restoring_index  # saving a snapshot holds raft's messages back
             if is_prompt and any(member._waiters.find(entry.data) is None for entry in entries):
                 fail("proposes a write whose caller has gone")
             send(messages)
 
         def receiving(proposal: Message) -> None:
-            if proposal.is_bound_proposal and not member.config.feature("SeamlessFailover"):
+            if _is_bound(proposal) and not member.config.feature("SeamlessFailover"):
                 fail("gets a bound proposal, though it has not announced support")
             forward(proposal)
 
         consensus._apply, consensus._send, peers._forward = applying, sending, receiving
+
+    def _note(self, request: InternalRaftRequest) -> None:
+        if request.HasField("compaction"):
+            self._compactions.add(request.compaction.revision)
+        elif request.HasField("alarm"):
+            enter(
+                State.QUOTA_REACHED,
+                (request.alarm.action, request.alarm.alarm) == (AlarmRequest.ACTIVATE, NOSPACE),
+            )
+        elif request.txn.compare and request.txn.compare[0].key.startswith(LOCK):
+            enter(State.PLACE_RELEASED, any(each.HasField("request_txn") for each in request.txn.success))

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchRequest, WatchResponse
 from tests.clusters.history import Violation
+from tests.simulator.rare_states import State, enter
 from tests.simulator.world.client import CallFailed, Stream
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings
@@ -54,6 +55,7 @@ class GoWatch:
             except CallFailed as error:
                 if error.message != TURNED_AWAY:
                     raise
+                enter(State.WATCH_MOVED, self._resume_at)
                 self._stream = self._open()
                 continue
             response = WatchResponse.FromString(message)

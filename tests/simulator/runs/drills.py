@@ -112,4 +112,7 @@ class DrillRun:
         """Return the flags and the log lines of the drill that has failed."""
         assert self._stage is not None, "a drill has failed"
         cluster = self._stage.cluster
-        return [f"{self._drill}; flags: {cluster.settings}", *story(violation, [], cluster.journal.story())]
+        return [
+            f"{self._drill}; flags: {cluster.settings}",
+            *story(violation, cluster.journal.faults, cluster.journal.story()),
+        ]

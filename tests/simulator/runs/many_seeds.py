@@ -21,8 +21,10 @@ from tempfile import TemporaryDirectory
 from types import FrameType
 
 from tests.clusters.history import Violation
+from tests.simulator import rare_states
+from tests.simulator.rare_states import State
 from tests.simulator.runs import shrinking
-from tests.simulator.runs.kinds import has_drills, has_slow_spells, is_careless, run_of
+from tests.simulator.runs.kinds import has_drills, has_restarts, has_slow_spells, is_careless, run_of
 from tests.simulator.runs.plan import PILOTED_EVERY
 from tests.simulator.runs.with_faults import Report
 from tests.simulator.world.patches import install, prepare
@@ -32,8 +34,8 @@ RUN_SECONDS = 60.0
 HANG_SECONDS = 600  # of real time, for one run
 RUNS_PER_PROCESS = 12  # then the worker is replaced, which frees its memory faster than a collection
 
-Outcome = tuple[int, Report | str, float]
-"""A run's seed, its report or the text of its violation, and its CPU time."""
+Outcome = tuple[int, Report | str, float, set[State]]
+"""A run's seed, its report or the text of its violation, its CPU time, and the rare states it entered."""
 
 
 @dataclass(slots=True)
@@ -45,13 +47,23 @@ class Total:
     cpu_seconds: Counter[int] = field(default_factory=Counter)
     faults: int = 0
     outcomes: Counter[str] = field(default_factory=Counter)
+    states: Counter[State] = field(default_factory=Counter)  # the runs that have entered each
 
-    def add(self, report: Report, cpu_seconds: float) -> None:
+    def add(self, report: Report, cpu_seconds: float, states: set[State]) -> None:
+        self.states.update(states)
         self.runs += 1
         self.seconds[report.members] += report.seconds
         self.cpu_seconds[report.members] += cpu_seconds
         self.faults += report.faults
         self.outcomes += report.outcomes
+
+    def rare_states(self, counts_all: bool) -> list[str]:
+        """Return the lines that name the rare states which no run has entered, or that count all."""
+        never = [state for state in State if not self.states[state]]
+        lines = [f"{len(State) - len(never)} of {len(State)} rare states were reached"]
+        if counts_all:
+            return lines + [f"{self.states[state]:6} runs: {state.value}" for state in State]
+        return lines + [f"never reached: {state.value}" for state in never]
 
 
 def main(arguments: list[str]) -> int:
@@ -72,7 +84,9 @@ def main(arguments: list[str]) -> int:
             seeds = filter(has_drills, seeds)
         if options.slow_disks:
             seeds = filter(has_slow_spells, seeds)
-        return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
+        if options.restarts:
+            seeds = filter(has_restarts, seeds)
+        return _many(seeds, options)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -84,6 +98,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--careless", action="store_true", help="only the seeds with a careless operator")
     parser.add_argument("--drills", action="store_true", help="only the seeds that drill the autopilot")
     parser.add_argument("--slow-disks", action="store_true", help="only the seeds whose disks stay slow")
+    parser.add_argument("--restarts", action="store_true", help="only the seeds that play restarts")
+    parser.add_argument("--states", action="store_true", help="count the runs that enter each rare state")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")
@@ -116,21 +132,22 @@ def _one(seed: int, seconds: float, shrinks: bool) -> int:
     return 0
 
 
-def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool, keeps_going: bool) -> int:
+def _many(seeds: Iterator[int], options: argparse.Namespace) -> int:
     """Run the seeds in a pool of workers, and return the exit code."""
+    seconds, workers = options.run_seconds, options.workers
     total, began, failed = Total(), time.monotonic(), 0
     context = multiprocessing.get_context("fork")
     with context.Pool(workers, maxtasksperchild=RUNS_PER_PROCESS) as pool:
-        for seed, outcome, cpu_seconds in _outcomes(pool, seeds, seconds, workers):
+        for seed, outcome, cpu_seconds, states in _outcomes(pool, seeds, seconds, workers):
             if isinstance(outcome, Report):
-                total.add(outcome, cpu_seconds)
+                total.add(outcome, cpu_seconds, states)
                 continue
-            if keeps_going:
+            if options.keep_going:
                 failed += 1
                 _tell(seed, seconds, Violation(outcome), False)
                 continue
             pool.terminate()
-            _tell(seed, seconds, Violation(outcome), shrinks)
+            _tell(seed, seconds, Violation(outcome), not options.as_it_is)
             return 1
     took = time.monotonic() - began
     asked = ", ".join(f"{count} {outcome}" for outcome, count in sorted(total.outcomes.items()))
@@ -141,6 +158,7 @@ def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool, kee
     )
     for size, simulated in sorted(total.seconds.items()):
         print(f"beginning with {size}: {simulated / total.cpu_seconds[size]:.0f} times real time on one core")
+    print("\n".join(total.rare_states(options.states)))
     return 1 if failed else 0
 
 
@@ -165,6 +183,7 @@ def _attempt(seed: int, seconds: float) -> Outcome:
     began = time.process_time()
     signal.signal(signal.SIGALRM, _give_up)
     signal.alarm(HANG_SECONDS)
+    rare_states.entered.clear()
     run = run_of(seed, seconds)
     outcome: Report | str
     try:
@@ -177,7 +196,7 @@ def _attempt(seed: int, seconds: float) -> Outcome:
     finally:
         signal.alarm(0)
         run.close()
-    return seed, outcome, time.process_time() - began
+    return seed, outcome, time.process_time() - began, rare_states.entered
 
 
 def _give_up(number: int, frame: FrameType | None) -> None:

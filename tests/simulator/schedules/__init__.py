@@ -19,6 +19,7 @@ MODULES = (
     "ahead_of_disks",
     "stalled_disks",
     "bad_disks",
+    "restarts",
     "archive",
     "healing",
     "healing_limits",

@@ -8,6 +8,7 @@ from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
 from pyetcd.proto.rpc_pb2 import (
     AuthRoleRevokePermissionRequest,
     AuthRoleRevokePermissionResponse,
+    Compare,
     DefragmentRequest,
     DefragmentResponse,
     DeleteRangeRequest,
@@ -16,6 +17,7 @@ from pyetcd.proto.rpc_pb2 import (
     HashKVResponse,
     RangeRequest,
     RangeResponse,
+    RequestOp,
     TxnRequest,
     TxnResponse,
     WatchRequest,
@@ -146,7 +148,20 @@ async def a_stalled_watch_learns_of_a_compaction(stage: Stage) -> None:
     assert response.compact_revision == revision
 
 
+async def a_transaction_that_pauses_reads_at_the_revision_of_its_header(stage: Stage) -> None:
+    [machine] = stage.machines
+    holds = Compare(key=b"k", range_end=b"l", target=Compare.VERSION, result=Compare.GREATER, version=-1)
+    request = TxnRequest(compare=[holds] * 128, success=[RequestOp(request_range=RangeRequest(key=b"key"))])
+    revision = await stage.put(machine, b"key", b"old")
+    reading = asyncio.ensure_future(stage.ask(machine, KV + "Txn", request, TxnResponse))
+    await stage.put(machine, b"key", b"new")
+    assert not reading.done(), "the put overtakes it"
+    answer = await reading
+    assert (answer.header.revision, answer.responses[0].response_range.kvs[0].value) == (revision, b"old")
+
+
 SCHEDULES = (
+    Schedule(a_transaction_that_pauses_reads_at_the_revision_of_its_header, size=1),
     Schedule(long_reads_hold_a_pin, size=1),
     Schedule(sorted_ranges_around_their_limit, size=1),
     Schedule(versions_outlast_a_compaction, size=1),

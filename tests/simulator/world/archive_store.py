@@ -19,6 +19,7 @@ from pyetcd.archive.errors import ArchiveError, Missing, Taken, Unavailable
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from tests.simulator.rare_states import State, enter
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import current
@@ -48,6 +49,7 @@ class SimulatedStore:
         self.loses_answer: Callable[[str], bool] = lambda name: False  # a write fails, but is stored
         self.repeats: Callable[[str], bool] = lambda name: False  # the library repeats a stored write
         self.writes: Counter[str] = Counter()  # the attempts, by name
+        self._timelines: list[str] = []  # in the order in which they were written to
         self._serves_member = False
         objects.open_store = lambda place, may_create: self
         calls.start_thread = self._start
@@ -88,9 +90,11 @@ class SimulatedStore:
         self._admit()
         if name in self.objects:
             self.conflicts += 1
+            enter(State.WRITERS_COMPETE)
             raise Taken(name)
         if self.is_full or current().machine.disk.is_full:
             raise ArchiveError("No space left on device")
+        self._note_timeline(name.partition("/")[0])
         data = self.objects[name] = b"".join(parts)
         if self.kills(name):
             self.objects[name], self.kills = data[: len(data) // 2], lambda name: False
@@ -99,6 +103,11 @@ class SimulatedStore:
             raise Unavailable(f"{TROUBLE}: the answer is lost")
         if self.repeats(name):
             raise Taken(name)
+
+    def _note_timeline(self, folder: str) -> None:
+        if self._timelines[-1:] != [folder]:
+            enter(State.ARCHIVE_SHARED, folder in self._timelines)
+            self._timelines.append(folder)
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
         self._admit()

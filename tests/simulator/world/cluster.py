@@ -20,6 +20,8 @@ from tests.simulator.checks.pin_rules import watch_pins
 from tests.simulator.checks.raft_rules import RaftRules
 from tests.simulator.checks.renewal_rules import watch_renewals
 from tests.simulator.checks.request_rules import RequestRules
+from tests.simulator.checks.sightings import watch_states
+from tests.simulator.rare_states import State, enter
 from tests.simulator.world.archive_store import SimulatedStore
 from tests.simulator.world.clock import World
 from tests.simulator.world.machine import Machine
@@ -42,6 +44,7 @@ class Watched(Machine):
         super().__init__(world, network, name, root)
         self._rules = rules
         self._requests = requests
+        self.is_replaced: Callable[[], bool] = lambda: False  # another member leads in a later term
 
     def watch(self, member: Running) -> None:
         if self._rules.has_one_history:
@@ -49,6 +52,7 @@ class Watched(Machine):
         self._requests.watch(member, self._fail)
         watch_pins(member, self._fail)
         watch_renewals(member, self._fail)
+        watch_states(self, member, self.is_replaced)
 
     def _fail(self, what: str) -> None:
         """Raise Violation after this turn, because the member would catch it."""
@@ -99,6 +103,7 @@ class Cluster:
         for machine in self.pool:
             machine.on_line = self.journal.add
             machine.on_exit = self._restart
+            machine.is_replaced = lambda machine=machine: self.leader() is not machine
             machine.disk.on_received = partial(self._snapshot_received, machine)
             machine.is_out = machine not in self.machines
 
@@ -133,6 +138,7 @@ class Cluster:
             machine.goes_on = machine.is_ending
             return
         machine.shared_settings = self.settings | self.first_settings
+        enter(State.CACHE_DIFFERS, any(machine.disk._unwritten.values()))
         machine.start()
 
     def _restart(self, machine: Machine) -> None:

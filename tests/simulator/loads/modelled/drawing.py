@@ -28,6 +28,7 @@ LARGE, FEW, MANY, PODS = (PREFIX + name for name in (b"big/", b"few/", b"many/",
 FEW_KEYS = (*(FEW + b"%d" % number for number in range(7)), FEW + b"1\0", FEW + b"\xff" * 130)
 SMALL_VALUE_BYTES = 2000
 UNKNOWN_LEASE = 7
+SLOW_CONDITIONS = 15  # within the lowest `--max-txn-ops` that a run draws
 FIELDS = {
     RangeRequest: "request_range",
     PutRequest: "request_put",
@@ -165,6 +166,14 @@ class Drawing:
 
         compares = [self.compare() for _ in range(self.choice.choice((0, 1, 1, 1, 2)))]
         return TxnRequest(compare=compares, success=operations(), failure=operations())
+
+    def slow_read(self) -> TxnRequest:
+        """Read the contended keys behind many conditions on their range. A member pauses after each."""
+        holds = Compare(
+            key=FEW, range_end=end_of(FEW), target=Compare.VERSION, result=Compare.GREATER, version=-1
+        )
+        read = RangeRequest(key=FEW, range_end=end_of(FEW), serializable=self.chance(0.5))
+        return TxnRequest(compare=[holds] * SLOW_CONDITIONS, success=branch(read))
 
     def guarded(self, put: PutRequest) -> TxnRequest:
         revision = self._some_version(put.key).mod_revision

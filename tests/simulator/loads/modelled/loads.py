@@ -27,6 +27,7 @@ from tests.simulator.world.client import CallFailed
 LARGE_BYTES_MAX = (
     7 << 20
 )  # written in one run. Members store them, and watchers are sent them, several times.
+OVERLAP_SECONDS = 0.004  # about two commits
 
 
 class Loads:
@@ -64,6 +65,16 @@ class Loads:
             await self._judge.ask(request)
         else:
             await self._judge.stream(request, self._dawdle)
+
+    async def read_beside_writes(self) -> None:
+        """Let one member apply puts while read-only transactions pause there."""
+        draw, machine = self._draw, self._judge.any_machine()
+
+        async def ask(request: Request) -> None:
+            await asyncio.sleep(OVERLAP_SECONDS * self._choice.random())
+            await self._judge.ask(request, machine)
+
+        await together(*(ask(request()) for request in (draw.put, draw.slow_read) * 4))
 
     def _dawdle(self, call: Call) -> None:
         if self._draw.chance(0.2):

@@ -82,6 +82,7 @@ class Modelled:
         ]
         groups = [writers.pop(choice.randrange(len(writers)))]
         groups += [group for group in writers + others if choice.random() < SHARE]
+        groups.append([(loads.read_beside_writes, 5.0)])
         if overtakes:
             groups.append([(partial(watching.overtaken, self._compact_now), 1.0), (loads.anything, 0.2)])
         self._clients = [

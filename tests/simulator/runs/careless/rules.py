@@ -12,6 +12,7 @@ from pyetcd.cluster.members import Member as Listed
 from pyetcd.member.member import Member
 from tests.clusters.history import Violation
 from tests.simulator.checks.journal import OUR_FAULT
+from tests.simulator.checks.log_model import Log, misreading
 from tests.simulator.runs.careless.estate import Estate
 from tests.simulator.runs.careless.sites import Data, Incarnation, Site, Volume
 
@@ -80,6 +81,8 @@ class Rules:
             self._break(f"a member {how} its sound {site.home.origin} copy: {site.name} of {site.home}")
 
     def _opened(self, site: Site, member: Member) -> None:
+        if wrong := misreading(member, Log.read(member.config.effective_wal_dir)):
+            self._break(f"a member {wrong}: {site.name}")
         if not member.consensus.node.last_index:  # a power cut may have swallowed the line about moving aside
             self._leave_empty_twin(site)
         home = site.home
