@@ -5,10 +5,15 @@ from __future__ import annotations
 import math
 import random
 import re
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd.archive.catalog import Catalog, find
 from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.replay import ArchiveReplay, Wish
+from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from tests.clusters.history import Outcome, Violation
 from tests.simulator.world.surroundings import EPOCH
 
@@ -46,6 +51,23 @@ def check(run: Run) -> None:
         least = max((revision for at, revision in known if at < before), default=0)
         unasked = (each.revision for each in answered if each.changed and each.invoked > after)
         _check_moment(catalogs, unix_ms, least, min(unasked, default=math.inf) - 1)
+
+
+def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
+    """Raise Violation unless a restore has the keys that a client has `read`. Raises ArchiveError."""
+
+    def keys(replay: ArchiveReplay) -> list[KeyValue]:
+        work = replay.store.range(RangeRequest(key=b"\0", range_end=b"\0"))
+        answer = work if isinstance(work, Answer) else finish(work)
+        return list(RangeResponse.FromString(b"".join(answer.body)).kvs)
+
+    store = run.cluster.archive
+    restored = store.look_at(Wish(revision), [store.windows()[-1].catalog], keys)
+    if restored != list(read):
+        odd = [kv.key for kv in (*restored, *read) if kv not in restored or kv not in read]
+        raise Violation(
+            f"the archive has other keys at revision {revision} than a client has read: {odd[:3]}"
+        )
 
 
 def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float) -> None:

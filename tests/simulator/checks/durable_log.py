@@ -66,6 +66,14 @@ class DurableLog:
                 for record in written.popleft()[1]:
                     self._take(record)
 
+    @property
+    def awaited_write(self) -> int:
+        """The sequence number of the oldest write of entries that is not durable, or 0."""
+        writes = (
+            sequence for sequence, append in self._written if any(isinstance(each, Entry) for each in append)
+        )
+        return next(writes, 0)
+
     def _take(self, record: Record) -> None:
         log = self.synced
         if isinstance(record, Entry):
@@ -84,7 +92,13 @@ class DurableLog:
                 log.take(record)
                 if not has_had and log.equals(found):
                     has_had = True
-                    enter(State.WRITE_TORN, any(isinstance(each, Entry) for each in append[count:]))
+                    is_torn = any(_is_lacking(found, each) for each in append[count:])
+                    enter(State.WRITE_TORN, is_torn)
+                    enter(State.CHANGES_UNCOMMITTED, len(log.changes_after(log.commit)) > 1 and is_torn)
         enter(State.ENTRIES_LOST, log.last_index > found.last_index)
-        enter(State.VOTE_LOST, (log.term, log.vote) != (found.term, found.vote))
+        enter(State.VOTE_LOST, log.ballot != found.ballot)
         return has_had
+
+
+def _is_lacking(found: Log, record: Record) -> bool:
+    return isinstance(record, Entry) or (isinstance(record, HardState) and record.commit > found.commit)

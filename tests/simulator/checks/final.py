@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
+from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.retries import TURNED_AWAY
 from pyetcd.proto.rpc_pb2 import (
@@ -121,9 +122,10 @@ class Settling:
         _equal("hash", {machine.name: self._hash(machine, last) for machine in cluster.machines})
         for machine in cluster.machines:
             self._check_keys_only(machine, last)
+        keys = self._keys(cluster.machines[0], last) if "archive" in cluster.settings else ()
         self._check_databases()
         if "archive" in cluster.settings:
-            self._check_archive(last)
+            self._check_archive(last, keys)
         self._check_rest()
         run.raise_failures()
         cluster.journal.check_refused_changes()
@@ -131,8 +133,8 @@ class Settling:
             if machine.waits:
                 raise Violation(f"the loop of {machine.name} has waited for its disk at {machine.waits[0]}")
 
-    def _check_archive(self, last: int) -> None:
-        """Check that the archive catches up, and that every window replays to the members' hashes."""
+    def _check_archive(self, last: int, keys: Sequence[KeyValue]) -> None:
+        """Check that the archive catches up, has the keys, and that each window replays to its hashes."""
         store, end = self.cluster.archive, self.world.now + 2 * SETTLE_SECONDS
         while not any(window.end.revision >= last for window in store.windows()):
             if self.world.now > end:
@@ -140,6 +142,7 @@ class Settling:
             self.world.advance(self.world.now + 1.0)
         archive_history.check(self._run)
         try:
+            archive_history.check_keys(self._run, last, keys)
             for window in store.windows():
                 window.catalog.bases = window.bases[:1]
                 store.restore(Wish(window.end.revision, compares_hashes=True), [window.catalog])
@@ -254,18 +257,19 @@ class Settling:
             elif operation.outcome is Outcome.UNKNOWN:
                 enter(State.UNANSWERED_WRITE_APPLIED, operation.value and operation.value in written)
 
-    def _check_keys_only(self, machine: Machine, revision: int) -> None:
-        """Check that the index, which answers a read without values, agrees with the records."""
-
-        async def read(keys_only: bool) -> RangeResponse:
+    def _keys(self, machine: Machine, revision: int, keys_only: bool = False) -> Sequence[KeyValue]:
+        async def read() -> RangeResponse:
             request = RangeRequest(key=b"\0", range_end=b"\0", revision=revision, keys_only=keys_only)
             path = "/etcdserverpb.KV/Range"
             return await unary(
                 self._around, machine.client_address, path, request, RangeResponse, LEADER_SECONDS
             )
 
-        what = f"a read of all keys at {machine.name}"
-        whole, bare = self._ask(partial(read, False), what).kvs, self._ask(partial(read, True), what).kvs
+        return self._ask(read, f"a read of all keys at {machine.name}").kvs
+
+    def _check_keys_only(self, machine: Machine, revision: int) -> None:
+        """Check that the index, which answers a read without values, agrees with the records."""
+        whole, bare = self._keys(machine, revision), self._keys(machine, revision, keys_only=True)
         for kv in whole:
             kv.value = b""
         if whole != bare:

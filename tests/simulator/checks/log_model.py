@@ -107,10 +107,16 @@ class Log:
         later = range(max(index + 1, self.first), self.last_index + 1)
         return [each for each in later if self.entries[each - self.first].type]
 
+    @property
+    def ballot(self) -> tuple[int, int]:
+        """Its term and vote. A torn write may keep entries of a new term, and lose the hard state."""
+        last_term = self.entries[-1].term if self.entries else 0
+        return (last_term, 0) if last_term > self.term else (self.term, self.vote)
+
     def equals(self, other: Log) -> bool:
         """Whether only the commit index and the length of the snapshot differ."""
         first = max(self.first, other.first)
-        return (self.term, self.vote, self.last_index) == (other.term, other.vote, other.last_index) and (
+        return (self.ballot, self.last_index) == (other.ballot, other.last_index) and (
             self.entries[first - self.first :] == other.entries[first - other.first :]
         )
 
@@ -154,7 +160,7 @@ def misreading(member: Member, log: Log) -> str:
             return f"starts with an entry that its log does not hold, {index} of term {entry.term}"
     if last < (log.commit if member.config.force_new_cluster else log.last_index):
         return f"starts without the entries of its log from {last + 1} on"
-    if (state.term, state.vote) != (log.term, log.vote) or state.commit < log.commit:
+    if (state.term, state.vote) != log.ballot or state.commit < log.commit:
         return f"starts with another hard state than it has written: {state}"
     if len(changes := [index for index in log.changes_after(state.commit) if index <= last]) > 1:
         return f"starts with the changes of members {changes} beyond its commit index, {state.commit}"

@@ -144,7 +144,6 @@ def _enter_found(log: Log, is_forced: bool) -> None:
     elif log.covered == log.last_index < log.highest:
         enter(State.MARKER_AFTER_FORCING if is_forced else State.MARKER_IN_REPLACED_TAIL)
     enter(State.MARKER_UNCOMMITTED, log.marker[0] > log.commit)
-    enter(State.CHANGES_UNCOMMITTED, len(log.changes_after(log.commit)) > 1)
 
 
 def _listed(ids: frozenset[int] | list[int]) -> str:

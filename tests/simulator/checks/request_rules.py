@@ -47,17 +47,20 @@ class RequestRules:
         consensus, peers = member.consensus, member.peers
         apply, send, forward = consensus._apply, consensus._send, peers._forward
         bound_to: dict[int, int] = {}  # the first term, by a proposal's hash
-        if consensus.node.last_term <= FOUNDING_TERM:  # an empty store, or a restored one
-            self._compactions.add(member.store.compact_revision)
+        is_fresh = consensus.node.last_term <= FOUNDING_TERM  # a restore may have marked its store as compacted
 
         def applying(entry: Entry) -> bool:
+            nonlocal is_fresh
             request = request_in(entry)
             if request.header.ID >= ID_MIN:
                 first = self._applied_at.setdefault((request.header.ID, hash(entry.data)), entry.index)
                 if first != entry.index:
                     fail(f"applies a request twice, at {first} and {entry.index}")
-            if member.store.compact_revision not in self._compactions:
-                fail(f"is compacted at {member.store.compact_revision}, which no entry has asked for")
+            if (compacted := member.store.compact_revision) not in self._compactions:
+                if not is_fresh:
+                    fail(f"is compacted at {compacted}, which no entry has asked for")
+                self._compactions.add(compacted)
+            is_fresh = False
             self._note(request)
             return apply(entry)
 

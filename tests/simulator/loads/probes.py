@@ -1,12 +1,13 @@
 """Probes and scrapes the members over HTTP, as Kubernetes and Prometheus do, and asks for their status.
 
 No such request may fail inside the member, and a member that calls itself ready must be current, and
-without a long stall.
+without a long stall. The member measures its stalls, and `_Hangs` measures those of its log independently.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import NamedTuple
 
 from pyetcd._native import RESPONSE
@@ -21,6 +22,7 @@ from tests.simulator.world.wire import Server, Wake
 
 LINEARIZABLE = "/readyz", "/health"
 PATHS = *LINEARIZABLE, "/health?serializable=true", "/livez", "/metrics"
+POLL_SECONDS = 0.05
 OK, UNAVAILABLE = 200, 503
 
 
@@ -30,12 +32,44 @@ class _Probe(NamedTuple):
     member: Member
     applied: int  # by any member, when the probe began
     stall: tuple[object, int] | None  # its long stall at that time
+    hang: tuple[Member, int] | None  # its long hang at that time
 
 
 def _long_stall(member: Member) -> tuple[object, int] | None:
     """Return the disk and the step for which a member has waited for half of its limit, if it has."""
     disk = member.stalls.disk
     return (disk, disk.step) if 2 * disk.seconds >= member.config.disk_stall_limit_seconds else None
+
+
+class _Hangs:
+    """Knows for how long each log has waited for a hanging disk, while its member had the CPU to notice."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._polls: Counter[tuple[Member, int]] = Counter()  # by member and write
+
+    def poll(self) -> None:
+        waiting = [_awaited(each) for each in self._cluster.machines if each.disk.hangs and _has_cpu(each)]
+        self._polls = Counter({write: self._polls[write] + 1 for write in waiting if write is not None})
+
+    def long(self, machine: Machine) -> tuple[Member, int] | None:
+        """Return the write for which a member has waited for all of its limit, if it has."""
+        write = _awaited(machine)
+        is_long = write and self._polls[write] * POLL_SECONDS > write[0].config.disk_stall_limit_seconds
+        return write if is_long else None
+
+
+def _awaited(machine: Machine) -> tuple[Member, int] | None:
+    member = machine.member
+    sequence = member is not None and member._opened.wal._appender.awaited_write
+    return (member, sequence) if sequence else None
+
+
+def _has_cpu(machine: Machine) -> bool:
+    is_slowed = machine.stutters or machine.is_starved or machine.is_ending
+    return machine.is_ready and not (
+        is_slowed or machine.around.loop.suspended or machine.around.loop.is_held_up
+    )
 
 
 class Monitor:
@@ -47,6 +81,7 @@ class Monitor:
         self._random = around.chance
         self._wire = Server(around, Wake(around), [], None)
         self._probes: dict[int, _Probe] = {}  # by call
+        self._hangs = _Hangs(cluster)
         self.is_stopped = False
 
     async def run(self) -> None:
@@ -54,7 +89,8 @@ class Monitor:
 
     async def _probe_for_ever(self) -> None:
         while not self.is_stopped:
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
+            self._hangs.poll()
             if self._random.random() < 0.1:
                 self._probe(self._random.choice(PATHS), self._random.choice(self._cluster.machines))
             for kind, call, _, response, _ in self._wire.drain(100):
@@ -66,7 +102,8 @@ class Monitor:
         if machine.member is not None:
             applied = max(each.member.applied_index for each in self._cluster.machines if each.member)
             call = self._wire.dial(machine.client_address, "GET", path, (), timeout=3.0)
-            self._probes[call] = _Probe(path, machine, machine.member, applied, _long_stall(machine.member))
+            stalls = _long_stall(machine.member), self._hangs.long(machine)
+            self._probes[call] = _Probe(path, machine, machine.member, applied, *stalls)
 
     def _check(self, probe: _Probe, status: int) -> None:
         what = f"{probe.path} of {probe.machine.name} answers {status} at {self._cluster.world.now:.3f}"
@@ -76,6 +113,7 @@ class Monitor:
         if status == OK and probe.path in LINEARIZABLE and is_behind:
             raise Violation(f"{what}, though it lacks entry {probe.applied}")
         is_stalled = probe.stall is not None and probe.stall == _long_stall(probe.member)
+        is_stalled |= probe.hang is not None and probe.hang == self._hangs.long(probe.machine)
         if (
             status == OK
             and probe.path in LINEARIZABLE

@@ -149,10 +149,14 @@ class SimulatedStore:
         return [window for catalog in self.catalogs() for window in catalog.windows()]
 
     def restore(self, wish: Wish, catalogs: Sequence[Catalog] = ()) -> tuple[int, int]:
-        """Return the restored revision and its HashKV. A real thread keeps this out of the simulated loop."""
+        """Return the restored revision and its HashKV."""
 
         def look(replay: ArchiveReplay) -> tuple[int, int]:
             return replay.reached.revision, finish(replay.store.hash_kv(replay.reached.revision)).hash
 
+        return self.look_at(wish, catalogs, look)
+
+    def look_at(self, wish: Wish, catalogs: Sequence[Catalog], look: Callable[[ArchiveReplay], Any]) -> Any:
+        """Return what `look` sees in a restore. A real thread keeps this out of the simulated loop."""
         with scratch_database() as path, ThreadPoolExecutor(1) as thread:
             return thread.submit(rebuild, catalogs or self.catalogs(), wish, path, look).result()

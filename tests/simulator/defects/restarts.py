@@ -1,0 +1,43 @@
+"""Defects in what a start makes of its log."""
+
+from tests.simulator.defects.defect import defect
+
+HISTORY = "storage/wal/history.py"
+INVARIANTS = "member/bootstrap/invariants.py"
+COVERED_RUN = "            replaced_from, is_built_on = record.last_index + 1, False\n"
+# The start would refuse most of these logs. Without that, only the simulator's own checks can notice.
+TERMS_MAY_FALL = (INVARIANTS, "if entry.term < term:", "if False:")
+
+ONCE_THERE = (
+    defect(
+        "overwritten entries return once a marker covers those that replaced them",
+        (HISTORY, COVERED_RUN, ""),
+        TERMS_MAY_FALL,
+        schedule="overwritten_entries_stay_away_after_a_marker_at_the_last_entry",
+    ),
+    defect(
+        "entries that a forced start has discarded return, because it began no new term",
+        (
+            HISTORY,
+            COVERED_RUN,
+            "            runs = [one for one in records[: records.index(record)] if isinstance(one, Run)]\n"
+            "            if runs and record.index <= runs[-1].last_index and record.term > runs[-1].term:\n"
+            f"    {COVERED_RUN}",
+        ),
+        TERMS_MAY_FALL,
+        schedule="puts_that_a_forced_start_has_discarded_stay_away",
+    ),
+    defect(
+        "entries that a received snapshot has replaced return",
+        (HISTORY, "if record.index == base and term_at_base != record.term:", "if False:"),
+        TERMS_MAY_FALL,
+        schedule="entries_that_a_received_snapshot_has_replaced_stay_away",
+    ),
+    defect(
+        "a torn write leaves two changes of members beyond the commit index",
+        (INVARIANTS, "applied.entry, *changes[-2:-1])", "applied.entry)"),
+        schedule="a_torn_catch_up_leaves_one_change_of_members_uncommitted_at_most",
+    ),
+)
+
+DEFECTS = ONCE_THERE
