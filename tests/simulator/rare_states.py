@@ -35,7 +35,7 @@ class State(Enum):
     SOLE_VOTER_LAGS = "a sole voter has yet to apply the entry by which another member knows of two"
     # Members of two incarnations never replicate to each other, and the worse copy yields
     INCARNATIONS_MEET = "members of two incarnations meet"
-    DATA_DIFFERS = "a member finds that its data differs"
+    DATA_DIFFERS = "a member's data is found to differ"
     # A write is sent again only if it certainly had no effect
     UNANSWERED_WRITE_APPLIED = "a write is applied whose client got no answer"
     # A member proposes a write again only if its first proposal can never commit
@@ -92,7 +92,7 @@ class State(Enum):
 LOGGED = {
     b"may have lost entries": State.IN_DOUBT,
     b"belongs to one with the same ID": State.INCARNATIONS_MEET,
-    b"this member's data differs": State.DATA_DIFFERS,
+    b"'s data differs": State.DATA_DIFFERS,
     b"is corrupt at offset": State.DAMAGE_REFUSED,
     b"not a bbolt database": State.DAMAGE_REFUSED,
     b"the peers are in cluster": State.STRANGER_WAITS,

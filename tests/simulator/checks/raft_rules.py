@@ -123,9 +123,8 @@ class RaftRules:
         if is_forced or founds_alone or member.cluster_id not in self._latest:
             since = node.committed_index if is_new or is_forced else node.applied_index
             voters = Voters(since, frozenset([member.id] if is_forced else node.config.voters.ids()))
-            self._joined[ids] = self._latest[member.cluster_id] = _History(
-                node.committed_index, voters, is_forced
-            )
+            begun = _History(node.committed_index, voters, is_forced)
+            self._joined[ids] = self._latest[member.cluster_id] = begun
         history = self._joined.setdefault(ids, self._latest[member.cluster_id])
         found = Log.read(member.config.effective_wal_dir)
         if wrong := misreading(member, found):
@@ -335,13 +334,13 @@ class _Watcher:
             elif type is _READ_REQUEST and message.from_ == self._id:
                 if message.entries[0].data not in self._past.questions:  # a probe, which no read waits for
                     self._note_question(message.entries[0].data)
-                if message.term:
-                    enter(State.PAIR_IS_NO_QUORUM if len(self._voters()) > 3 else State.PAIR_IS_QUORUM)
             elif type is _VOTE_REQUEST:
                 self._check_vote(message.term, self._id)
             elif type is _VOTE and not message.reject:
                 self._check_vote(message.term, message.to)
         self._send(messages)
+        if any(each.type is _READ_REQUEST and each.term for each in messages):  # the sending has bound it
+            enter(State.PAIR_IS_NO_QUORUM if len(self._voters()) > 3 else State.PAIR_IS_QUORUM)
 
     def _check_heartbeat(self, message: Message) -> None:
         """Its receiver would take a commit index beyond its log for proof of lost entries."""
@@ -378,10 +377,8 @@ class _Watcher:
         self._look()
         question = self._note_question(context)
         self._asked_moment = question.moment
-        enter(
-            State.REPLACED_LEADER_ASKED,
-            self._node.is_leader and self._term < max(self._history.commits, default=0),
-        )
+        if self._node.is_leader:
+            enter(State.REPLACED_LEADER_ASKED, self._term < max(self._history.commits, default=0))
         round = self._reads._unconfirmed[-1]
         if round.contexts == [context]:  # not a repetition
             for read in round.reads:

@@ -47,7 +47,7 @@ class RequestRules:
         consensus, peers = member.consensus, member.peers
         apply, send, forward = consensus._apply, consensus._send, peers._forward
         bound_to: dict[int, int] = {}  # the first term, by a proposal's hash
-        is_fresh = consensus.node.last_term <= FOUNDING_TERM  # a restore may have marked its store as compacted
+        is_fresh = consensus.node.last_term <= FOUNDING_TERM  # a restore may have marked it compacted
 
         def applying(entry: Entry) -> bool:
             nonlocal is_fresh
@@ -66,11 +66,9 @@ class RequestRules:
 
         def sending(messages: list[Message]) -> None:
             entries = [entry for each in messages if _is_bound(each) for entry in each.entries]
-            term = consensus.node.term
-            enter(
-                State.PROPOSED_AGAIN,
-                [each for each in entries if bound_to.setdefault(hash(each.data), term) < term],
-            )
+            for entry in entries:
+                term = consensus.node.term
+                enter(State.PROPOSED_AGAIN, bound_to.setdefault(hash(entry.data), term) < term)
             is_prompt = not consensus.node.restoring_index  # saving a snapshot holds raft's messages back
             if is_prompt and any(member._waiters.find(entry.data) is None for entry in entries):
                 fail("proposes a write whose caller has gone")
@@ -86,10 +84,7 @@ class RequestRules:
     def _note(self, request: InternalRaftRequest) -> None:
         if request.HasField("compaction"):
             self._compactions.add(request.compaction.revision)
-        elif request.HasField("alarm"):
-            enter(
-                State.QUOTA_REACHED,
-                (request.alarm.action, request.alarm.alarm) == (AlarmRequest.ACTIVATE, NOSPACE),
-            )
+        elif request.alarm.action == AlarmRequest.ACTIVATE:
+            enter(State.QUOTA_REACHED, request.alarm.alarm == NOSPACE)
         elif request.txn.compare and request.txn.compare[0].key.startswith(LOCK):
             enter(State.PLACE_RELEASED, any(each.HasField("request_txn") for each in request.txn.success))

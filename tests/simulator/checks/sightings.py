@@ -15,7 +15,8 @@ from tests.simulator.world.wire import Request
 
 def watch_states(machine: Machine, member: Member, is_replaced: Callable[[], bool]) -> None:
     """Watch a member from now on. `is_replaced` tells whether another one leads in a later term."""
-    consensus, handle, apply = member.consensus, member.transport.handle, member.consensus._apply
+    consensus = member.consensus
+    handle, apply, park = member.transport.handle, consensus._apply, member.jobs._park
 
     def arriving(call: int, request: Request, meta: object) -> bool:
         if request.target in (LEASES, LEASE_BATCH) and consensus.node.is_leader:
@@ -27,4 +28,8 @@ def watch_states(machine: Machine, member: Member, is_replaced: Callable[[], boo
         enter(State.FROZEN, machine.disk.is_frozen)
         return apply(entry)
 
-    member.transport.handle, consensus._apply = arriving, applying
+    def parking(job: object) -> None:
+        enter(State.NO_ROOM)
+        park(job)
+
+    member.transport.handle, consensus._apply, member.jobs._park = arriving, applying, parking

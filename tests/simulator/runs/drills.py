@@ -1,7 +1,8 @@
 """A third kind of run: the schedules that hold the autopilot to its rules, with drawn timing and flags.
 
 Most rules of `autopilot/decisions.py` decide only when several mishaps meet, which independent faults hardly
-ever arrange. So a drill sets such a scene by script, each on a new cluster.
+ever arrange. So a drill sets such a scene by script, each on a new cluster. The same holds for a few of the
+`rare_states`, so the schedules that enter those are drills too.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import traceback
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,24 +23,26 @@ from tests.clusters.history import Violation
 from tests.simulator.defects import autopilot, decisions
 from tests.simulator.runs.story import story
 from tests.simulator.runs.with_faults import Report
-from tests.simulator.schedules import (
-    disk_space,
-    healing,
-    healing_decisions,
-    healing_limits,
-    quota,
-    slow_disks,
-)
+from tests.simulator.schedules import MODULES
 from tests.simulator.schedules.stage import Schedule, Stage
 from tests.simulator.world.client import CallFailed
 
 DRILL_SECONDS = 3.0  # of `--run-seconds`, for each drill. It takes as long as it needs.
 SCHEDULES = {
     schedule.name: schedule
-    for module in (disk_space, healing, healing_decisions, healing_limits, quota, slow_disks)
-    for schedule in module.SCHEDULES
+    for module in MODULES
+    for schedule in import_module(f"tests.simulator.schedules.{module}").SCHEDULES
 }
-NAMES = sorted({defect.schedule for defect in decisions.DEFECTS + autopilot.OF_PROMOTIONS})
+OF_RARE_STATES = {
+    "a_leader_that_differs_takes_only_itself_out",
+    "a_leader_without_a_quorum_confirms_no_forwarded_renewal",
+    "a_member_serves_while_its_file_system_is_frozen",
+    "a_test_copy_expires_nothing_of_another_cluster",
+    "an_empty_pair_gives_way_to_the_last_copy",
+    "one_rejected_follower_deposes_nobody",
+    "snapshot_over_waiting_changes",
+}
+NAMES = sorted({defect.schedule for defect in decisions.DEFECTS + autopilot.OF_PROMOTIONS} | OF_RARE_STATES)
 USUAL_SIZE = 3
 
 

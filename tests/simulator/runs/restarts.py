@@ -39,11 +39,13 @@ class _Acts:
     def __init__(self, stage: Stage, choice: random.Random) -> None:
         self._stage = stage
         self._choice = choice
-        self._moves = Moves(stage)
+        self._moves = Moves(stage, choice.choice((0, 3000)))
 
     async def play(self) -> None:
         for _ in range(ACTS):
             await self._moves.write(self._choice.randrange(6))
+            if len(self._stage.machines) == 1 and self._chance(0.5):
+                await self._moves.grow_past_a_sole_voter()
             while len(self._stage.machines) < 3:
                 await self._moves.grow()
             act = self._choice.choice((self.depose, self.depose, self.lag, self.lag, self.force))
@@ -120,6 +122,7 @@ class RestartRun(DrillRun):
             "pre_vote": choice.random() < 0.8,
             "snapshot_count": choice.choice((1, 5, 10_000, 10_000)),
             "snapshot_catchup_entries": choice.choice((1, 5_000)),
+            "max_wals": choice.choice((1, 5)),
             "backend_batch_interval_seconds": choice.choice((0.0, 0.01, 20.0)),
         }
         return Schedule(partial(_play, choice), choice.choice((3, 3, 3, 5)), settings)

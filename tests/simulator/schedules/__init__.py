@@ -21,6 +21,7 @@ MODULES = (
     "bad_disks",
     "restarts",
     "archive",
+    "shared_archive",
     "healing",
     "healing_limits",
     "healing_decisions",

@@ -70,6 +70,15 @@ async def a_member_serves_while_its_disk_hangs(stage: Stage) -> None:
         await stage.all_alike()
 
 
+async def a_member_serves_while_its_file_system_is_frozen(stage: Stage) -> None:
+    _, follower, _ = await _settled(stage)
+    follower.disk.hang("file system")
+    await _check_serves(stage, follower)
+    follower.disk.end_hang()
+    await stage.all_alike()
+    assert not follower.waits
+
+
 async def a_member_whose_disk_hangs_serves_after_a_broken_stream(stage: Stage) -> None:
     leader, follower, _ = await _settled(stage)
     follower.disk.hangs = True
@@ -235,6 +244,7 @@ async def without_the_gate_a_member_waits_for_its_disk(stage: Stage) -> None:
 
 SCHEDULES = (
     Schedule(a_member_serves_while_its_disk_hangs, settings={"disk_stall_limit_seconds": 60.0}),
+    Schedule(a_member_serves_while_its_file_system_is_frozen),
     Schedule(a_member_whose_disk_hangs_serves_after_a_broken_stream),
     Schedule(a_deposed_leader_whose_disk_hangs_drops_its_own_entries),
     Schedule(a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut),

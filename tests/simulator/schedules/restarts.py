@@ -17,6 +17,8 @@ from pyetcd.proto.raft_pb2 import HardState
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberAddResponse,
+    MemberPromoteRequest,
+    MemberPromoteResponse,
     MemberRemoveRequest,
     MemberRemoveResponse,
     RangeRequest,
@@ -36,9 +38,10 @@ PATIENCE_SECONDS = 20.0
 
 
 class Moves:
-    """Acts on a stage, and knows which values each key may have."""
+    """Acts on a stage, and knows which values each key may have. Long values fill the log's segments."""
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, value_bytes: int = 0) -> None:
+        self._value_bytes = value_bytes
         self._stage = stage
         self._cluster = stage.cluster
         self._numbers = count()
@@ -67,11 +70,14 @@ class Moves:
         self._written.add(value)
         return key, value
 
+    async def _put(self, machine: Machine, key: bytes, value: bytes, seconds: float) -> None:
+        await self._stage.put(machine, key, value.ljust(self._value_bytes), seconds)
+
     async def write(self, puts: int) -> None:
         """Make one put after the other."""
         for _ in range(puts):
             leader, (key, value) = await self.leader(), self._next_write()
-            if not await failure_of(self._stage.put(leader, key, value, 1.0)):
+            if not await failure_of(self._put(leader, key, value, 1.0)):
                 self._allowed[key] = {value}
 
     async def _values(self, machine: Machine) -> dict[bytes, bytes]:
@@ -79,7 +85,7 @@ class Moves:
         while self._stage.world.now < end:
             with suppress(CallFailed):
                 found = await self._stage.ask(machine, KV + "Range", request, RangeResponse, 1.0)
-                return dict.fromkeys(self._allowed, b"") | {kv.key: kv.value for kv in found.kvs}
+                return dict.fromkeys(self._allowed, b"") | {kv.key: kv.value.rstrip() for kv in found.kvs}
             await asyncio.sleep(0.1)
         raise AssertionError(f"no read succeeds: {machine}")
 
@@ -100,7 +106,7 @@ class Moves:
         leader = await self.leader()
         await self._stage.until(lambda: _is_written(leader), "the commit index is not written")
         self._stage.cut_off(leader)
-        writes = [self._stage.put(leader, *self._next_write(), 0.1) for _ in range(puts)]
+        writes = [self._put(leader, *self._next_write(), 0.1) for _ in range(puts)]
         await asyncio.gather(*map(failure_of, writes))
         return leader
 
@@ -191,17 +197,33 @@ class Moves:
     async def _add(self, leader: Machine, request: MemberAddRequest) -> int:
         return (await self._stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)).member.ID
 
-    async def grow(self) -> None:
-        """Add a voter on a spare machine, and wait until it serves."""
+    async def grow(self, *, as_learner: bool = False) -> Machine:
+        """Add a member on a spare machine, and wait until it serves."""
         cluster = self._cluster
         while self._absent:  # a joiner would have to name them
             removal = MemberRemoveRequest(ID=self._absent.pop())
             await self._stage.ask(await self.leader(), MEMBERS + "Remove", removal, MemberRemoveResponse)
         machine = next(each for each in cluster.pool if each not in cluster.machines)
-        id = await self._add(await self.leader(), MemberAddRequest(peerURLs=[machine.peer_url]))
+        id = await self._add(
+            await self.leader(), MemberAddRequest(peerURLs=[machine.peer_url], isLearner=as_learner)
+        )
         cluster.look()
         cluster.join(machine, id)
         await self._stage.serves(machine)
+        return machine
+
+    async def grow_past_a_sole_voter(self) -> None:
+        """A learner applies its promotion and a write, while the only voter so far has yet to apply both."""
+        stage, learner, sole = self._stage, await self.grow(as_learner=True), await self.leader()
+        sole.stall_applying()
+        await self.write(1)
+        promotion = MemberPromoteRequest(ID=learner.member_id)
+        await failure_of(stage.ask(sole, MEMBERS + "Promote", promotion, MemberPromoteResponse, 0.3))
+        key, value = self._next_write()
+        await self._put(learner, key, value, 1.0)
+        self._allowed[key] = {value}
+        stage.around.loop.call_later(0.3, sole.apply_again)
+        assert (await stage.get(sole, key)).value.rstrip() == value, "the read is stale"
 
     async def force(self, survivor: Machine, how: str) -> None:
         """Lose all other members, and start this one with `--force-new-cluster`. It may lack any write."""

@@ -42,7 +42,6 @@ from pyetcd.server import run
 from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
 from tests.simulator.checks import space_rules
-from tests.simulator.rare_states import State, enter
 from tests.simulator.world import limits
 from tests.simulator.world.cluster import Watched
 from tests.simulator.world.surroundings import RUNNING, current
@@ -169,7 +168,6 @@ def _member(**arguments: Any) -> Member:
     def noting(meta: Meta, resume: Callable[[], None]) -> bool:
         if waits := waits_for_room(meta, resume):
             around.machine.lacked_room_at[meta.peer] = around.world.now
-            enter(State.NO_ROOM)
         return waits
 
     member.jobs.waits_for_room = noting
