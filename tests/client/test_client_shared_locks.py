@@ -216,6 +216,23 @@ def test_a_name_means_its_acquisition_in_any_thread(client, other):
     assert (keys(other), first.held) == ({key}, False)
 
 
+def test_a_late_callback_means_the_lost_acquisition_of_a_name(other):
+    def on_lost(_):
+        has_successor.wait(PATIENCE)
+        seen.set_result(lock.held)
+
+    has_successor, seen = threading.Event(), Future()
+    lock = other.lock("job", ttl=LONG, on_lost=on_lost)
+    first, second = map(lock.on_behalf_of, (1, 2))
+    first.acquire()
+    lose(other, first)
+    with pytest.raises(pyetcd.LockLost):
+        first.release()
+    second.acquire()
+    has_successor.set()
+    assert (seen.result(PATIENCE), lock.held) == (False, True)
+
+
 def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
     async def work(semaphore):
         await semaphore.release()

@@ -32,8 +32,8 @@ _attempts: ContextVar[Mapping[ref[object], Sequence[Attempt]]] = ContextVar("pye
 
 
 def remember(lock: object, attempts: Sequence[Attempt]) -> None:
-    """Make these the attempts of the running context at `lock`, unless they belong to a name."""
-    if attempts and attempts[-1].name is None:
+    """Make these the attempts of the running context at `lock`. Without any, it keeps its last."""
+    if attempts:
         living = {key: each for key, each in _attempts.get({}).items() if key() is not None}
         _attempts.set(living | {ref(lock): attempts})
 

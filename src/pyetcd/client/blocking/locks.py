@@ -61,7 +61,7 @@ def _new_release(choose: Callable[[Lock], _Slot | None]) -> Callable[..., Any]:
                 if entry := lock._slots.pop(slot.attempt, None):  # unless another caller has been faster
                     slot.attempt.is_over = True
                     if slot.attempt in (lock._caller() or ()):  # later child tasks mean the slot before it
-                        _ownership.remember(lock._contest, lock._unfinished())
+                        lock._remember(lock._unfinished())
                     return entry[1]._leave_block(has_raised=kind is not None)
 
     return runtime.guarded(release, give_up)
@@ -242,14 +242,16 @@ class Lock:
 
     def _begin(self) -> list[Attempt]:
         """Return the caller's attempts with a new one. This runs in the caller, also under `wait_for`."""
-        attempts = [*self._unfinished(), Attempt(runtime.current_task(), self._name)]
-        _ownership.remember(self._contest, attempts)
+        return self._remember([*self._unfinished(), Attempt(runtime.current_task(), self._name)])
+
+    def _remember(self, attempts: list[Attempt]) -> list[Attempt]:
+        if self._name is None:
+            _ownership.remember(self._contest, attempts)
         return attempts
 
     def _win(self, attempts: list[Attempt], timeout: float | None, *, is_block: bool = False) -> int:
         """Take a slot for the last of the caller's attempts. Return its revision, or 0 after `timeout`."""
-        *earlier, attempt = attempts
-        _ownership.remember(self._contest, attempts)  # another task may be running the call
+        *earlier, attempt = self._remember(attempts)  # another task may be running the call
         attempt.is_block, slot = is_block, _Slot(self, attempt)
         deadline = CancellableDeadline(to_wait(timeout), slot.is_cancelled)
         try:
