@@ -15,10 +15,10 @@ class Lock:
 
 
 def attempts(letters):
-    """A capital is a block, and `d` is disputed. `x` has no slot."""
+    """A capital is a block, and `d` is reserved. `x` has no slot."""
     made = {letter: Attempt("task", None) for letter in letters}
     for letter, attempt in made.items():
-        attempt.is_block, attempt.is_disputed = letter.isupper(), letter in "dD"
+        attempt.is_block, attempt.is_reserved = letter.isupper(), letter in "dD"
     return made
 
 

@@ -233,6 +233,17 @@ def test_a_late_callback_means_the_lost_acquisition_of_a_name(other):
     assert (seen.result(PATIENCE), lock.held) == (False, True)
 
 
+@each_kind
+def test_only_its_name_releases_a_named_acquisition(other, kind):
+    lock = shared(other, kind)
+    revision = lock.on_behalf_of("job").acquire()
+    assert lock.revision == revision
+    with pytest.raises(RuntimeError, match="on_behalf_of"):
+        lock.release()
+    lock.on_behalf_of("job").release()
+    assert not keys(other)
+
+
 def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
     async def work(semaphore):
         await semaphore.release()

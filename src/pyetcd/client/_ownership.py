@@ -22,7 +22,8 @@ class Attempt:
         self.has_won = False
         self.is_known_lost = False  # its caller has seen the loss
         self.is_over = False  # it has failed, or was released
-        self.is_disputed = False  # a stranger may be cleaning up after another that has failed or was lost
+        # No stranger releases it: it has a name, or one may be cleaning up after a failure or a loss.
+        self.is_reserved = name is not None
 
 
 # A caller is its attempts, the latest last. A stranger, which has neither tried nor given a name, is None.
@@ -57,7 +58,7 @@ def released(slots: Collection[Attempt], caller: Caller, *, by_block: bool) -> A
         return max(reversed(own), key=lambda each: each.is_block, default=None)
     if by_block and len(blocks) == 1:
         return blocks[0]
-    return next((each for each in slots if len(slots) == 1 and not (blocks or each.is_disputed)), None)
+    return next((each for each in slots if len(slots) == 1 and not (blocks or each.is_reserved)), None)
 
 
 def entered(slots: Collection[Attempt], task: object, since: int) -> Attempt | None:

@@ -275,7 +275,7 @@ class AsyncLock:
         self._slots.pop(slot.attempt, None)
         slot.attempt.has_won, slot.attempt.is_over = False, True
         for each in self._contenders():
-            each.attempt.is_disputed = True
+            each.attempt.is_reserved = True
         await slot.withdraw()
         return 0
 
@@ -287,7 +287,7 @@ class AsyncLock:
         for attempt, (_, claim) in self._slots.copy().items():
             is_replaced = self._is_exclusive and attempt in earlier and (attempt.is_known_lost or self._name)
             if (is_replaced or claim._inherited) and not attempt.is_block:
-                winner.is_disputed |= not claim._inherited
+                winner.is_reserved |= not claim._inherited
                 attempt.is_over = True
                 self._slots.pop(attempt, None)
 
