@@ -244,6 +244,14 @@ def test_only_its_name_releases_a_named_acquisition(other, kind):
     assert not keys(other)
 
 
+def test_a_thread_that_runs_the_loop_for_each_call_releases_its_lock_by_closing(server, other):
+    client = pyetcd.connect_async(server.client_url, timeout=PATIENCE)
+    with asyncio.Runner() as runner:
+        runner.run(client.lock("job", ttl=LONG).acquire())
+        runner.run(client.close())
+    assert not keys(other)
+
+
 def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
     async def work(semaphore):
         await semaphore.release()
