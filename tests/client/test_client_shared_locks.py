@@ -252,6 +252,25 @@ def test_a_thread_that_runs_the_loop_for_each_call_releases_its_lock_by_closing(
     assert not keys(other)
 
 
+@each_kind
+def test_a_task_whose_attempt_in_a_thread_still_waits_releases_nothing(other, elsewhere, kind):
+    async def main():
+        waiting = asyncio.create_task(asyncio.to_thread(lock.acquire, PATIENCE))
+        await asyncio.to_thread(until, lambda: len(lock._contenders()) == 2)
+        try:
+            with pytest.raises(RuntimeError, match="on_behalf_of"):
+                getattr(lock, "resign", lock.release)()
+        finally:
+            lock.cancel()
+            await asyncio.gather(waiting, return_exceptions=True)
+
+    lock = shared(other, kind)
+    elsewhere(lock.acquire)
+    asyncio.run(main())
+    elsewhere(lock.release)
+    assert not keys(other)
+
+
 def test_a_worker_task_cannot_release_the_slot_of_an_earlier_one(server, other):
     async def work(semaphore):
         await semaphore.release()

@@ -319,7 +319,11 @@ class Lock:
 
     def _slot_to_release(self, caller: Caller, *, by_block: bool = False) -> _Slot | None:
         attempt = _ownership.released(slots := self._slots.copy(), caller, by_block=by_block)
-        return slots[attempt][0] if attempt else None
+        # A stranger may have given up waiting for a thread that still acquires for it.
+        is_unclear = caller is None and any(not each.attempt.has_won for each in self._contenders())
+        if attempt is None or (is_unclear and not by_block and not slots[attempt][1].lost):
+            return None
+        return slots[attempt][0]
 
     def _slot_of_block(self, task: object, since: int) -> _Slot | None:
         # A class that has replaced `__exit__` may have looked up ours long ago, for all its blocks.
