@@ -258,6 +258,21 @@ def test_members_get_one_revision_only_if_they_get_one_state(history: History, t
     assert latest("b", "later") != first
 
 
+@pytest.mark.parametrize(("moment", "bump"), [("--to-time=latest", 0), ("--to-revision=6", 1_000_000_000)])
+def test_several_members_with_a_named_bump_need_a_state_that_cannot_grow(
+    history: History, tmp_path: Path, moment: str, bump: int
+) -> None:
+    flags = f"--bump-revision={bump}", *as_member("a")
+    [end] = re.findall(r"may still grow.* --to-time (\S+)", refusal(history, moment, *flags))
+    assert restored_revision(history.place, tmp_path, "--to-time", end, *flags) == 6 + bump
+
+
+def test_a_late_member_may_name_the_bump_of_the_others(history: History, tmp_path: Path) -> None:
+    first = restored_revision(history.place, tmp_path / "a", "--to-revision=6", *as_member("a"))
+    flags = "--to-revision=6", f"--bump-revision={first - 6}", *as_member("b")
+    assert restored_revision(history.place, tmp_path / "b", *flags) == first
+
+
 def test_a_member_that_was_left_out_learns_the_revision_of_the_others(tmp_path: Path) -> None:
     objects, state = open_objects(str(tmp_path)), Moment(entry=20, revision=5, unix_ms=0)
     amount = raise_for(objects, state, shared_id=2)

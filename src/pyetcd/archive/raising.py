@@ -44,6 +44,11 @@ def raise_for(objects: Objects, restored: Moment, *, shared_id: int = 0) -> int:
     return restored.entry + STEP * (round((highest - start) / STEP) + 1)
 
 
+def tells_states_apart(amount: int, restored: Moment) -> bool:
+    """Return whether an amount has the index of a state's last entry in it, as those of `raise_for` do."""
+    return (amount - restored.entry) % STEP == 0
+
+
 def _tips(objects: Objects) -> Iterator[Tip]:
     for timeline in timelines(objects):
         try:

@@ -18,7 +18,7 @@ from pyetcd.archive.fetching import read_ahead
 from pyetcd.archive.layout import part_names, segment_numbers
 from pyetcd.archive.lineage import clusters, require_no_successor, require_one_at_a_time, require_one_cluster
 from pyetcd.archive.objects import Objects, open_objects
-from pyetcd.archive.raising import raise_for
+from pyetcd.archive.raising import raise_for, tells_states_apart
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import is_fixed, parse_time, shown
 from pyetcd.cli.command import Invocation
@@ -300,6 +300,8 @@ def rebuilder(call: Invocation, new: NewMember) -> Callable[[str], Rebuilt]:
         bump = call.number("bump-revision")
         if not call.flags["bump-revision"].changed:
             bump = raise_for(objects, reached, shared_id=new.cluster.id if has_peers else 0)
+        elif has_peers and wish.unix_ms is None and not tells_states_apart(bump, reached):
+            _require_final_state(replay.target)
         return Rebuilt(timeline, reached.revision, bump)
 
     return write
@@ -315,3 +317,14 @@ def _require_last_state(target: RestorePoint) -> None:
             f"{shown(window.end.unix_ms)}"
         )
         raise ArchiveError("\n".join([refusal, *window.catalog.problems]))
+
+
+def _require_final_state(target: RestorePoint) -> None:
+    """Raise ArchiveError for the newest revision, whose last state changes as long as the archive grows."""
+    end = target.window.end
+    if target.revision == end.revision:
+        raise ArchiveError(
+            "the archive may still grow, so with this --bump-revision the members could get one revision but "
+            f"different users or leases; leave out that flag, or give all of them --to-time "
+            f"{shown(end.unix_ms)} or an earlier revision"
+        )
