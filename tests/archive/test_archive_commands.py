@@ -368,14 +368,13 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         tool("etcdutl", "archive", "expire", history.place, "--retention=1ms", "--timeline", new)
         assert read_catalogs(open_objects(str(history.place)), new)[0].numbers[0] > 1
         revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.place]
-        said = tool(*revert)
-        assert f"reading its predecessor {old}" in said
-        assert "Reverted 2 keys" in said
+        assert f"add --timeline {old}" in tool(*revert, code=1)
+        assert "Reverted 2 keys" in tool(*revert, "--timeline", old)
         assert tool(*revert, "--timeline", old) == "Nothing to revert.\n"
         etcd.stop()
         del etcd.flags["archive"]
         etcd.start()
-        assert "reading its predecessor" in tool(*revert)  # the ID tells the timeline
+        assert f"add --timeline {old}" in tool(*revert, code=1)  # the ID tells the timeline
         stranger = Made(open_objects(str(history.place)))
         stranger.segment([put(b"key")] * 9)
         said = tool(*revert, "--to-revision=8", code=1)

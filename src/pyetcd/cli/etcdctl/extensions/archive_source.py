@@ -43,7 +43,7 @@ class Source(NamedTuple):
 def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator[Source]:
     """Provide what to read, and turn the archive's errors in the block into Exit.
 
-    A `revision` that the cluster's timeline never had may be read from one that it has retired.
+    A `revision` that the cluster's timeline never had is refused with the name of a retired one that has it.
     """
     logs.setup("info", "console", [])  # a replay would log as a member does
     place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
@@ -59,7 +59,7 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
             if not timeline and (found := timelines(open_objects(place, key_file, waits=True))):
                 chosen = _own(found, str(report.get("timeline", "")), settings)
                 if revision and len(found) > 1:
-                    chosen = _holder(revision, chosen, found, settings)
+                    _refuse_retired(revision, chosen, found, settings)
                 timeline, others = chosen.name, [each.name for each in found if each is not chosen]
         yield Source(place, key_file, timeline)
     except ArchiveError as error:
@@ -138,12 +138,13 @@ def _own(found: list[Timeline], reported: str, settings: Settings) -> Timeline:
     return fitting[0]
 
 
-def _holder(revision: int, own: Timeline, found: list[Timeline], settings: Settings) -> Timeline:
+def _refuse_retired(revision: int, own: Timeline, found: list[Timeline], settings: Settings) -> None:
     holder = holder_of(revision, Catalog(own), _status(found, settings).revision, found).timeline
     if holder is not own:
-        notice = f"revision {revision} is not in timeline {own.name}; reading its predecessor {holder.name}"
-        print(f"Warning: {notice}.", file=sys.stderr)
-    return holder
+        raise ArchiveError(
+            f"revision {revision} is not in this cluster's timeline {own.name}, and a restore may have "
+            f"discarded it; to read it from the former timeline, add --timeline {holder.name}"
+        )
 
 
 def _status(found: list[Timeline], settings: Settings) -> Status:
