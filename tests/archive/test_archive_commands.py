@@ -275,14 +275,14 @@ def test_a_late_member_may_name_the_bump_of_the_others(history: History, tmp_pat
 
 def test_a_member_that_was_left_out_learns_the_revision_of_the_others(tmp_path: Path) -> None:
     objects, state = open_objects(str(tmp_path)), Moment(entry=20, revision=5, unix_ms=0)
-    amount = raise_for(objects, state, shared_id=2)
+    amount = raise_for(objects, "", state, shared_id=2)
     made = Made(objects, cluster_id=2)
     origin = Origin("f", 0, incarnation=Incarnation(FOUNDED + 5 + amount, 1))
     end = made.end._replace(revision=6 + amount)
     made.timeline.write_segment(made.timeline.header(1)._replace(number=2, origin=str(origin), end=end), [])
     with pytest.raises(ArchiveError, match=f"new --initial-cluster-token; .* --bump-revision {amount}$"):
-        raise_for(objects, state, shared_id=2)
-    assert raise_for(objects, state, shared_id=3) == amount + 1_000_000_000
+        raise_for(objects, "", state, shared_id=2)
+    assert raise_for(objects, "", state, shared_id=3) == amount + 1_000_000_000
 
 
 def test_several_members_need_a_time_that_means_the_same_for_all(history: History, tmp_path: Path) -> None:

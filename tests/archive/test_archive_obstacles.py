@@ -98,6 +98,17 @@ def test_an_older_timeline_does_not_pass_for_the_newest_while_that_is_cold(
     assert new.name in tool(*restore)
 
 
+def test_a_restore_does_not_guess_the_revisions_of_a_later_timeline_that_is_cold(
+    bucket: GoogleServer, place: Objects, location: str, tmp_path: Path
+) -> None:
+    old, new = Made(place), Made(place, 2, unix=2000)
+    refuse(bucket, "GET", [name for name in bucket.objects if new.name in name], COLD)
+    restore = "etcdutl", "snapshot", "restore", location, "--to-time=latest", "--timeline", old.name
+    said = tool(*restore, "--data-dir", tmp_path / "data", code=1)
+    assert f"{new.timeline.segment_name(1)} is cold" in said
+    tool(*restore, "--data-dir", tmp_path / "data", "--bump-revision=5000000000")
+
+
 def test_a_member_begins_beside_a_cold_timeline_and_does_not_remove_it(
     bucket: GoogleServer, place: Objects
 ) -> None:

@@ -16,7 +16,7 @@ from typing import Final
 
 from pyetcd.archive.batches import Moment
 from pyetcd.archive.errors import ArchiveError, Unreadable
-from pyetcd.archive.layout import Origin, segment_numbers, timelines
+from pyetcd.archive.layout import Origin, Timeline, segment_numbers, time_in, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.tips import Tip, tip_among
 from pyetcd.cluster.incarnation import FOUNDED
@@ -24,15 +24,15 @@ from pyetcd.cluster.incarnation import FOUNDED
 STEP: Final = 1_000_000_000  # far more revisions than a cluster makes without archiving them
 
 
-def raise_for(objects: Objects, restored: Moment, *, shared_id: int = 0) -> int:
-    """Return the amount to add to a restored state's revision.
+def raise_for(objects: Objects, source: str, restored: Moment, *, shared_id: int = 0) -> int:
+    """Return the amount to add to the revision of a state that was restored from the timeline `source`.
 
     `shared_id` is the new cluster's ID if it has several members. Raise ArchiveError if that cluster has
     already run from this state. A late member needs the same revision, and a second restore a higher one.
     """
     start = restored.revision + restored.entry
     highest = start
-    for tip in _tips(objects):
+    for tip in _tips(objects, source, restored.unix_ms):
         highest = max(highest, tip.segment.end.revision)
         began = Origin.parse(tip.segment.origin).incarnation.origin - FOUNDED
         if tip.timeline.cluster_id == shared_id and began > start and (began - start) % STEP == 0:
@@ -49,13 +49,24 @@ def tells_states_apart(amount: int, restored: Moment) -> bool:
     return (amount - restored.entry) % STEP == 0
 
 
-def _tips(objects: Objects) -> Iterator[Tip]:
+def _tips(objects: Objects, source: str, restored_ms: int) -> Iterator[Tip]:
+    """Yield the tips. Raise ArchiveError if one is unknown, and an earlier restore may have raised it."""
     for timeline in timelines(objects):
         try:
-            tip = tip_among(timeline, segment_numbers(timeline.log_sizes()))
+            numbers = segment_numbers(timeline.log_sizes())
+            tip = tip_among(timeline, numbers)
+            if numbers and not tip and timeline.name != source and _has_base_since(timeline, restored_ms):
+                raise ArchiveError(
+                    f"{timeline.segment_name(numbers[-1])} is cold or damaged, so the highest revision that "
+                    "clients have seen is unknown"
+                )
         except Unreadable:
             continue  # with another key, it is another cluster's
         except ArchiveError as error:
             raise ArchiveError(f"{error}; to restore without that timeline, give --bump-revision") from None
         if tip:
             yield tip
+
+
+def _has_base_since(timeline: Timeline, unix_ms: int) -> bool:
+    return any(time_in(name) >= unix_ms for name in timeline.base_sizes() if name.endswith(".base"))

@@ -299,7 +299,7 @@ def rebuilder(call: Invocation, new: NewMember) -> Callable[[str], Rebuilt]:
         _log.info("rebuilt the database from the archive", fields)
         bump = call.number("bump-revision")
         if not call.flags["bump-revision"].changed:
-            bump = raise_for(objects, reached, shared_id=new.cluster.id if has_peers else 0)
+            bump = raise_for(objects, timeline, reached, shared_id=new.cluster.id if has_peers else 0)
         elif has_peers and wish.unix_ms is None and not tells_states_apart(bump, reached):
             _require_final_state(replay.target)
         return Rebuilt(timeline, reached.revision, bump)
