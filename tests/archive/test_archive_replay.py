@@ -90,6 +90,36 @@ def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
         rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
 
 
+def record_hash(made: Made, revision: int) -> None:
+    """Give the last segment a hash that no replay gets."""
+    header, batches = made.timeline.segment(made.number)
+    made.timeline.store.delete(made.timeline.segment_name(made.number))
+    made.timeline.write_segment(header._replace(hash=(1, -1, revision)), batches)
+
+
+@pytest.mark.parametrize("wish", [Wish(), Wish(2), Wish(unix_ms=1_010_000)])
+def test_the_hash_in_an_empty_segment_after_the_target_is_compared(tmp_path, wish):
+    place = open_objects(str(tmp_path))
+    made = Made(place)
+    made.segment([put(b"key")])
+    made.segment()
+    record_hash(made, 2)
+    made.segment()
+    with pytest.raises(ArchiveError, match="at revision 2 the rebuilt database has the hash"):
+        rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
+
+
+def test_a_hash_beyond_the_target_does_not_hide_an_earlier_one(tmp_path):
+    place = open_objects(str(tmp_path))
+    made = Made(place)
+    made.segment([put(b"key")])
+    record_hash(made, 2)
+    made.segment([put(b"key")] * 4)
+    record_hash(made, 6)
+    with pytest.raises(ArchiveError, match="at revision 2 the rebuilt database has the hash"):
+        rebuild(read_catalogs(place), Wish(3), str(tmp_path / "db"), lambda replay: None)
+
+
 def compaction(revision: int) -> bytes:
     return InternalRaftRequest(compaction={"revision": revision}).SerializeToString()
 

@@ -39,7 +39,7 @@ from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import ArchiveError, Damaged, Taken
 from pyetcd.archive.expiry import expire_cluster
 from pyetcd.archive.inspection import Inspection
-from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline
+from pyetcd.archive.layout import HASH_BYTES_PER_SECOND, Base, Origin, SegmentHeader, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, check_key, find_tips, follow
@@ -58,7 +58,6 @@ QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived af
 CONFIRM_SECONDS: Final = 0.25  # between linearizable reads; a follower knows a write's time to within this
 STOP_SECONDS: Final = 5.0
 BASE_RETRY_SECONDS_MAX: Final = 3600.0
-HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
 
 _log = logs.get("archive")
 

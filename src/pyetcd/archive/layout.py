@@ -25,6 +25,7 @@ from pyetcd.archive.objects import Objects
 from pyetcd.cluster.incarnation import UNKNOWN, Incarnation
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
+HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
 
 _OBJECT_NAME: Final = re.compile(

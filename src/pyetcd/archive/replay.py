@@ -20,7 +20,7 @@ from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.catalog import Catalog, RestorePoint, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Unusable
 from pyetcd.archive.fetching import Advance, Fetch, Segment
-from pyetcd.archive.layout import Base
+from pyetcd.archive.layout import HASH_BYTES_PER_SECOND, Base, SegmentHeader
 from pyetcd.archive.lineage import require_one_at_a_time
 from pyetcd.archive.objects import open_objects
 from pyetcd.auth.simple_tokens import SimpleTokens
@@ -40,6 +40,7 @@ from pyetcd.storage.files import OsFiles
 Result = TypeVar("Result")
 
 COMMIT_BYTES: Final = 1 << 20  # of entries
+HASH_LAG_SEGMENTS: Final = 3  # a hash that is due begins after one segment, and may miss the next
 
 
 class Wish(NamedTuple):
@@ -83,7 +84,8 @@ class ArchiveReplay:
         self.compared: list[int] = []
         self.reached = base.moment
         self._rest: tuple[AppliedEntries, int] | None = None  # the last batch, and its last applied index
-        self._uncompared: Sequence[int] = ()  # the newest hash in the segments, unless all are compared
+        self._uncompared: Sequence[int] = ()  # the newest hash up to the target, unless all are compared
+        self._arrival: SegmentHeader | None = None  # the segment that makes the target's revision
         self._base = base
         self._jobs: list[Job[None]] = []
         self._backend = backend
@@ -107,8 +109,10 @@ class ArchiveReplay:
             if segment.origin != base.origin or segment.start.entry > self.reached.entry:
                 name = self.target.window.catalog.timeline.segment_name(segment.number)
                 raise ArchiveError(f"{name} does not continue the segment before it")
-            if segment.hash and not wish.compares_hashes:
-                self._uncompared = segment.hash
+            if not wish.compares_hashes:
+                self._note_hash(segment)
+                if segment.start.revision < self.target.revision <= segment.end.revision:
+                    self._arrival = segment
             for batch in batches:
                 if batch.end.entry > self.reached.entry and not await self._apply_batch(batch):
                     return
@@ -151,6 +155,8 @@ class ArchiveReplay:
 
         The store is of no use afterwards, because that rest may compact it.
         """
+        if self._arrival:
+            self._seek_hash(self._arrival)
         if self._uncompared:
             self._compare_hash(*self._uncompared)
         if self._rest:
@@ -162,6 +168,29 @@ class ArchiveReplay:
             raise ArchiveError(
                 f"the replay has ended at revision {self.reached.revision}, not at {self.target.revision}"
             )
+
+    def _note_hash(self, segment: SegmentHeader) -> None:
+        if segment.hash and self._hashed_revision <= segment.hash[2] <= self.target.revision:
+            self._uncompared = segment.hash
+
+    @property
+    def _hashed_revision(self) -> int:
+        return self._uncompared[2] if self._uncompared else 0
+
+    def _seek_hash(self, segment: SegmentHeader) -> None:
+        """Look for the target revision's hash. It comes some time after the `segment` that made it."""
+        window, revision = self.target.window, self.target.revision
+        due_ms = segment.end.unix_ms + 1000 * self._backend.size_in_use_bytes / HASH_BYTES_PER_SECOND
+        first, overdue = segment.number + 1, 0
+        for number in (each for run in window.runs for each in run.numbers if each >= first):
+            if self._hashed_revision == revision or segment.end.revision > revision:
+                return
+            with suppress(Unusable):  # the state does not need it
+                segment = window.catalog.timeline.header(number)
+                self._note_hash(segment)
+            overdue += segment.number != number or segment.end.unix_ms > due_ms
+            if overdue == HASH_LAG_SEGMENTS:
+                return
 
     def _apply(self, index: int, data: bytes) -> None:
         if not data:
