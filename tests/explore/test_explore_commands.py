@@ -148,7 +148,9 @@ def test_revert_waits_until_the_archive_has_the_time(tmp_path: Path) -> None:
         assert b"Waiting" not in future
 
 
-def test_revert_warns_about_a_prefix_that_has_no_keys(client: Client, ctl: Etcdctl) -> None:
+def test_revert_fails_for_a_prefix_that_has_no_keys(client: Client, ctl: Etcdctl) -> None:
     revision = f"--to-revision={client.put('app/a', '1').revision}"
     assert ctl("revert", "app/", revision).err == b""
-    assert ctl("revert", "/app/", revision).err == b'Warning: no key starts with "/app/", now or then.\n'
+    ran = ctl("revert", "/app/", revision)
+    assert ran.code == 1
+    assert ran.err == b'Error: no key starts with "/app/", now or then; nothing was reverted\n'

@@ -38,7 +38,7 @@ def revert(call: Invocation) -> None:
             plan = explore.with_expired(plan)
         changes, expired = plan.changes, plan.expired
         if not (changes or expired or Cursor(client, prefix).total):
-            print(f'Warning: no key starts with "{key_text(prefix)}", now or then.', file=sys.stderr)
+            raise Exit(ERROR, f'no key starts with "{key_text(prefix)}", now or then; nothing was reverted')
         if not isinstance(printer, JsonPrinter):
             _show(changes, expired, call.on("diff"))
         written = Written(0, [], 0) if call.on("dry-run") else _write(client, plan)
