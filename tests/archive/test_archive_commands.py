@@ -313,10 +313,10 @@ def test_verify_notices_a_state_that_differs_from_the_members(history: History) 
 def test_a_restore_compares_the_newest_hash_that_it_reads(history: History) -> None:
     path, timeline = segment_with(history, b"value6"), history.catalog().timeline
     segment, batches = timeline.segment(int(path.stem))
-    path.unlink()
-    [recorded] = {
+    [recorded] = {  # it may be in that very segment
         each.hash for each in map(timeline.header, history.catalog().numbers) if each.hash[2:] == (6,)
     }
+    path.unlink()
     for batch in batches:
         batch.data = batch.data.replace(b"value", b"other")
     timeline.write_segment(segment._replace(hash=recorded), batches)
