@@ -149,6 +149,7 @@ def test_every_key_must_have_the_stripped_prefix(read: Read) -> None:
         ("", b'b="1\\\n2"', "a backslash at the end"),
         ("", rb"url=http\://host", r"\: may be an escape"),
         ("", rb"b=caf\u00e9", r"\u00e9 may be an escape"),
+        ("", b"url:jdbc:x?ssl=true", "the name may end at its colon"),
         ("a.properties", rb"b=C\\d", "\\ has another meaning"),
         ("a.properties", b'b = "c"', '" has another meaning'),
         ("a.properties", b"color = #fff", "# has another meaning"),
@@ -184,6 +185,11 @@ def test_backslashes_that_may_be_meant_otherwise_get_a_warning(
 @pytest.mark.parametrize(("end", "value"), [(b"\n", b"1\r\n2"), (b"\r\n", b"1\n2"), (b"", b"1\n2")])
 def test_a_quoted_carriage_return_is_kept_only_if_lines_end_without_one(end: bytes, value: bytes) -> None:
     assert parse_import(b'a="1\r\n2"' + end).items == {b"a": value}
+
+
+def test_a_name_may_have_a_colon_if_nothing_speaks_for_properties() -> None:
+    assert parse_import(b"Logging:Level=1").items == {b"Logging:Level": b"1"}
+    assert parse_import(b"a:b?c=1", format="env").items == {b"a:b?c": b"1"}
 
 
 def test_properties_are_never_read_as_yaml() -> None:

@@ -107,6 +107,16 @@ def check_properties(text: str) -> None:
             )
 
 
+def check_names(text: str) -> None:
+    """Raise Refused for a line such as `url:a?b=c` in a file that may be Java's properties.
+
+    A name such as `Logging:Level` passes, because an export may have written it.
+    """
+    for name, _ in parse(text):
+        if ":" in name and not _SAFE.fullmatch(name):
+            raise refusal(name, "the name may end at its colon; convert the file, or choose the format env")
+
+
 def _unlike_java(content: str) -> str:
     """Name the first thing in a line that Java reads differently, if there is one."""
     if found := _UNLIKE_JAVA.search(content):

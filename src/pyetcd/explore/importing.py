@@ -94,10 +94,13 @@ def parse_import(
     if not format and name.lower().endswith(".properties") and guess_format(text) != "json":
         env_files.check_properties(text)
         format = "env"
-    chosen = format or format_of_name(name) or guess_format(text)
+    named = format or format_of_name(name)
+    chosen = named or guess_format(text)
     check_format(chosen)
     if chosen == "env" and env_files.ends_lines_with_lf(original):
         text = original
+    if chosen == "env" and not named:
+        env_files.check_names(text)
     choices = _Choices(prefix, strip_prefix, skip_leased)
     try:
         return _parse(text, chosen, separator, choices, with_lines=False)
