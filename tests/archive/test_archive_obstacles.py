@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.archive.catalog import read_catalogs
+from pyetcd.archive.catalog import find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Missing
 from pyetcd.archive.expiry import expire_cluster
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.archive.stores import open_store
 from pyetcd.archive.tips import check_key, find_tips
+from pyetcd.cli.etcdctl.extensions import archive_source
 from pyetcd.config.server_config import ArchiveConfig
 from tests.archive.archive_tools import tool
 from tests.archive.bucket_servers import BUCKET, use_only
@@ -136,6 +137,20 @@ def test_a_protected_base_stays_whole_and_the_other_expired_objects_go(
     [catalog] = read_catalogs(place)
     assert ([base.segment for base in catalog.bases], catalog.damage) == ([3, 7, 9], [])
     assert catalog.numbers == [1, 3, 4, 7, 8, 9]
+
+
+def test_a_revert_waits_for_a_time_while_only_expiry_fails(
+    place: Objects, location: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made = Made(place)
+
+    def archive_and_report(settings: object) -> tuple[dict[str, object], str]:
+        made.segment()
+        return {"state": "failing", "healthy": False, "timeline": made.name}, ""
+
+    monkeypatch.setattr(archive_source, "_archiving_member", archive_and_report)
+    unix_ms, source = made.end.unix_ms + 1, archive_source.Source(location, "", made.name)
+    assert find(archive_source._catalogs_reaching(unix_ms, source, None), unix_ms=unix_ms).revision == 1
 
 
 def test_expire_says_what_it_has_removed_beside_a_protected_object(

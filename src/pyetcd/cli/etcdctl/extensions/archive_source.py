@@ -92,7 +92,10 @@ def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int
 
 
 def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list[Catalog]:
-    """Read the catalogs. Wait a while for a past time that a healthy member has yet to archive."""
+    """Read the catalogs. Wait a while for a past time that a member has yet to archive.
+
+    One that is `failing` may archive well, and only be unable to expire a locked object.
+    """
     objects = open_objects(source.place, source.key_file, waits=True)
     catalogs = read_catalogs(objects, source.timeline)
     for waited in range(_WAIT_SECONDS):
@@ -100,7 +103,7 @@ def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list
         if not max(ends, default=unix_ms) < unix_ms <= time.time() * 1000:
             break
         report, _ = _archiving_member(settings)
-        if not report.get("healthy") or report.get("timeline") != source.timeline:
+        if report.get("state") == "stalled" or report.get("timeline") != source.timeline:
             break
         if not waited:
             print(
