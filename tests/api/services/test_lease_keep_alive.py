@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from google.protobuf.message import Message
@@ -19,6 +20,8 @@ from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
 from pyetcd.member.applying.state import min_ttl_seconds
+from pyetcd.member.client_requests.leader import Leader
+from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.mvcc.answer import Answer
@@ -31,6 +34,7 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeRequest,
 )
 from pyetcd.proto.splice import ResponseHeaders
+from tests.member import small_cluster, virtual_time
 from tests.support.clock import Clock
 
 CALL = 5
@@ -572,6 +576,32 @@ def test_a_stream_leaves_room_for_the_renewals_of_others_even_when_it_is_gone() 
     for renewal in forwarded[:4]:
         renewal.answered(TTL)
     assert line.shared.under_way == 2
+
+
+@pytest.mark.parametrize("bursts", [1, 2], ids=["not known yet", "known"])
+def test_renewals_that_wait_at_a_go_leader_hold_up_no_other_stream(bursts: int) -> None:
+    """It answers for an expired lease only when that is revoked, which it does at a limited rate."""
+
+    async def renew(url: object, lease: int, seconds: float) -> int:
+        await asyncio.sleep(1.5 if lease == 9 else 0.05)
+        return TTL
+
+    async def scenario() -> None:
+        line, node = Line(), SimpleNamespace(lead=2, term=1, is_leader=False)
+        cluster = small_cluster.membership(small_cluster.member(1), small_cluster.member(2))
+        calls = SimpleNamespace(renew=renew, renew_many=AsyncMock(return_value=None))
+        leader = Leader(cluster, node, ServerConfig().request_timeout_seconds)
+        line.member.leader_leases = LeaderLeases(line.leases, node, leader, calls, asyncio.create_task)
+        for _ in range(bursts):
+            await asyncio.sleep(10)
+            flood(line.open(CALL + 1, Mock()), 100)
+        await asyncio.sleep(0.1)
+        line.ask(1)
+        await asyncio.sleep(0.1)
+        assert line.stream.unanswered == 0
+        await asyncio.sleep(10)
+
+    virtual_time.run(scenario())
 
 
 def test_only_the_longest_queues_are_closed_when_too_many_requests_wait(

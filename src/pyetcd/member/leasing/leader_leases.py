@@ -74,9 +74,14 @@ class LeaderLeases:
 
     @property
     def capacity(self) -> int:
-        """How many renewals this member should have under way. Without batches, more would only queue."""
-        is_ample = self._term_with_batches == self._node.term or self._is_leading()
-        return UNDER_WAY_MAX if is_ample else 2 * ASKED_AT_ONCE
+        """How many renewals this member should have under way. A stream takes up to half of them.
+
+        Without batches, each needs a place for urgent requests. Until that is known, a stream gets more than
+        the single ones, so that it comes to send a batch even if they all wait.
+        """
+        if self._term_with_batches == self._node.term or self._is_leading():
+            return UNDER_WAY_MAX
+        return ASKED_AT_ONCE if self._term_without_batches == self._node.term else 2 * ASKED_AT_ONCE
 
     def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
         """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
@@ -182,9 +187,9 @@ class LeaderLeases:
 
     def _answered(self, renewals: Sequence[_Renewal], could_wait: bool, ttls: Sequence[int] | None) -> None:
         """Pass on the TTLs of a batch, and ask again for the renewals that have none."""
-        if ttls is None:
+        if ttls is None:  # they may wait at a Go leader, and be more than there are urgent places
             for renewal in renewals:
-                self._send([renewal])
+                self._send([renewal], is_urgent=False)
             return
         left: dict[int, list[_Renewal]] = {}  # by what the leader has answered
         for renewal, ttl in zip(renewals, ttls, strict=True):
