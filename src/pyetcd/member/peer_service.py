@@ -9,6 +9,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member._stalls import UNFIT_SYNC_SECONDS
 from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
+from pyetcd.member.leasing.renewals import STALE_SECONDS
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import (
     DATABASE_BYTES,
@@ -96,7 +97,11 @@ class PeerService:
                 ttls.append(await renewal.ttl.wait())
             except errors.EtcdError as error:
                 ttls.append(0 if isinstance(error, errors.LEASE_NOT_FOUND) else ASK_AGAIN)
-        return ttls
+        stale = asyncio.get_running_loop().time() - STALE_SECONDS  # a client counts a TTL from its answer
+        return [
+            ASK_AGAIN if ttl > 0 and renewal.renewed_at < stale else ttl
+            for renewal, ttl in zip(renewals, ttls, strict=True)
+        ]
 
     def renew_at_once(self, lease_id: int) -> int:
         renewal = _Attempt()
@@ -186,12 +191,14 @@ class _Renewal:
 
     def __init__(self) -> None:
         self.ttl: Outcome[int] = Outcome(asyncio.get_running_loop())
+        self.renewed_at = 0.0
 
     def may_renew(self, lease_id: int) -> bool:
         return not self.ttl.has_ended  # the follower has checked the client's permission
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         if ttl_seconds:
+            self.renewed_at = asyncio.get_running_loop().time()
             self.ttl.succeed(ttl_seconds)
         else:
             self.failed(errors.LEASE_NOT_FOUND())

@@ -130,7 +130,7 @@ class Serving(Protocol):
 
     async def renew_all(self, leases: Sequence[int]) -> Sequence[int]:
         """Renew leases side by side. Return for each its TTL, 0 if it does not exist, or ASK_AGAIN if its
-        wait has failed. Raises NotPrimary."""
+        wait has failed, or the others have held its answer up. Raises NotPrimary."""
 
     def renew_without_waiting(self, lease_id: int) -> int:
         """Renew a lease and return its TTL, or 0. Unlike `renew_at_once`, it then begins nothing."""

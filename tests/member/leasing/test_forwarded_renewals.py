@@ -118,6 +118,20 @@ def test_a_batch_waits_for_its_renewals_only_if_it_says_that_it_may(tmp_path: Pa
     run(work())
 
 
+def test_a_batch_that_has_waited_confirms_no_renewal_from_before_the_wait(tmp_path: Path) -> None:
+    """Its client would count the TTL from the answer, and the lease would end before that."""
+
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, voters):
+            await ask(leader, LeaseGrantRequest(ID=LEASE + 1, TTL=2))
+            for member in voters:
+                voters.disk(member).seconds = 0.9
+            await asyncio.sleep(2.01)
+            assert await PeerService(leader).renew_all([LEASE, LEASE + 1]) == [ASK_AGAIN, 0]
+
+    run(work())
+
+
 def test_a_leader_that_has_yet_to_apply_a_revocation_takes_no_shortcut(tmp_path: Path) -> None:
     async def work() -> None:
         async with granted(tmp_path) as (leader, voters):

@@ -26,7 +26,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.watch import MALFORMED
-from pyetcd.member.leasing.renewals import Renewals
+from pyetcd.member.leasing.renewals import STALE_SECONDS, Renewals
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
@@ -36,7 +36,6 @@ from pyetcd.proto.splice import field_varint
 BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing more until they are read
 # Go's client repeats each unanswered renewal twice a second. This lets 20,000 leases wait for 6 s, in 32 MiB.
 UNANSWERED_MAX = 1 << 18
-STALE_SECONDS: Final = 0.5  # half of the unit in which a TTL is told
 SLICE = 1024  # renewals that a stream begins and answers in one step: a few milliseconds
 OVERRUN = "etcdserver: too many unanswered requests on a keep-alive stream"
 

@@ -197,7 +197,7 @@ class LeaderLeases:
                 renewal.answered(ttl)
             elif ttl == 0:
                 renewal.fail(errors.LEASE_NOT_FOUND())
-            elif could_wait:  # a leader of an earlier release lets no batch wait
+            elif could_wait:  # alone, nothing holds it up, and even a leader before 0.8.0 lets it wait
                 self._send([renewal], is_urgent=False)
             else:
                 left.setdefault(ttl, []).append(renewal)

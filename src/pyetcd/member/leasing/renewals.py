@@ -24,10 +24,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from pyetcd.lease.lessor import NotRenewed
 from pyetcd.member.leasing.leases import Fail, Leases, Run
+
+STALE_SECONDS: Final = 0.5  # for which an answer may be held up: half of the unit in which a TTL is told
 
 
 class Requester(Protocol):
