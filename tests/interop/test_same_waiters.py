@@ -378,7 +378,7 @@ def test_a_lease_that_runs_out_frees_what_it_held(both: Both) -> None:
     assert isinstance(won, CampaignResponse)
 
 
-def test_a_waiting_candidate_wins_even_if_its_lease_has_ended(both: Both) -> None:
+def test_a_waiting_candidate_whose_lease_has_ended_wins_only_in_real_etcd(both: Both) -> None:
     def outlive(client: Client) -> list[Answer]:
         client.grant(1, 2)
         client.ask(CampaignRequest(name=b"e", lease=1, value=b"one"))
@@ -388,7 +388,10 @@ def test_a_waiting_candidate_wins_even_if_its_lease_has_ended(both: Both) -> Non
         client.ask(LeaseRevokeRequest(ID=1))
         return [client.end(waiting), client.ask(LeaderRequest(name=b"e"))]
 
-    both.same(outlive)
+    ours, theirs = (outlive(Client(server)) for server in both.servers)
+    assert ours == [("UNKNOWN", "election: not leader"), ("UNKNOWN", "election: no leader")]
+    assert isinstance(theirs[0], CampaignResponse)
+    assert theirs[1] == ours[1]
 
 
 def test_two_waits_with_one_lease_share_one_key(both: Both) -> None:
