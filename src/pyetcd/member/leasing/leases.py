@@ -187,19 +187,16 @@ class Leases:
         self._term = term
         self.revoker.forget()  # a revocation of an earlier term has been applied by now, or never will be
         self._failed.clear()
-        self._logged = self._look_into(
-            WholeLog(self._log, self._last_index)
-        )  # its end may have been replaced
+        # The entries that were not committed in an earlier term may have been overwritten.
+        self._logged = self._look_into(WholeLog(self._log, self._last_index))
         self._background(self.lessor.promote(self._extension_seconds()))
         self._until_primary.release(0)
 
     def _extension_seconds(self) -> float:
         """Return by how much a new primary extends all leases: for as long as its predecessor may go on
         renewing them. If that has a longer election timeout, it also has a longer minimum TTL."""
-        own_seconds, longest_seconds = (
-            self._config.effective_election_timeout_seconds,
-            self._longest_election_seconds(),
-        )
+        own_seconds = self._config.effective_election_timeout_seconds
+        longest_seconds = self._longest_election_seconds()
         if longest_seconds <= own_seconds:
             return own_seconds
         return longest_seconds + math.ceil(1.5 * longest_seconds) - self.lessor.min_ttl
