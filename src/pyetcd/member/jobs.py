@@ -6,7 +6,8 @@ slice per turn of the loop, so requests are still served however many jobs there
 * A job that the log or the cluster waits for gets a slice in every turn. The others share `TURN_SECONDS`.
 * Connections take turns, a slice each, and slices are bounded in bytes. The member's own jobs count as one.
 * A job that needs memory is parked while its connection has no room in the `ResponseBudget`. Parked jobs go
-  on alone, one at a time and connection by connection, so none waits for good and none is refused.
+  on alone, one at a time and connection by connection, so none waits for good.
+* A parked job may pin a revision. While a compaction is overdue, one that answers a call times out.
 * A job ends with the call that it answers.
 * A job ends exactly once: its result or its error goes to the callbacks it was started with.
 * A job that yielded because it needs a page from the disk sleeps until the page has been read.
@@ -37,6 +38,8 @@ Job = Generator[None, None, Result]
 MAX_RUNNING = 8  # parked jobs of one sender that go on in one turn
 TURN_SECONDS = 0.003
 POLL_SECONDS = 0.005  # between two looks at connections without room
+PARKED_SECONDS = 30.0  # for which even an overdue compaction waits, as for a list that is being read
+LOOK_SECONDS = 1.0  # between two looks for such a compaction
 
 _OWN = -1  # the sender of the member's own jobs
 
@@ -53,7 +56,7 @@ class _Running:
     is_small: bool
     wanted_bytes: int
     kept_bytes: int = 0
-    was_parked: bool = False
+    parked_at: float | None = None  # the first time
 
     @property
     def sender(self) -> int:
@@ -73,7 +76,8 @@ class Jobs:
     """A member's job runner.
 
     `awaited` returns the page read that the last slice waits for, if any. `kept` returns a running total,
-    whose change during a slice is what that job has set aside for its response.
+    whose change during a slice is what that job has set aside for its response. `is_compaction_overdue`
+    returns whether a compaction that the database needs now waits for a pin.
     """
 
     def __init__(
@@ -84,6 +88,7 @@ class Jobs:
     ) -> None:
         self.awaited: Callable[[], Future[None] | None] = lambda: None
         self.kept: Callable[[], int] = int
+        self.is_compaction_overdue: Callable[[], bool] = bool
         self.budget = budget or ResponseBudget(loop, DEFAULT_MEMORY_BUDGET_BYTES)
         self._loop = loop
         self._waits = waits or Reasons()
@@ -94,6 +99,7 @@ class Jobs:
         self._by_call: dict[object, _Running] = {}
         self._alone: _Running | None = None  # may exceed the budget
         self._alone_at = self._first_alone_at = 0.0  # when any sender last went alone, and the first in order
+        self._looked_at = 0.0  # for an overdue compaction
         self._current: _Running | None = None
         self._scheduled = False
         self._poll_timer: asyncio.TimerHandle | None = None
@@ -189,6 +195,8 @@ class Jobs:
         try:
             while first:
                 self._slice(first.pop())
+            if self._parked:
+                self._time_out_parked()
             self._let_one_go_alone()
             while self._turns:
                 self._slice(self._turns.pop())
@@ -267,11 +275,22 @@ class Jobs:
     def _park(self, running: _Running) -> None:
         line = self._parked.setdefault(running.sender, OrderedDict())
         line[running] = None
-        if running.was_parked or running.kept_bytes:
+        if running.parked_at is not None or running.kept_bytes:
             line.move_to_end(running, last=False)
-        if not running.was_parked:
-            running.was_parked = True
+        if running.parked_at is None:
+            running.parked_at = self._loop.time()
             self._waits.note("memory for responses", running.meta)
+
+    def _time_out_parked(self) -> None:
+        """End the calls that have waited long for memory, if their pins may keep the database full."""
+        now = self._loop.time()
+        if now < self._looked_at + LOOK_SECONDS:
+            return
+        self._looked_at = now
+        if self.is_compaction_overdue():
+            calls = [each for line in self._parked.values() for each in line if each.call is not None]
+            late = [each for each in calls if now >= (each.parked_at or 0.0) + PARKED_SECONDS]
+            self._fail(late, errors.TIMEOUT())
 
     def _unpark(self, running: _Running) -> None:
         """Take a job out of its line, if it is parked."""

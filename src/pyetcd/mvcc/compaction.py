@@ -147,7 +147,7 @@ class Compactor:
         with _Waiting(revision, lambda: ["a deletion of many keys"]):
             await _slices(reader.deletions.settle_upto(revision))
         with _Waiting(revision, lambda: reader.pins.below(revision)):
-            while reader.pins.below(revision):
+            while reader.pins.has_below(revision):
                 await asyncio.sleep(self._config.sleep_seconds)
         with _Waiting(revision, lambda: ["watchers that are behind"]):
             await self._let_watchers_pass(revision, grace)

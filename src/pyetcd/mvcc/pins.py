@@ -22,6 +22,10 @@ class Pins:
         """Pin main revision `main`, for use in `with`. `reader` names the holder in log lines."""
         return Pin(self._counts, main, reader)
 
+    def has_below(self, main: int) -> bool:
+        """Return whether a revision before `main` is pinned."""
+        return any(pinned < main for pinned, _ in self._counts)
+
     def below(self, main: int) -> Sequence[str]:
         """Describe each reader that pins a revision before `main`."""
         return [f"{reader} at revision {pinned}" for pinned, reader in self._counts if pinned < main]

@@ -131,6 +131,11 @@ class Store:
         return self._reader.kept_revision
 
     @property
+    def is_compaction_held(self) -> bool:
+        """Whether a compaction must wait for a read of an older revision."""
+        return self._reader.pins.has_below(self._reader.compact_revision)
+
+    @property
     def index(self) -> KeyIndex:
         """The current index, for estimates of its size. `replace` changes it."""
         return self._index

@@ -32,3 +32,7 @@ class SlowReaders:
         """Whether the database can afford to keep history for longer."""
         quota = self._member.quota.limit_bytes
         return quota is None or self._member.backend.size_in_use_bytes < QUOTA_SHARE * quota
+
+    def is_compaction_overdue(self) -> bool:
+        """Whether a read holds up a compaction for which the database cannot afford to wait."""
+        return not self.has_space() and self._member.store.is_compaction_held

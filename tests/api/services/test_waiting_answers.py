@@ -1,0 +1,58 @@
+"""The answers to applied writes, while they wait for memory or are sent in pieces."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from pyetcd._native import Meta
+from pyetcd.member.chores import compact_at
+from pyetcd.proto import errors
+from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from tests.member.member_seams import Clients, UnsyncedFiles
+from tests.member.virtual_time import run
+from tests.member.whole_members import configured, content, put, serving
+
+KEYS, VALUE = [b"k%02d" % number for number in range(12)], bytes(range(250)) * 200
+
+
+class Unread:
+    """A wire whose client has left far more than the budget unread."""
+
+    def held_bytes(self) -> tuple[int, int]:
+        return 0, 1 << 30
+
+    def unsent_bytes(self, meta: Meta, only_small: bool = False) -> int:
+        return 1 << 30
+
+
+@pytest.mark.parametrize(("quota", "is_crowded"), [(4_000_000, True), (40_000_000, False)])
+def test_answers_that_wait_for_memory_give_way_to_a_compaction_only_near_the_quota(
+    tmp_path: Path, quota: int, is_crowded: bool
+) -> None:
+    async def scenario() -> None:
+        config = configured(
+            tmp_path, quota_backend_bytes=quota, heartbeat_interval_ms=500, election_timeout_ms=5000
+        )
+        async with serving(config, UnsyncedFiles()) as member:
+            for key in KEYS * 5:
+                await put(member, key, VALUE)
+            await member.backend.commit()
+            clients = Clients(member)
+            member.responses.wire = Unread()
+            calls = [clients.begin("/etcdserverpb.KV/Put", PutRequest(key=key, prev_kv=True)) for key in KEYS]
+            clients.turn()
+            await asyncio.sleep(1)
+            await compact_at(member.writes, member.store.revision)
+            await member.store.compacted()
+            ends = [clients.answer(call, PutResponse) for call in calls]
+            answers = await asyncio.gather(*ends, return_exceptions=True)
+            failed = [str(each) for each in answers if not isinstance(each, PutResponse)]
+            assert bool(failed) == is_crowded
+            assert all(errors.TIMEOUT.message in text for text in failed)
+            assert {each.prev_kv.value for each in answers if isinstance(each, PutResponse)} == {VALUE}
+            assert [(kv.key, kv.value) for kv in content(member)] == [(key, b"") for key in KEYS]
+
+    run(scenario())
