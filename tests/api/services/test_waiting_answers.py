@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from pyetcd._native import Meta
+from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.member.chores import compact_at
+from pyetcd.member.jobs import Jobs
+from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from pyetcd.storage.bolt import DatabaseError
 from tests.member.member_seams import Clients, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import configured, content, put, serving
@@ -54,5 +60,24 @@ def test_answers_that_wait_for_memory_give_way_to_a_compaction_only_near_the_quo
             assert all(errors.TIMEOUT.message in text for text in failed)
             assert {each.prev_kv.value for each in answers if isinstance(each, PutResponse)} == {VALUE}
             assert [(kv.key, kv.value) for kv in content(member)] == [(key, b"") for key in KEYS]
+
+    run(scenario())
+
+
+def test_a_write_whose_answer_meets_a_damaged_page_is_not_called_refused() -> None:
+    damage = DatabaseError("db", "a damaged page")
+
+    def pieces(body: object) -> Iterator[list[bytes]]:
+        yield []
+        raise damage
+
+    async def scenario() -> None:
+        member, outbox = Mock(jobs=Jobs(asyncio.get_running_loop()), header=lambda revision: b""), Mock()
+        left_out = Mock(size_bytes=100, gaps=[], delays_compaction=False, pieces=pieces, tail=lambda body: [])
+        meta = Meta(peer="10.0.0.1:1", authority="", headers=[])
+        ReplyInPieces(member, outbox, -1, meta, Answer(2, []), left_out, answers_write=True).begin()
+        await asyncio.sleep(1)
+        assert isinstance(outbox.fail.call_args.args[1], errors.TIMEOUT)
+        outbox.on_damage.assert_called_once_with(damage)
 
     run(scenario())

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import MESSAGE_BYTES_MAX, Outbox
 from pyetcd.api.services.range_stream import BACKLOG_BYTES
@@ -22,10 +23,13 @@ from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
+from pyetcd.storage.bolt import DatabaseError
 
 POLL_SECONDS = 0.25  # between two looks for a compaction
 URGENT_LOOKS = 120  # for which even a nearly full database waits
 NOT_READ: Final = "etcdserver: the stream was ended because its client stopped reading"
+
+_log = logs.get("api")
 
 
 class ReplyInPieces:
@@ -138,7 +142,10 @@ class ReplyInPieces:
     def _fail(self, error: Exception) -> None:
         """grpc-go ignores a status that follows half a message, so filler replaces the missing records."""
         self.on_cancel()
-        if self._answers_write and isinstance(error, EtcdError):
+        if self._answers_write and isinstance(error, EtcdError | DatabaseError):
+            if isinstance(error, DatabaseError):  # its status, CORRUPT, is that of a refused write
+                _log.error("failed to answer an applied request", {"error": error})
+                self._outbox.on_damage(error)
             error = errors.TIMEOUT()
         if self._owed_bytes and self._error is None and self._call >= 0:
             self._error, self._pieces = error, self._left_out.pieces(self._body)
