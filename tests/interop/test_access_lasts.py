@@ -122,3 +122,23 @@ def test_a_proxy_ends_a_watch_of_one_user_and_keeps_the_same_of_another(
         assert next(iter(kept)).value == b"secret"
         with pytest.raises(pyetcd.EtcdError, match="permission denied"):
             next(iter(lost))
+
+
+def test_a_watch_outlasts_the_lowering_of_its_permission_to_read(server: Etcd, root: pyetcd.Client) -> None:
+    """A grant does not replace the second permission that begins at a key, so the member revokes it."""
+    enable(root)
+    root.auth.add_role("own")
+    root.auth.grant_permission("own", "readwrite", "/service")
+    root.auth.grant_permission("own", "readwrite", "/service", prefix=True)
+    root.auth.grant_role("ann", "own")
+    root.auth.revoke_role("ann", "staff")
+    with ExitStack() as stack:
+        heard = with_go(stack, server.client_url)
+        root.put(KEY, "before")
+        until(lambda: "before" in heard())
+        root.auth.grant_permission("own", "read", "/service", prefix=True)
+        root.put(KEY, "after")
+        until(lambda: "after" in heard())
+        ann = stack.enter_context(pyetcd.connect(server.client_url, user="ann:ann", timeout=HANG_SECONDS))
+        with pytest.raises(pyetcd.EtcdError, match="permission denied"):
+            ann.put(KEY, "hers")

@@ -133,12 +133,16 @@ class AuthStore:
 
     def grants_more(self, name: str, given: Permission) -> bool:
         """Whether a role has a permission for the range of `given` that allows something else."""
-        role = self._accounts.role(name)
-        if role is None or given.permType not in (Permission.READ, Permission.WRITE):
+        if given.permType not in (Permission.READ, Permission.WRITE):
             return False
-        return any(
-            _span(each) == _span(given) and each.permType != given.permType for each in role.keyPermission
-        )
+        return any(kind != given.permType for kind in self.granted_for(name, given))
+
+    def granted_for(self, name: str, given: Permission) -> list[int]:
+        """Return the types of a role's permissions for exactly the range of `given`."""
+        role = self._accounts.role(name)
+        if role is None:
+            return []
+        return [each.permType for each in role.keyPermission if _span(each) == _span(given)]
 
     # Permission checks
 

@@ -7,6 +7,7 @@ is proposed (`auth.passwords`). If a password changes during a login, it is chec
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from collections.abc import Mapping
 from contextlib import suppress
@@ -126,7 +127,8 @@ class Auth:
 
         A log entry replaces only the first of the permissions that begin at one key, and otherwise adds one.
         All members must apply it as Go etcd does. So if the earlier permission has stayed, two more entries
-        revoke the range and grant it again.
+        revoke the range and grant it again. They are proposed together, so that members apply them in one
+        turn, and no review of the watches finds the range missing.
         """
         request, _ = strict.parse_logged(AuthRoleGrantPermissionRequest, payload)
         answer = await self._propose(_RAFT.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER, request, meta)
@@ -135,12 +137,20 @@ class Auth:
             return answer
         revoke = AuthRoleRevokePermissionRequest(role=request.name, key=given.key, range_end=given.range_end)
         try:
-            with suppress(errors.PERMISSION_NOT_GRANTED):  # another call has just revoked it
-                await self._propose(_RAFT.AUTH_ROLE_REVOKE_PERMISSION_FIELD_NUMBER, revoke, meta)
-            return await self._propose(_RAFT.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER, request, meta)
+            _, answer = await asyncio.gather(
+                self._revoke_if_granted(revoke, meta),
+                self._propose(_RAFT.AUTH_ROLE_GRANT_PERMISSION_FIELD_NUMBER, request, meta),
+            )
+            if given.permType not in self._store.granted_for(request.name, given):  # they changed places
+                raise errors.PERMISSION_NOT_GRANTED
         except EtcdError as error:
             # The error itself might tell a client that the call has had no effect.
             raise EtcdError(UNKNOWN, f"{_HALF_REPLACED} ({error.message})") from None
+        return answer
+
+    async def _revoke_if_granted(self, request: AuthRoleRevokePermissionRequest, meta: Meta) -> None:
+        with suppress(errors.PERMISSION_NOT_GRANTED):  # another call has just revoked it
+            await self._propose(_RAFT.AUTH_ROLE_REVOKE_PERMISSION_FIELD_NUMBER, request, meta)
 
     async def authenticate(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(AuthenticateRequest, payload)
