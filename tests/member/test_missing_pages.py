@@ -20,9 +20,13 @@ from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.restore import restore
+from pyetcd.proto.errors import USER_EMPTY
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
+    AuthEnableRequest,
+    AuthUserAddRequest,
+    AuthUserGrantRoleRequest,
     Compare,
     DeleteRangeRequest,
     PutRequest,
@@ -35,7 +39,7 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.paging import Paging
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.watching_clients import Streams
-from tests.member.whole_members import configured, content, put, serving
+from tests.member.whole_members import ask, configured, content, put, serving
 from tests.simulator.world.pages import ColdMap, watched_lookups
 
 T = TypeVar("T")
@@ -143,6 +147,27 @@ def test_the_answers_of_gets_that_waited_for_the_disk_count_towards_their_turn(f
                 disk.run_held()
                 await asyncio.sleep(0)
             assert member.responses.spent_bytes - spent >= 20 * len(value(50))
+
+    asyncio.run(run())
+
+
+def test_a_read_without_a_user_that_waits_for_the_disk_ends_with_auth_enable(
+    filled: Path, tmp_path: Path
+) -> None:
+    async def run() -> None:
+        async with cold(shutil.copytree(filled, tmp_path / "copy")) as (member, disk, _):
+            outbox, meta = Mock(), Meta(peer="10.0.0.1:1", authority="", headers=[])
+            request = RangeRequest(key=key(599), range_end=b"z")
+            Read(member, outbox, 1, request, meta).start(serializable=True)
+            await ask(member, AuthUserAddRequest(name="root", options={"no_password": True}))
+            await ask(member, AuthUserGrantRoleRequest(user="root", role="root"))
+            await ask(member, AuthEnableRequest())
+            assert not outbox.method_calls
+            while not outbox.method_calls:
+                disk.run_held()
+                await asyncio.sleep(0)
+            assert outbox.fail.called
+            assert isinstance(outbox.fail.call_args.args[1], USER_EMPTY)
 
     asyncio.run(run())
 

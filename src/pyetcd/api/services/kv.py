@@ -180,8 +180,19 @@ class Read:
         self._member.responses.spend(sum(map(len, answer.body)))
         if self._is_outdated():  # permissions have changed while the job ran
             self._fail(errors.AUTH_OLD_REVISION())
-        else:
+        elif not self._fails_since_auth_enable():
             self._succeed(answer)
+
+    def _fails_since_auth_enable(self) -> bool:
+        """Check a read that began before `auth enable`, which raises no revision. Return if it has failed."""
+        if self._caller is not None or not self._member.auth.enabled:
+            return False
+        try:
+            self._check_permission()
+        except FAILURES as error:
+            self._fail(error)
+            return True
+        return False
 
     def _succeed(self, answer: Answer) -> None:
         member, left_out = self._member, self._left_out
