@@ -203,6 +203,7 @@ def test_a_deleted_users_certificate_loses_even_the_leases_without_keys(tmp_path
         assert refusals() == [False] * 3
         delete(scene)
         assert refusals() == [True] * 3
+        until(lambda: "add a user of that name" in scene.server.printed.text())
 
 
 def has_secret(line: str) -> bool:

@@ -124,6 +124,15 @@ class AuthStore:
         """Return whether there is no such user. A caller of a later revision may name one that is to come."""
         return caller.revision <= self.revision and caller.name not in self._passwords
 
+    def check_exists(self, caller: Caller) -> None:
+        """Raise PERMISSION_DENIED if the caller, usually the name in a certificate, is no user."""
+        if self.lacks(caller):
+            _log.warn(
+                "refused a name that is no user's; to admit it, add a user of that name",
+                {"user-name": caller.name},
+            )
+            raise errors.PERMISSION_DENIED
+
     def root(self) -> Caller | None:
         """Return the caller for the member's own requests, or None while authentication is disabled."""
         return Caller(ROOT, self.revision) if self.enabled else None

@@ -241,8 +241,7 @@ class KeepAlive:
                 caller = member.identity.caller(self.meta)
                 if caller is None:
                     raise errors.USER_EMPTY
-                if member.auth.lacks(caller):
-                    raise errors.PERMISSION_DENIED
+                member.auth.check_exists(caller)
                 member.checks.write_lease(caller, lease_id)
             except EtcdError as error:
                 return error

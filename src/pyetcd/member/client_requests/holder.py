@@ -41,8 +41,8 @@ class Holder:
         """Check that there is a user, and that no deletion or new password has ended its token."""
         if self._auth.enabled:
             self._name()
-            if self.is_deleted:
-                raise errors.PERMISSION_DENIED
+            if self._caller is not None:
+                self._auth.check_exists(self._caller)
 
     def check_admin(self) -> None:
         if self._auth.enabled:

@@ -55,8 +55,7 @@ class Identity:
             caller = self.caller(meta)
             if caller is None:
                 raise errors.USER_EMPTY
-            if self.auth.lacks(caller):
-                raise errors.PERMISSION_DENIED
+            self.auth.check_exists(caller)
 
     def require_admin(self, meta: Meta) -> None:
         """Require the root role. Raises USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
