@@ -56,7 +56,20 @@ def test_a_check_of_certificates_needs_a_port_that_asks_for_them(
         with pytest.raises(ConfigError, match=f"nobody is asked .* set --{side}trusted-ca-file"):
             check_start(configured(*served, check))
         check_start(configured(*served, check, f"--{side}trusted-ca-file=f", f"--{side}auto-tls"))
-        check_start(configured(*served, check, f"--{side}client-cert-auth"))
+
+
+@pytest.mark.parametrize(("port", "side", "checks"), PORTS)
+def test_a_port_that_asks_for_certificates_does_not_admit_every_public_one(
+    port: str, side: str, checks: list[str]
+) -> None:
+    asking = (f"--{side}cert-file=c", f"--{side}key-file=k", f"--{side}client-cert-auth")
+    listen, (revocations, *names) = f"--listen-{port}={SECURE}", checks
+    for more in ([], [revocations]):
+        with pytest.raises(ConfigError, match=f"would admit .* set --{side}trusted-ca-file"):
+            check_start(configured(listen, *asking, *more))
+    for narrowing in (f"--{side}trusted-ca-file=f", *names):
+        check_start(configured(listen, *asking, revocations, narrowing))
+    check_start(configured(*asking))
 
 
 def test_so_do_the_common_names_of_clients_in_a_file() -> None:

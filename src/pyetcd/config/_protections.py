@@ -48,6 +48,12 @@ def cancelled(config: ServerConfig) -> str:
                 f"{asked[0]} has no effect, because nobody is asked for a certificate: "
                 f"set --{prefix}trusted-ca-file, or remove {asked[0]}"
             )
+        is_narrowed = tls.trusted_ca_file or tls.allowed_cns or tls.allowed_hostnames
+        if tls.client_cert_auth and not is_narrowed and not (prefix and config.discovery.srv):
+            return (
+                f"--{checks[0]} would admit a certificate of any authority that this system trusts: "
+                f"set --{prefix}trusted-ca-file to your own authority's"
+            )
     return ""
 
 
