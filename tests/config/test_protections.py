@@ -9,9 +9,9 @@ import pytest
 from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import with_certificates
 from pyetcd.config.assemble import from_settings
-from pyetcd.config.checks import ConfigError, check_start
+from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.config_file import check_ignored_settings, parse_file
-from pyetcd.config.flags import parse_arguments
+from pyetcd.config.flags import parse_arguments, without_secrets
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.storage.files import OsFiles
 
@@ -128,3 +128,24 @@ def test_a_file_does_not_cancel_the_protection_of_a_flag_or_a_variable(
 def test_a_file_may_put_aside_what_asks_for_nothing() -> None:
     variables = {"ETCD_CLIENT_CERT_AUTH": "false", "ETCD_TLS_MIN_VERSION": "TLS1.2", "ETCD_PEER_CRL_FILE": ""}
     check_ignored_settings(parse_file(FILE.encode()), parse_arguments(["--trusted-ca-file="]), variables)
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--advertise-client-urls=http://a:1,http://me:hush@a:2",
+        "--listen-client-urls=http://me:hush@127.0.0.1:1",
+        "--listen-client-http-urls=http://me:hush@127.0.0.1:1",
+        "--listen-metrics-urls=http://me:hush@127.0.0.1:1",
+        "--listen-peer-urls=http://me:hush@127.0.0.1:1",
+        "--initial-advertise-peer-urls=http://me:hush@a:1",
+        "--initial-cluster=a=http://a:1,b=http://me:hu@hush@b:1",
+        "--discovery-endpoints=http://me:hush@a:1",
+    ],
+)
+def test_a_password_in_a_url_is_refused_and_not_shown(flag: str) -> None:
+    name = flag.partition("=")[0]
+    with pytest.raises(ConfigError, match=f"^{name} has a password") as refusal:
+        validate(configured(flag))
+    shown = " ".join([str(refusal.value), *without_secrets([flag, *flag.split("=", 1)])])
+    assert ("hush" in shown, shown.count("//***@")) == (False, 2)

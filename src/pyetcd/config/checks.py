@@ -13,6 +13,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.config._protections import cancelled
+from pyetcd.config.flags import URL_PASSWORD
 from pyetcd.config.quotas import parse_quota
 from pyetcd.config.server_config import (
     DEFAULT_AUDIT_ROTATION,
@@ -53,6 +54,7 @@ class UnsetAdvertiseClientUrls(ConfigError):
 
 def validate(config: ServerConfig) -> None:
     """Raise ConfigError for the first mistake; log what is unwise."""
+    _check_no_password_in_urls(config)
     _check_urls(config)
     _check_bootstrap(config)
     _check_timing(config)
@@ -168,6 +170,25 @@ def compaction_retention_ns(config: ServerConfig) -> int:
         return parse_duration_ns(retention)
     except GoValueError as error:
         raise ConfigError(f"error parsing CompactionRetention: {error}") from None
+
+
+def _check_no_password_in_urls(config: ServerConfig) -> None:
+    given = {
+        "listen-peer-urls": config.listen_peer_urls,
+        "listen-client-urls": config.listen_client_urls,
+        "listen-client-http-urls": config.listen_client_http_urls,
+        "listen-metrics-urls": config.listen_metrics_urls,
+        "initial-advertise-peer-urls": config.initial_advertise_peer_urls,
+        "advertise-client-urls": config.advertise_client_urls,
+        "initial-cluster": (config.initial_cluster,),
+        "discovery-endpoints": config.discovery.endpoints,
+    }
+    for flag, urls in given.items():
+        if any(re.search(URL_PASSWORD, str(url)) for url in urls):
+            raise ConfigError(
+                f"--{flag} has a password, which the member would show in its log and never use: "
+                "remove what stands before the host"
+            )
 
 
 def _check_urls(config: ServerConfig) -> None:

@@ -36,6 +36,7 @@ Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGa
 SECRETS: Final = frozenset(("discovery-password", "discovery-user"))
 # What stands before an @ in an address, and its options, among which a signature may have been pasted.
 _PLACE_SECRETS: Final = r"(://)[^?]*(?=@)|(\?).*"
+URL_PASSWORD: Final = r"(?<=://)[^/?#,:]*:[^/?#,]*@"  # with its user
 _FORMS: Final = {
     ValueKind.BOOL: "true or false",
     ValueKind.UINT: "a whole number without a unit, such as 50",
@@ -212,10 +213,10 @@ def _read_choice(flag: Flag, text: str, before: Value | None) -> Value | None:
 
 
 def logged_value(name: str, text: str) -> str:
-    """Return a flag's value without its secrets. An archive refuses those, but only after this is logged."""
+    """Return a flag's value without its secrets. Those in a URL are refused, but after this is logged."""
     if name == "archive":
         return re.sub(_PLACE_SECRETS, r"\1\2***", text)
-    return "***" if name in SECRETS else text
+    return "***" if name in SECRETS else re.sub(URL_PASSWORD, "***@", text)
 
 
 def without_secrets(argv: Sequence[str]) -> list[str]:
