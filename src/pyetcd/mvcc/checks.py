@@ -101,6 +101,17 @@ def is_serializable(request: TxnRequest) -> bool:
     )
 
 
+def copies_values(request: object) -> bool:
+    """Return whether a request has a put with ignore_value, which may write far more than its own size."""
+    if isinstance(request, TxnRequest):
+        return any(
+            operation.request_put.ignore_value
+            or (operation.HasField("request_txn") and copies_values(operation.request_txn))
+            for operation in (*request.success, *request.failure)
+        )
+    return isinstance(request, PutRequest) and request.ignore_value
+
+
 def _check_operations(request: TxnRequest, max_ops: int, kinds: set[str]) -> int:
     """Check each operation, add its kind to `kinds`, and return the length of the longer branch.
 

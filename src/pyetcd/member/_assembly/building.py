@@ -262,6 +262,7 @@ class Parts:
             inquiries=self.inquiries,
             quota=self.quota,
             jobs=self.jobs,
+            background=self.background,
             times=self.times,
             on_effect=self._handle_effect,
             on_failure=on_failure,

@@ -8,6 +8,8 @@
   the member differ from the others. So it commits nothing more and ends. The next start replays the entry.
 * A request beyond this member's quota is applied, because it may fit on other members. It raises the alarm.
 * A request that is applied never gets an error that says it was refused.
+* Flow control knows only the size of entries. So after one that copies values, a full write buffer is
+  committed before the next entry follows.
 """
 
 from __future__ import annotations
@@ -33,14 +35,17 @@ from pyetcd.member.applying.state import (
     ReplicatedState,
     decode,
 )
+from pyetcd.member.background import Background
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
 from pyetcd.mvcc.answer import Answer, Applied, Unfinished
+from pyetcd.mvcc.checks import copies_values
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, Snapshot
+from pyetcd.storage.backend import BackendFailed
 
 REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
 AHEAD_ENTRIES: Final = 64  # with AHEAD_BYTES, the most whose records are paged in together
@@ -71,6 +76,7 @@ class Applier:
         inquiries: Inquiries,
         quota: Quota,
         jobs: Jobs,
+        background: Background,
         times: RequestTimes,
         on_effect: Callable[[Effect], None],
         on_failure: Callable[[BaseException], None],
@@ -81,6 +87,7 @@ class Applier:
         self._inquiries = inquiries
         self._quota = quota
         self._jobs = jobs
+        self._background = background
         self._times = times
         self._on_effect = on_effect
         self._on_failure = on_failure
@@ -152,7 +159,21 @@ class Applier:
             return True
         except FAILURES as error:
             return self._end(waiter, error)
-        return self._answer(running, result)
+        return self._answer(running, result) and not self._waits_for_commit(command)
+
+    def _waits_for_commit(self, applied: LoggedRequest) -> bool:
+        """Return whether the next entry must wait for a commit. If so, `resume` follows."""
+        if not self._state.backend.full or not copies_values(applied.request):
+            return False
+        self._background.spawn(self._resume_after_commit())
+        return True
+
+    async def _resume_after_commit(self) -> None:
+        try:
+            await self._state.backend.commit()
+        except BackendFailed:  # the backend has ended the member
+            return
+        self.resume()
 
     def _react(self, outcome: Outcome) -> Applied:
         """Hand an effect to the member, and return what to answer."""
@@ -209,7 +230,8 @@ class Applier:
             else:
                 self._answer(running, outcome)
         finally:  # even if answering fails
-            self.resume()
+            if not self._waits_for_commit(running.command):
+                self.resume()
 
     def _done(self, running: Running, answer: Answer | None, error: Exception | None) -> None:
         """Record the times of an applied entry and answer its waiter."""
