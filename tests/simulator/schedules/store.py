@@ -148,12 +148,25 @@ async def a_stalled_watch_learns_of_a_compaction(stage: Stage) -> None:
     assert response.compact_revision == revision
 
 
+def _slow_read() -> TxnRequest:
+    """Return a transaction that pauses after each of its conditions, and then reads `key`."""
+    holds = Compare(key=b"k", range_end=b"l", target=Compare.VERSION, result=Compare.GREATER, version=-1)
+    return TxnRequest(compare=[holds] * 128, success=[RequestOp(request_range=RangeRequest(key=b"key"))])
+
+
+async def a_transaction_that_is_given_up_holds_no_compaction_back(stage: Stage) -> None:
+    [machine] = stage.machines
+    await stage.put(machine, b"key", b"old")
+    stream = Stream(stage.around, machine.client_address, KV + "Txn", (), _slow_read())
+    await stage.until(lambda: len(machine.member.jobs) > 0, "it does not pause", step=0.0001)
+    stream.close()
+    await stage.compact(machine, await stage.put(machine, b"key", b"new"))
+
+
 async def a_transaction_that_pauses_reads_at_the_revision_of_its_header(stage: Stage) -> None:
     [machine] = stage.machines
-    holds = Compare(key=b"k", range_end=b"l", target=Compare.VERSION, result=Compare.GREATER, version=-1)
-    request = TxnRequest(compare=[holds] * 128, success=[RequestOp(request_range=RangeRequest(key=b"key"))])
     revision = await stage.put(machine, b"key", b"old")
-    reading = asyncio.ensure_future(stage.ask(machine, KV + "Txn", request, TxnResponse))
+    reading = asyncio.ensure_future(stage.ask(machine, KV + "Txn", _slow_read(), TxnResponse))
     await stage.put(machine, b"key", b"new")
     assert not reading.done(), "the put overtakes it"
     answer = await reading
@@ -161,6 +174,7 @@ async def a_transaction_that_pauses_reads_at_the_revision_of_its_header(stage: S
 
 
 SCHEDULES = (
+    Schedule(a_transaction_that_is_given_up_holds_no_compaction_back, size=1),
     Schedule(a_transaction_that_pauses_reads_at_the_revision_of_its_header, size=1),
     Schedule(long_reads_hold_a_pin, size=1),
     Schedule(sorted_ranges_around_their_limit, size=1),
