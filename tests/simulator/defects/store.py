@@ -99,6 +99,15 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "a read-only transaction that has paused returns the newest keys under its earlier header",
+        (
+            "mvcc/txn.py",
+            "seen, bound = read_at, bound_of(read_at)",
+            "seen, bound = read_at, self._writer.bound",
+        ),
+        schedule="a_transaction_that_pauses_reads_at_the_revision_of_its_header",
+    ),
+    defect(
         "a watch that catches up skips a revision",
         (
             "mvcc/watch/catchup.py",
