@@ -194,6 +194,23 @@ async def a_distant_follower_keeps_many_leases_of_one_stream(stage: Stage) -> No
     keeping.cancel()
 
 
+async def a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait(stage: Stage) -> None:
+    """They fill their stream's share until the follower learns that the leader takes batches."""
+    leader = await stage.leader()
+    follower, _ = stage.others(leader)
+    revoked = (await granted(stage.around, follower, 60)).ID
+    lease = await leased_key(stage, leader, TTL)
+    await asyncio.sleep(TTL - 0.5)
+    leader.disk.hang("log")
+    await revoke(stage.around, follower, revoked)
+    stream = Stream(stage.around, follower.client_address, KEEP_ALIVE)
+    for each in [revoked] * ASKED_AT_ONCE + [lease]:
+        stream.send(LeaseKeepAliveRequest(ID=each))
+    await asyncio.sleep(0.3)
+    lessor = leader.member.leases.lessor
+    assert lessor.remaining_seconds(lessor.lookup(lease)) >= TTL - 1, "its renewal has not arrived"
+
+
 async def _with_a_longer_election_timeout(stage: Stage) -> Machine:
     """Restart a follower with a timeout of 10 s, and thus a minimum TTL of 15 s."""
     follower, _ = stage.others(await stage.leader())
@@ -423,6 +440,7 @@ SCHEDULES = (
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
     Schedule(a_distant_follower_keeps_many_leases_of_one_stream),
+    Schedule(a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait, settings={"features": OFF}),
     Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
     Schedule(a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said),
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),

@@ -77,6 +77,11 @@ class KeepAlives:
             _log.warn("closing a keep-alive stream with too many requests", {"call": stream.call})
             stream.end(EtcdError(RESOURCE_EXHAUSTED, OVERRUN))
 
+    def use_room(self) -> None:
+        """Let all streams begin the renewals for which there is room now."""
+        for stream in list(self.open.values()):
+            stream.go_on()
+
     def add(self, stream: KeepAlive, body: bytes) -> None:
         if not self._messages:
             self.loop.call_soon(self.flush)
@@ -214,7 +219,7 @@ class KeepAlive:
     def on_writable(self) -> None:
         self.is_full = False
         self._held_until = self._shared.clock()
-        self._go_on()
+        self.go_on()
 
     def end(self, error: EtcdError) -> None:
         """Flush the pending responses and finish the stream."""
@@ -227,7 +232,7 @@ class KeepAlive:
         """Finish the stream once all its requests are answered."""
         if self._end is None:
             self._end = error
-            self._go_on()
+            self.go_on()
 
     # For its renewals
 
@@ -252,7 +257,7 @@ class KeepAlive:
         renewal.decided_at = self._shared.clock()
         self._under_way -= 1
         self._shared.under_way -= 1
-        self._go_on()
+        self.go_on()
 
     # The queue
 
@@ -273,11 +278,11 @@ class KeepAlive:
         self._unanswered.append(renewal)
         self._unbegun.append(renewal)
         self._shared.unanswered += 1
-        self._go_on()
+        self.go_on()
         if self._shared.unanswered > UNANSWERED_MAX:
             self._shared.close_longest()
 
-    def _go_on(self) -> None:
+    def go_on(self) -> None:
         """Begin and answer renewals until both have to wait, in slices."""
         if self._is_going:  # re-entered by a renewal that was decided at once, or between two slices
             return
@@ -295,7 +300,7 @@ class KeepAlive:
 
     def _next_slice(self) -> None:
         self._is_going = False
-        self._go_on()
+        self.go_on()
 
     def _begin_next(self) -> bool:
         """Begin a renewal if one may. Return whether it has."""

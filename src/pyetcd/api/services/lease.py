@@ -42,6 +42,7 @@ class Leases:
         self._leases = member.leases
         self._outbox = outbox
         self._streams = KeepAlives(outbox.server, outbox, member.leases.clock)
+        member.leader_leases.whenever_capacity_grows(self._streams.use_room)
         self._leadership = leadership
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {

@@ -71,6 +71,7 @@ class LeaderLeases:
         self._lingers = False
         self._term_without_batches = -1  # whose leader is Go etcd
         self._term_with_batches = -1  # whose leader has answered one
+        self._told_of_growth: list[Run] = []
 
     @property
     def capacity(self) -> int:
@@ -82,6 +83,10 @@ class LeaderLeases:
         if self._term_with_batches == self._node.term or self._is_leading():
             return UNDER_WAY_MAX
         return ASKED_AT_ONCE if self._term_without_batches == self._node.term else 2 * ASKED_AT_ONCE
+
+    def whenever_capacity_grows(self, run: Run) -> None:
+        """Call `run` each time a leader turns out to take batches. No renewal need be decided by then."""
+        self._told_of_growth.append(run)
 
     def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
         """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
@@ -171,8 +176,10 @@ class LeaderLeases:
             )
             if ttls is None:
                 self._term_without_batches = term
-            else:
+            elif self._term_with_batches != term:
                 self._term_with_batches = term
+                for run in self._told_of_growth:
+                    run()
             return ttls
 
         def again() -> None:
