@@ -14,6 +14,7 @@ from pyetcd.peer.headers import Headers, header
 BOUND_PROPOSALS: Final = "x-pyetcd-bound-proposals"
 BOUND_READS: Final = "x-pyetcd-bound-reads"
 EARLY_ELECTION: Final = "x-pyetcd-early-election"
+ELECTION_TIMEOUT: Final = "x-pyetcd-election-timeout"
 LEADER_PRIORITY: Final = "x-pyetcd-leader-priority"
 RECEIPTS: Final = "x-pyetcd-receipts"
 DIGITS_MAX: Final = 18
@@ -27,11 +28,13 @@ class Announcement(NamedTuple):
     leader_priority: int = 0
     takes_receipts: bool = False  # see `raft/progress.py`
     takes_bound_reads: bool = False  # a MsgReadIndex may have its sender's term
+    election_timeout_ms: int = 0  # before 0.8.0, known only if it takes part in early elections
 
     def headers(self) -> Headers:
         numbers = {
             BOUND_PROPOSALS: int(self.takes_bound_proposals),
             EARLY_ELECTION: self.early_election_timeout_ms,
+            ELECTION_TIMEOUT: self.election_timeout_ms,
             LEADER_PRIORITY: self.leader_priority,
             RECEIPTS: int(self.takes_receipts),
             BOUND_READS: int(self.takes_bound_reads),
@@ -50,6 +53,7 @@ def parse_announcement(headers: Headers) -> Announcement:
         leader_priority=_number(headers, LEADER_PRIORITY),
         takes_receipts=_number(headers, RECEIPTS) == 1,
         takes_bound_reads=_number(headers, BOUND_READS) == 1,
+        election_timeout_ms=_number(headers, ELECTION_TIMEOUT) or _number(headers, EARLY_ELECTION),
     )
 
 

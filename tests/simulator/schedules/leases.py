@@ -27,6 +27,7 @@ from tests.simulator.loads.kept_leases import KEEP_ALIVE, Keeper, granted, revok
 from tests.simulator.loads.leases import NEVER_GRANTED
 from tests.simulator.loads.users import Users
 from tests.simulator.schedules.ahead_of_disks import OFF
+from tests.simulator.schedules.failover import AS_ETCD
 from tests.simulator.schedules.guarantees import leased_key, renewed
 from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.slow_spells import move_apart
@@ -211,11 +212,11 @@ async def a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait(stage: 
     assert lessor.remaining_seconds(lessor.lookup(lease)) >= TTL - 1, "its renewal has not arrived"
 
 
-async def _with_a_longer_election_timeout(stage: Stage) -> Machine:
+async def _with_a_longer_election_timeout(stage: Stage, **settings: object) -> Machine:
     """Restart a follower with a timeout of 10 s, and thus a minimum TTL of 15 s."""
     follower, _ = stage.others(await stage.leader())
     follower.kill()
-    follower.own_settings = {"election_timeout_ms": 10_000}
+    follower.own_settings = {"election_timeout_ms": 10_000, **settings}
     stage.start_again(follower)
     await stage.serves()
     return follower
@@ -228,8 +229,7 @@ async def a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said(stage
     assert await renewed(stage, patient, grant.ID) == grant.TTL == 15
 
 
-async def a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said(stage: Stage) -> None:
-    patient = await _with_a_longer_election_timeout(stage)
+async def _check_lasts_after_the_leadership_of(stage: Stage, patient: Machine) -> None:
     leader = await stage.leader()
     lease = await leased_key(stage, leader, TTL)
     for former, successor in ((leader, patient), (patient, leader)):
@@ -240,6 +240,15 @@ async def a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_sai
     assert told == 15
     await asyncio.sleep(told - 0.5)
     assert await stage.get(leader, b"leased"), "the lease has ended early"
+
+
+async def a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said(stage: Stage) -> None:
+    await _check_lasts_after_the_leadership_of(stage, await _with_a_longer_election_timeout(stage))
+
+
+async def a_lease_lasts_as_long_as_a_former_leader_without_early_elections_has_said(stage: Stage) -> None:
+    patient = await _with_a_longer_election_timeout(stage, pre_vote=False, **AS_ETCD)
+    await _check_lasts_after_the_leadership_of(stage, patient)
 
 
 async def _lagging(stage: Stage, leader: Machine) -> asyncio.Task[None]:
@@ -443,6 +452,7 @@ SCHEDULES = (
     Schedule(a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait, settings={"features": OFF}),
     Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
     Schedule(a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said),
+    Schedule(a_lease_lasts_as_long_as_a_former_leader_without_early_elections_has_said),
     Schedule(a_leader_without_a_quorum_confirms_no_forwarded_renewal, size=5),
     Schedule(a_lease_outlasts_the_wait_for_a_new_token, settings={"features": OFF}),
     Schedule(a_slow_leader_answers_for_a_revoked_lease_through_a_follower, settings={"features": OFF}),

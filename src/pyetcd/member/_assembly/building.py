@@ -90,6 +90,7 @@ def _announcement(config: ServerConfig) -> Announcement:
     return Announcement(
         takes_bound_proposals=is_seamless,
         early_election_timeout_ms=timeout_ms if is_seamless and config.pre_vote else 0,
+        election_timeout_ms=timeout_ms,
         leader_priority=config.leader_priority,
         takes_bound_reads=config.feature("FastFollowerReads"),
         takes_receipts=config.feature("ApplyAheadOfDisk"),
@@ -624,7 +625,7 @@ class Parts:
 
     def _longest_election_seconds(self) -> float:
         announced = [self.transport.announcement(id) for id in self.consensus.node.config.voters.ids()]
-        return max([each.early_election_timeout_ms for each in announced], default=0) / 1000
+        return max([each.election_timeout_ms for each in announced], default=0) / 1000
 
     async def _until_applied(self) -> None:
         """Wait until all entries committed so far are applied, or raise TIMEOUT_WAIT_APPLIED_INDEX."""
