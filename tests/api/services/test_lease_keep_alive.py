@@ -93,6 +93,7 @@ class Line:
             self.loop,
             propose=self.propose,
             flush_soon=lambda: None,
+            last_index=lambda: self.committed_index,
             background=lambda job: list(job),
         )
         member = SimpleNamespace(

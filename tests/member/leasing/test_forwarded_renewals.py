@@ -137,9 +137,10 @@ def test_a_leader_that_has_yet_to_apply_a_revocation_takes_no_shortcut(tmp_path:
         async with granted(tmp_path) as (leader, voters):
             node = leader.consensus.node
             voters.network.isolated.add(leader.id)
+            assert shortcut(leader) is not None
             revoking = asyncio.create_task(ask(leader, LeaseRevokeRequest(ID=LEASE)))
             await asyncio.sleep(0.01)
-            assert shortcut(leader) is not None
+            assert shortcut(leader) is None, "a successor may have committed it"
             sender, last = voters.others(leader)[0].id, node.last_index
             node.step(Message(MessageType.MsgAppResp, to=node.id, from_=sender, term=node.term, index=last))
             assert shortcut(leader) is None

@@ -123,7 +123,7 @@ ONCE_THERE = (
         "a forwarded renewal fails if the leader needs a second to apply its log",
         (
             "member/leasing/renewals.py",
-            "or self._leases.unapplied.may_revoke(lease_id):",
+            "or self._leases.may_be_revoked(lease_id):",
             "or not self._leases.is_applied:",
         ),
         (
@@ -184,7 +184,7 @@ IMAGINED = (
     ),
     defect(
         "a renewal is confirmed behind a committed revocation",
-        ("member/leasing/renewals.py", "if not is_applied and lessor.is_primary and", "if False and"),
+        ("member/leasing/renewals.py", "if not is_applied and self._leases", "if False and self._leases"),
         schedule="a_lagging_leader_confirms_no_renewal_of_a_revoked_lease",
     ),
     defect(

@@ -134,6 +134,7 @@ async def a_lagging_leader_confirms_no_renewal_of_a_revoked_lease(stage: Stage) 
 
 
 async def a_leader_that_has_handed_over_unawares_confirms_no_renewal(stage: Stage) -> None:
+    """A successor that runs Go etcd would acknowledge a revocation at once."""
     leader = await stage.leader()
     heir, _ = stage.others(leader)
     lease = await leased_key(stage, leader, 60)
@@ -141,9 +142,77 @@ async def a_leader_that_has_handed_over_unawares_confirms_no_renewal(stage: Stag
     stage.cluster.network.cut([(other.name, leader.name) for other in stage.others(leader)])
     leader.member.consensus.node.transfer_leader(heir.member.id)
     await stage.leader(*stage.others(leader))
-    await revoke(stage.around, heir, lease)
     assert leader.member.consensus.node.is_leader, "it has stepped down already"
     assert await renewed(stage, leader, lease) == 0
+
+
+async def _replaced_early(stage: Stage, leader: Machine) -> Machine:
+    """Let a firewall reject the leader's connections, and return its successor."""
+    links = [(leader.name, other.name) for other in stage.others(leader)]
+    stage.cluster.network.reject([*links, *(link[::-1] for link in links)])
+    successor = await stage.leader(*stage.others(leader))
+    assert leader.member.is_certain, "the election was not early"
+    return successor
+
+
+async def _check_confirms_no_renewal_behind(stage: Stage, is_forwarded: bool) -> None:
+    """Revoke a lease after an early election, and renew it at the former leader. A put does not wait."""
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, 60)
+    await asyncio.sleep(2.0)
+    successor = await _replaced_early(stage, leader)
+    follower = next(each for each in stage.others(leader) if each is not successor)
+    machine = follower if is_forwarded else successor
+    revoking = asyncio.create_task(revoke(stage.around, machine, lease))
+    await asyncio.sleep(0.05)
+    await stage.put(machine, b"other")
+    assert leader.member.is_certain, "the put has waited"
+    await revoking
+    assert await renewed(stage, leader, lease) == 0
+
+
+async def a_rejected_leader_confirms_no_renewal_behind_its_successors_revocation(stage: Stage) -> None:
+    await _check_confirms_no_renewal_behind(stage, is_forwarded=False)
+
+
+async def a_rejected_leader_confirms_no_renewal_behind_a_forwarded_revocation(stage: Stage) -> None:
+    await _check_confirms_no_renewal_behind(stage, is_forwarded=True)
+
+
+async def a_rejected_leader_confirms_no_renewal_behind_a_revocation_in_its_log(stage: Stage) -> None:
+    """It never learns that its followers have the entry, which its successor commits."""
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, 60)
+    await asyncio.sleep(2.0)
+    for other in stage.others(leader):
+        other.intercept(lambda message, send: message.type is MessageType.MsgAppResp or send())
+    revoking = asyncio.create_task(revoke(stage.around, stage.others(leader)[0], lease))
+    await asyncio.sleep(0.05)
+    for other in stage.others(leader):
+        other.intercept(lambda message, send: message.to == leader.member.id or send())
+    await _replaced_early(stage, leader)
+    await revoking
+    assert leader.member.is_certain, "the revocation has waited"
+    assert await renewed(stage, leader, lease) == 0
+
+
+async def a_held_revocation_is_dropped_when_its_client_gives_up(stage: Stage) -> None:
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, 60)
+    await asyncio.sleep(2.0)
+    successor = await _replaced_early(stage, leader)
+    with suppress(CallFailed):
+        await stage.ask(successor, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse, 0.1)
+    await asyncio.sleep(2.0)
+    assert await renewed(stage, successor, lease) == 60
+
+
+async def no_revocation_waits_after_a_handover(stage: Stage) -> None:
+    leader = await stage.leader()
+    heir, _ = stage.others(leader)
+    lease = await leased_key(stage, leader, 60)
+    await stage.ask(leader, MOVE_LEADER, MoveLeaderRequest(targetID=heir.member.id), MoveLeaderResponse)
+    await stage.ask(heir, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse, 0.3)
 
 
 async def _told(stage: Stage, machine: Machine, lease: int) -> int:
@@ -446,6 +515,11 @@ SCHEDULES = (
     Schedule(a_revocation_that_times_out_spares_the_next_lease_of_its_id, size=1),
     Schedule(a_lagging_leader_confirms_no_renewal_of_a_revoked_lease, settings={"features": OFF}),
     Schedule(a_leader_that_has_handed_over_unawares_confirms_no_renewal),
+    Schedule(a_rejected_leader_confirms_no_renewal_behind_its_successors_revocation),
+    Schedule(a_rejected_leader_confirms_no_renewal_behind_a_forwarded_revocation),
+    Schedule(a_rejected_leader_confirms_no_renewal_behind_a_revocation_in_its_log),
+    Schedule(a_held_revocation_is_dropped_when_its_client_gives_up),
+    Schedule(no_revocation_waits_after_a_handover),
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
     Schedule(a_distant_follower_keeps_many_leases_of_one_stream),

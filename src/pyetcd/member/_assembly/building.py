@@ -46,6 +46,7 @@ from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases
+from pyetcd.member.leasing.predecessor import Predecessor
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.memory_shares import MemoryShares
@@ -312,6 +313,7 @@ class Parts:
             disks=SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks),
             ahead=self._ahead,
             window_bytes_max=shares.window,
+            holds_revocations=Predecessor(opened.node, loop.time, self._longest_election_seconds).may_renew,
         )
         self.retention = Retention(
             config=config,

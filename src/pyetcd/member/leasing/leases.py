@@ -244,6 +244,13 @@ class Leases:
         """Everything committed is applied."""
         return self._log.committed_index <= self._log.applied_index
 
+    def may_be_revoked(self, lease_id: int) -> bool:
+        """Return whether this member is primary, and an entry that it has not applied may revoke the lease.
+
+        That entry need not be committed here, because a successor may have committed it.
+        """
+        return self.lessor.is_primary and self._logged.may_revoke(lease_id)
+
     def hold(self) -> Hold:
         """Let no lease end that is alive now, until `release`, and for the request timeout at most."""
         hold = Hold(self._loop.time())
@@ -274,9 +281,9 @@ class Leases:
             self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
 
     def when_changed(self, lease_id: int, run: Run, fail: Fail) -> None:
-        """Call `run` once the entries are applied that grant or revoke a lease and are committed now, or
+        """Call `run` once the entries are applied that grant or revoke a lease and are in the log now, or
         `fail` at the request timeout. There must be such an entry."""
-        self._until_changed.add(self.unapplied.last_change(lease_id), self._loop.time(), run, fail)
+        self._until_changed.add(self._logged.last_change(lease_id), self._loop.time(), run, fail)
 
     def when_ended(self, lease_id: int, run: Run, fail: Fail | None = None) -> None:
         """Revoke an expired lease ahead of the queue, and call `run` once it is gone. If there is a `fail`,

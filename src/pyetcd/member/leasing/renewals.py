@@ -5,7 +5,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | case | the renewal waits for |
 | --- | --- |
 | this member was suspended or cut off, and may no longer lead | a quorum's confirmation that it leads |
-| a committed entry revokes the lease | that entry |
+| an entry in the log revokes the lease | that entry |
 | the lease is unknown, and a committed entry may grant it, but not surely | that entry |
 | the lease is still unknown | the confirmation: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
@@ -110,7 +110,7 @@ class Renewals:
 
     def renew_without_waiting(self, lease_id: int) -> int:
         """Renew a lease and return its TTL, or do nothing and return 0 if a case of the table might apply."""
-        if not self._member.is_certain or self._leases.unapplied.may_revoke(lease_id):
+        if not self._member.is_certain or self._leases.may_be_revoked(lease_id):
             return 0
         ttl = self._leases.lessor.renew(lease_id)
         return 0 if isinstance(ttl, NotRenewed) else ttl
@@ -122,7 +122,7 @@ class Renewals:
         if not requester.may_renew(lease_id):
             return
         lessor, unapplied = self._leases.lessor, self._leases.unapplied
-        if not is_applied and lessor.is_primary and unapplied.may_revoke(lease_id):
+        if not is_applied and self._leases.may_be_revoked(lease_id):
             self._apply(lease_id, self._waiting(lease_id, requester), is_confirmed)
             return
         ttl = lessor.renew(lease_id)
@@ -156,7 +156,7 @@ class Renewals:
         self._when_confirmed(waiting.hold.resume, waiting.give_up)
 
     def _apply(self, lease_id: int, waiting: _Waiting, is_confirmed: bool) -> None:
-        """Try again once the committed entries of this lease are applied."""
+        """Try again once the entries of this lease are applied."""
         waiting.hold.retry = partial(self._try, lease_id, waiting, is_applied=True, is_confirmed=is_confirmed)
         self._leases.when_changed(lease_id, waiting.hold.resume, waiting.give_up)
 

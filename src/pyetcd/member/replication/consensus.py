@@ -131,6 +131,7 @@ class Consensus:
     `is_full` tells whether proposals must wait for the database, and `is_paused` whether they must after a
     pause of the process. `is_behind` tells whether the database commits more slowly than it is written to.
     Without `lost_writes`, no proposal is bound to a term. `disks` takes the place of `choose_successor`.
+    `holds_revocations` tells whether those of leases must wait.
     """
 
     def __init__(
@@ -159,6 +160,7 @@ class Consensus:
         window_bytes_max: int = 0,
         is_paused: Callable[[], bool] = lambda: False,
         disks: SlowDisks | None = None,
+        holds_revocations: Callable[[], bool] = lambda: False,
     ) -> None:
         self.node = node
         self._storage = storage
@@ -182,7 +184,7 @@ class Consensus:
         self._loop = loop
         self.contact = Contact(node)
         self._disks = disks or SlowDisks(node, choose_successor)
-        self._proposals = Proposals(node)
+        self._proposals = Proposals(node, holds_revocations)
         self._queue = self._proposals.queue
         self._window = Window(node, loop.time, window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
@@ -317,6 +319,7 @@ class Consensus:
             if self._as_leader:
                 self._propose_as_leader()
             self._follow_leader()
+            self._proposals.hold_revocations()
             has_proposed = self._propose_batch()
             applied_before = self.applied_index
             self._take_readys()

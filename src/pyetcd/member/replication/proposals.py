@@ -9,19 +9,24 @@ must not overwrite. The exception is a leadership transfer, which takes only a m
 forwarded proposals, including those that arrive during its election. It never gets those that are bound to a
 term, because their follower proposes them again itself.
 
+A new leader sets the revocations of leases aside while its predecessor may still confirm their renewals.
+
 The senders that take turns in `queue` are the clients' connections, the followers, and this member itself.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from pyetcd.member.replication.fair_queue import FairQueue
+from pyetcd.member.requests import first_tag
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import NONE, Node
 
 SUCCESSION_TICKS: Final = 5  # ticks without a leader, after which a transfer counts as failed
 THIS_MEMBER: Final = 0  # as a sender. Connections are positive.
+_REVOKE_TAG: Final[int] = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER << 3 | 2
 
 
 def follower(member_id: int) -> int:
@@ -32,9 +37,11 @@ def follower(member_id: int) -> int:
 class Proposals:
     """One member's queue of proposals."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, holds_revocations: Callable[[], bool] = lambda: False) -> None:
         self._node = node
+        self._holds_revocations = holds_revocations
         self.queue = FairQueue()
+        self._held: dict[bytes, int] = {}  # revocations that are set aside, each with its sender
         self._withdrawn: set[bytes] = set()  # still to be removed from the queue
         self._has_forwarded = False  # the queue may hold forwarded proposals
         self._binding: set[int] = set()  # the senders that have bound any of them to a term
@@ -69,6 +76,21 @@ class Proposals:
         """Mark proposals whose callers have gone. One pass per turn removes them all."""
         if self.queue:
             self._withdrawn.update(proposals)
+        if self._held:
+            for data in proposals:
+                self._held.pop(data, None)
+
+    def hold_revocations(self) -> None:
+        """Take the revocations out of the queue if they must wait. Call it between `settle` and a batch."""
+        if self._holds_revocations() and self.queue:
+            self.queue.remove(self._hold)
+
+    def _hold(self, sender: int, data: bytes) -> bool:
+        """Set a proposal aside if it is a revocation, and return whether it is."""
+        is_revocation = first_tag(data) == _REVOKE_TAG
+        if is_revocation:
+            self._held[data] = sender
+        return is_revocation
 
     def tick(self) -> None:
         """Count one tick, and give up on a successor that is not elected in time."""
@@ -82,8 +104,11 @@ class Proposals:
 
     def settle(self) -> list[bytes]:
         """Drop withdrawn and stale proposals. Return those that must now be passed to a successor."""
-        self._drop_withdrawn()
         node = self._node
+        if self._held and (self._term != node.term or not self._holds_revocations()):
+            self.queue.put_back([(sender, data) for data, sender in self._held.items()])
+            self._held.clear()
+        self._drop_withdrawn()
         if node.is_leader:
             if self._term != node.term:
                 self._term = node.term
