@@ -94,12 +94,6 @@ def test_snap_files(tmp_path: Path, capfd: Captured) -> None:
     path = Snapshots(OsFiles(), str(tmp_path)).save(snapshot).path
     fails(lambda files: Snapshots(files, str(tmp_path)).load(), "read")
     assert lines(capfd) == [("warn", "failed to read a snap file", {"path": path, **FULL})]
-    assert os.path.exists(path), "only a damaged file is renamed"
-
-    Path(path).write_bytes(b"")
-    fails(lambda files: Snapshots(files, str(tmp_path)).load(), "rename")
-    fields = {"path": path, "broken-path": f"{path}.broken", **FULL}
-    assert warnings(capfd, "failed to rename a broken snap file") == [fields]
 
 
 def test_naming_a_received_database(tmp_path: Path, capfd: Captured) -> None:

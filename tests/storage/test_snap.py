@@ -39,26 +39,23 @@ def test_the_bytes_are_those_protobuf_makes() -> None:
     assert frame.SerializeToString() == encode(snapshot(0x18))
 
 
-def test_the_newest_is_loaded_first_and_only_a_wanted_one(snapshots: Snapshots) -> None:
+def test_the_newest_is_loaded_first(snapshots: Snapshots) -> None:
     for index, term in ((5, 9), (30, 2), (20, 2)):
         snapshots.save(snapshot(index, term))
     assert snapshots.names()[0] == "0000000000000009-0000000000000005.snap"
     assert snapshots.load() == snapshot(5, 9)
-    assert snapshots.load({(20, 2), (30, 2)}) == snapshot(30, 2)
-    assert snapshots.load({(20, 3)}) is None
 
 
 def test_loading_without_a_snapshot_returns_none(snapshots: Snapshots) -> None:
     assert snapshots.load() is None
 
 
-def test_a_broken_file_is_put_aside_and_the_one_before_is_used(snapshots: Snapshots, tmp_path: Path) -> None:
+def test_a_broken_file_is_left_alone_and_the_one_before_is_used(snapshots: Snapshots) -> None:
     snapshots.save(snapshot(10))
     newest = Path(snapshots.save(snapshot(20)).path)
     newest.write_bytes(newest.read_bytes()[:-1] + b"\xff")
     assert snapshots.load() == snapshot(10)
-    assert (tmp_path / (newest.name + ".broken")).exists()
-    assert snapshots.names() == ["0000000000000002-000000000000000a.snap"]
+    assert newest.exists()
 
 
 def test_every_flipped_bit_and_every_cut_is_noticed() -> None:

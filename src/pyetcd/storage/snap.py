@@ -4,7 +4,7 @@ A file is named `<term>-<index>.snap`, with 16 hexadecimal digits each. It holds
 checksum and an encoded `raftpb.Snapshot`, whose data is the membership as v2 store text.
 
 A start uses the log's snapshot markers instead, but older members and tools read these files. A file is
-written atomically. A damaged one is renamed to `.broken` and skipped.
+written atomically. A damaged one is skipped.
 
 All calls block on the disk, so a server runs them in its executor.
 """
@@ -12,7 +12,7 @@ All calls block on the disk, so a server runs them in its executor.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -139,27 +139,16 @@ class Snapshots:
         """The names of all snapshot files, newest first."""
         return [name for name in reversed(self._files.listdir(self._directory)) if _NAME.fullmatch(name)]
 
-    def load(self, wanted: Collection[tuple[int, int]] | None = None) -> Snapshot | None:
-        """Return the newest readable snapshot, or None.
-
-        If `wanted` is given, the snapshot's (index, term) must be in it.
-        """
+    def load(self) -> Snapshot | None:
+        """Return the newest readable snapshot, or None."""
         for name in self.names():
             path = f"{self._directory}/{name}"
             with logged(_log.warn, "failed to read a snap file", {"path": path}):
                 content = self._files.read(path)
             try:
-                snapshot = decode(content)
+                return decode(content)
             except SnapError as error:
                 _log.warn("failed to read a snap file", {"path": path, "error": error})
-                broken = path + ".broken"
-                paths = {"path": path, "broken-path": broken}
-                with logged(_log.warn, "failed to rename a broken snap file", paths):
-                    self._files.rename(path, broken)
-                _log.warn("renamed to a broken snap file", paths)
-                continue
-            if wanted is None or (snapshot.index, snapshot.term) in wanted:
-                return snapshot
         return None
 
     def tidy(self) -> None:
