@@ -17,7 +17,7 @@ import hashlib
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -141,11 +141,13 @@ def _names_archive(call: Invocation) -> bool:
     files, path = OsFiles(), call.args[0]
     if path.startswith(("s3://", "az://", "gs://")):
         return True
-    with suppress(OSError):  # reading the path as a snapshot reports it
-        if path != "-" and files.is_dir(path):
-            names = [name for name in files.listdir(path) if name not in OF_THE_FILE_SYSTEM]
-            return any(files.exists(f"{path}/{name}/bases") for name in names)
-    return False
+    try:
+        if path == "-" or not files.is_dir(path):
+            return False
+        names = [name for name in files.listdir(path) if name not in OF_THE_FILE_SYSTEM]
+        return any(files.exists(f"{path}/{name}/bases") for name in names)
+    except OSError as error:
+        raise Exit(ERROR, said("open", error.filename or path, error)) from None
 
 
 class CannotRestore(Exception):
