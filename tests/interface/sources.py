@@ -148,7 +148,7 @@ def _targets(node: ast.stmt) -> list[ast.expr]:
 
 def _is_awaited(node: Function) -> bool:
     if isinstance(node, ast.FunctionDef):
-        return False
+        return _has_decorator(node, "eager") and "Awaitable" in ast.unparse(node.returns)
     return not any(isinstance(each, ast.Yield) for each in ast.walk(node))
 
 

@@ -108,5 +108,6 @@ def test_a_member_announces_its_own_certificates_and_those_of_its_connections(tm
         assert ends()["cert-file"] == old, "without its key, the new certificate is not in use"
         renewed_key.replace(key)
         Authority(tmp_path / "next", "ca", days=400).ca.replace(peers.ca)
+        del files["peers"]  # their connection ends with its authority
         expected = {of: end_of(path) for of, path in files.items()}
         until(lambda: ends() == expected)

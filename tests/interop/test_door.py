@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.api.plain_http.metrics_port import CONNECTIONS_MAX
-from pyetcd.proto.rpc_pb2 import RangeRequest, RequestOp, TxnRequest
+from pyetcd.proto.rpc_pb2 import RangeRequest
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, RealEtcd, Server, free_port
 from tests.interop.tls_servers import TlsServer, context
@@ -103,13 +103,13 @@ def test_a_probe_gets_past_idle_connections_to_the_metrics_port(tmp_path: Path) 
 
 
 def test_a_read_whose_whole_response_nobody_takes_ends_so_that_its_client_repeats_it(tmp_path: Path) -> None:
-    request = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=b"a", range_end=b"z"))])
-    with closing(Etcd(tmp_path, memory_budget_bytes=16 << 20)) as etcd, closing(Raw(etcd.port)) as raw:
-        for number in range(10):
-            etcd.put(b"k%d" % number, bytes(1 << 20))
+    """A list would be sent in pieces, and hold little. A single value is always whole."""
+    request, limits = RangeRequest(key=b"k"), {"memory_budget_bytes": 16 << 20, "max_request_bytes": 11 << 20}
+    with closing(Etcd(tmp_path, **limits)) as etcd, closing(Raw(etcd.port)) as raw:
+        etcd.put(b"k", bytes(10 << 20))
         raw.socket.settimeout(None)
         raw.send(frame(WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, "big")))
-        raw.request(1, "/etcdserverpb.KV/Txn", request.SerializeToString())
+        raw.request(1, "/etcdserverpb.KV/Range", request.SerializeToString())
         raw.until(HEADERS, 1)
         end = next(each for each in iter(raw.frame, None) if each.kind in (HEADERS, RST_STREAM))
         assert (end.kind, end.error) == (RST_STREAM, REFUSED_STREAM)

@@ -164,7 +164,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "member/bootstrap/initial.py", DISCOVERY, "if discovers(config):", "if config.discovery.srv:"
     ),
     *_never_true("member/bootstrap/joining.py", OLD, "if is_too_old(cluster):"),
-    *_never_true("member/applying/old_entries.py", OLD, "if keys:"),
+    *_never_true("member/bootstrap/v2_keys.py", OLD, "if keys and not may_drop:", "if keys:"),
     *_functions(
         "member/bootstrap/old_members.py",
         OLD,

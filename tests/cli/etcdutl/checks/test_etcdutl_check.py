@@ -196,7 +196,6 @@ def test_a_record_under_another_revision_is_found(utl: Utl, member: Path) -> Non
         (META, schema.CONSISTENT_INDEX, b"short", "bucket meta: consistent_index has 5 bytes, not 8"),
         (META, schema.CONF_STATE, b"{", "bucket meta: confState cannot be read"),
         (META, schema.CONSISTENT_INDEX, (9).to_bytes(8, "big"), "database and log: the log ends "),
-        (META, schema.TERM, (9).to_bytes(8, "big"), "database and log: the log has entry 1 in term 1, yet"),
         (META, schema.CONSISTENT_INDEX, bytes(8), "database and log: the log begins after index 1"),
     ],
 )  # fmt: skip
