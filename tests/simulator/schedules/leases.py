@@ -207,6 +207,27 @@ async def a_held_revocation_is_dropped_when_its_client_gives_up(stage: Stage) ->
     assert await renewed(stage, successor, lease) == 60
 
 
+async def no_grant_overtakes_a_held_revocation_of_its_id(stage: Stage) -> None:
+    leader = await stage.leader()
+    await asyncio.sleep(2.0)
+    successor = await _replaced_early(stage, leader)
+    follower = next(each for each in stage.others(leader) if each is not successor)
+    with suppress(CallFailed):
+        await stage.ask(follower, REVOKE, LeaseRevokeRequest(ID=77), LeaseRevokeResponse, 0.3)
+    await stage.ask(follower, GRANT, LeaseGrantRequest(ID=77, TTL=60), LeaseGrantResponse)
+    await asyncio.sleep(1.5)
+    assert await renewed(stage, follower, 77) == 60
+
+
+async def a_sole_voter_renews_a_lease_whose_revocation_waits_for_its_disk(stage: Stage) -> None:
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader, 60)
+    leader.disk.hang("log")
+    with suppress(CallFailed):
+        await stage.ask(leader, REVOKE, LeaseRevokeRequest(ID=lease), LeaseRevokeResponse, 0.1)
+    assert await renewed(stage, leader, lease) == 60
+
+
 async def no_revocation_waits_after_a_handover(stage: Stage) -> None:
     leader = await stage.leader()
     heir, _ = stage.others(leader)
@@ -519,6 +540,8 @@ SCHEDULES = (
     Schedule(a_rejected_leader_confirms_no_renewal_behind_a_forwarded_revocation),
     Schedule(a_rejected_leader_confirms_no_renewal_behind_a_revocation_in_its_log),
     Schedule(a_held_revocation_is_dropped_when_its_client_gives_up),
+    Schedule(no_grant_overtakes_a_held_revocation_of_its_id),
+    Schedule(a_sole_voter_renews_a_lease_whose_revocation_waits_for_its_disk, size=1),
     Schedule(no_revocation_waits_after_a_handover),
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),

@@ -54,7 +54,7 @@ from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._early_election import EarlyElection
 from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication._succession import Succession
-from pyetcd.member.replication.consensus import Consensus
+from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.pause_guard import PauseGuard
@@ -433,6 +433,7 @@ class Parts:
             entries_after=opened.node.entries_after,
             has_alarm=lambda: bool(self.alarms.active()),
             longest_election_seconds=self._longest_election_seconds,
+            is_sole_voter=lambda: is_sole_voter(opened.node),
         )
         self.renewals = Renewals(self.leases, self, self.reads.confirm)
         self.leader_leases = LeaderLeases(

@@ -134,6 +134,7 @@ class Leases:
         entries_after: Callable[[int], list[Entry]] = _no_entries,
         has_alarm: Callable[[], bool] = lambda: False,
         longest_election_seconds: Callable[[], float] = lambda: 0.0,
+        is_sole_voter: Callable[[], bool] = lambda: False,
     ) -> None:
         """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log.
         Without `entries_after`, any entry that is not applied may revoke any lease.
@@ -149,6 +150,7 @@ class Leases:
         self._entries_after = entries_after
         self._has_alarm = has_alarm
         self._longest_election_seconds = longest_election_seconds
+        self._is_sole_voter = is_sole_voter
         self.clock: Callable[[], float] = loop.time
         self.lessor = lessor
         self.unapplied = self._look_into(log)
@@ -206,6 +208,8 @@ class Leases:
         self.lessor.demote()
         if self._until_primary:
             self._until_primary.release(0)
+        # Only holds wait there, for entries that the next leader may overwrite.
+        self._until_changed = Parked(self._config.request_timeout_seconds, errors.TIMEOUT)
         for hold in list(self._holds):
             hold.resume()
 
@@ -247,9 +251,12 @@ class Leases:
     def may_be_revoked(self, lease_id: int) -> bool:
         """Return whether this member is primary, and an entry that it has not applied may revoke the lease.
 
-        That entry need not be committed here, because a successor may have committed it.
+        That entry need not be committed here, because a successor may have committed it. A sole voter has
+        none.
         """
-        return self.lessor.is_primary and self._logged.may_revoke(lease_id)
+        if not self.lessor.is_primary or not self._logged.may_revoke(lease_id):
+            return False
+        return not self._is_sole_voter() or self.unapplied.may_revoke(lease_id)
 
     def hold(self) -> Hold:
         """Let no lease end that is alive now, until `release`, and for the request timeout at most."""

@@ -9,7 +9,8 @@ must not overwrite. The exception is a leadership transfer, which takes only a m
 forwarded proposals, including those that arrive during its election. It never gets those that are bound to a
 term, because their follower proposes them again itself.
 
-A new leader sets the revocations of leases aside while its predecessor may still confirm their renewals.
+A new leader sets the revocations of leases aside while its predecessor may still confirm their renewals. The
+grants behind them wait too, because one may reuse the ID.
 
 The senders that take turns in `queue` are the clients' connections, the followers, and this member itself.
 """
@@ -27,6 +28,7 @@ from pyetcd.raft import NONE, Node
 SUCCESSION_TICKS: Final = 5  # ticks without a leader, after which a transfer counts as failed
 THIS_MEMBER: Final = 0  # as a sender. Connections are positive.
 _REVOKE_TAG: Final[int] = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER << 3 | 2
+_GRANT_TAG: Final[int] = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER << 3 | 2
 
 
 def follower(member_id: int) -> int:
@@ -41,7 +43,7 @@ class Proposals:
         self._node = node
         self._holds_revocations = holds_revocations
         self.queue = FairQueue()
-        self._held: dict[bytes, int] = {}  # revocations that are set aside, each with its sender
+        self._held: dict[bytes, int] = {}  # proposals that are set aside, each with its sender
         self._withdrawn: set[bytes] = set()  # still to be removed from the queue
         self._has_forwarded = False  # the queue may hold forwarded proposals
         self._binding: set[int] = set()  # the senders that have bound any of them to a term
@@ -86,11 +88,12 @@ class Proposals:
             self.queue.remove(self._hold)
 
     def _hold(self, sender: int, data: bytes) -> bool:
-        """Set a proposal aside if it is a revocation, and return whether it is."""
-        is_revocation = first_tag(data) == _REVOKE_TAG
-        if is_revocation:
+        """Set a proposal aside if it is a revocation or a grant behind one, and return whether it is."""
+        tag = first_tag(data)
+        must_wait = tag == _REVOKE_TAG or (tag == _GRANT_TAG and bool(self._held))
+        if must_wait:
             self._held[data] = sender
-        return is_revocation
+        return must_wait
 
     def tick(self) -> None:
         """Count one tick, and give up on a successor that is not elected in time."""
