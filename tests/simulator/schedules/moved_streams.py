@@ -31,6 +31,8 @@ from tests.simulator.world.client import GO_CLIENT, OWN_TIMEOUT, REQUIRE_LEADER,
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.wire import Headers
 
+TOKEN_SECONDS = 5
+
 
 async def _created(
     stage: Stage, machine: Machine, metadata: Headers = (), key: bytes = b"quiet", **options: bool
@@ -122,11 +124,16 @@ async def a_leader_in_a_minority_is_no_sign_that_the_others_go_on(stage: Stage) 
 
 
 async def a_watch_stays_if_it_could_not_be_created_again(stage: Stage) -> None:
+    """A watch outlasts its token. Go's client would log in again, but ours would send the expired one."""
     follower = await follower_of_go_clients(stage)
-    anonymous = await _created(stage, follower)
     await stage.enable_users(KEY)
+    of_go = await _created(stage, follower)
+    stage.around.agent = [("user-agent", "grpc-pyetcd/0.8.0"), ("client-api-version", "3.7")]
+    ours = await _created(stage, follower)
+    await asyncio.sleep(2 * TOKEN_SECONDS)
     await _mute(follower)
-    assert await _end_of(anonymous) == OWN_TIMEOUT
+    assert await _end_of(of_go) == TURNED_AWAY
+    assert await _end_of(ours) == OWN_TIMEOUT
 
 
 async def _check_that_renewals_stay(stage: Stage, follower: Machine) -> None:
@@ -330,7 +337,9 @@ SCHEDULES = (
     Schedule(only_a_watcher_that_has_asked_gets_a_notice),
     Schedule(a_watch_that_requires_a_leader_moves_only_if_the_others_go_on),
     Schedule(a_leader_in_a_minority_is_no_sign_that_the_others_go_on, size=5),
-    Schedule(a_watch_stays_if_it_could_not_be_created_again),
+    Schedule(
+        a_watch_stays_if_it_could_not_be_created_again, settings={"auth_token_ttl_seconds": TOKEN_SECONDS}
+    ),
     Schedule(renewals_stay_with_a_compacted_wait_for_a_lock),
     Schedule(renewals_stay_with_a_call_of_the_lock_service),
     Schedule(an_unknown_client_keeps_its_connection),
