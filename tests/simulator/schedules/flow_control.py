@@ -32,7 +32,8 @@ SMALL_BUDGET = {"memory_budget_bytes": 16 << 20}
 VALUE = bytes(100_000)
 ALL = RangeRequest(key=b"k", range_end=b"l")
 SORTED = RangeRequest(key=b"k", range_end=b"l", sort_target="MOD", sort_order="ASCEND")
-WHOLE = TxnRequest(success=[{"request_range": ALL}])
+HUGE_BYTES = 5_000_000
+WHOLE = TxnRequest(success=[{"request_range": {"key": b"huge"}}])
 WATCH = "/etcdserverpb.Watch/Watch"
 WINDOW_BYTES = "member.replication.window.WINDOW_BYTES"
 
@@ -84,8 +85,13 @@ async def streams_read_in_turn(stage: Stage) -> None:
 
 
 async def all_memory_is_held(stage: Stage) -> None:
-    """Small calls go on at once, and a large one when the last resort has ended the oldest stream."""
-    leader, keys = await filled(stage, 50)
+    """Small calls go on at once, and a large one when the last resort has ended the oldest stream.
+
+    Lists are sent in pieces, so only the responses with one huge value can take all the memory.
+    """
+    leader, _ = await filled(stage, 0)
+    huge = bytes(HUGE_BYTES)
+    await stage.put(leader, b"huge", huge)
     await stage.put(leader, b"small", bytes(10_000))
     older = unread(stage, leader, KV + "Txn", WHOLE)
     await asyncio.sleep(1)
@@ -93,7 +99,7 @@ async def all_memory_is_held(stage: Stage) -> None:
     await asyncio.sleep(1)
     assert (await stage.ask(leader, KV + "Range", RangeRequest(key=b"small"), RangeResponse, seconds=0.1)).kvs
     answer = await stage.ask(leader, KV + "Txn", WHOLE, TxnResponse, seconds=STALLED_SECONDS)
-    assert [kv.key for kv in answer.responses[0].response_range.kvs] == keys
+    assert [kv.value for kv in answer.responses[0].response_range.kvs] == [huge]
     for stream in (older, newer):
         stream.call.resume()
     assert NOT_READ in await failure_of(older.receive(1))
@@ -223,7 +229,7 @@ async def a_member_stops_while_many_watchers_catch_up(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_member_stops_while_many_watchers_catch_up, size=1),
     Schedule(streams_read_in_turn, size=1, settings={"memory_budget_bytes": 32 << 20}),
-    Schedule(all_memory_is_held, size=1, settings=SMALL_BUDGET),
+    Schedule(all_memory_is_held, size=1, settings={**SMALL_BUDGET, "max_request_bytes": 2 * HUGE_BYTES}),
     Schedule(paused_readers_that_fit_into_memory, size=1),
     Schedule(list_that_is_not_read, size=1, settings=SMALL_BUDGET),
     Schedule(steady_readers_beside_a_compaction, size=1, settings=SMALL_BUDGET),
