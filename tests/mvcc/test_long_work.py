@@ -70,6 +70,27 @@ def test_a_long_range_is_answered_in_short_slices(full: Full, request_: RangeReq
     assert response.count >= KEYS // 2 - 1
 
 
+@pytest.mark.parametrize("target", [RangeRequest.MOD, RangeRequest.VALUE], ids=["by revision", "by value"])
+def test_a_sorted_range_frees_its_order_in_short_slices(target: RangeRequest.SortTarget.ValueType) -> None:
+    """The index has packed these old revisions, so each is a new object also without compiled modules."""
+    store = Store(MemoryBackend(), Book(), Background())
+    keys = [b"%08d" % number for number in range(KEYS // 2)]
+    for key in keys:
+        store.put_simple(key, key)
+    revision = store.revision
+    for key in keys * 2:
+        store.put_simple(key, b"newer")
+    request = RangeRequest(
+        key=b"\0", range_end=b"\0", revision=revision, sort_target=target, sort_order=RangeRequest.DESCEND
+    )
+    work = Work()
+    job = store.range(request)
+    assert not isinstance(job, Answer)
+    answer = work.run(job)
+    check(work)
+    assert [kv.value for kv in RangeResponse.FromString(b"".join(answer.body)).kvs] == keys[::-1]
+
+
 def test_counting_needs_no_walk_now_or_shortly_ago(full: Full) -> None:
     revision = full.store.revision
     full.store.put_simple(b"/registry/new", b"v")

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pyetcd.mvcc.answer import Job
+from pyetcd.mvcc.packed_revisions import PackedRevisions
 from pyetcd.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.mvcc.record import KVS, Heads
 
@@ -114,7 +115,7 @@ class Selection(Listing):
         self,
         reader: Reader,
         bound: int,
-        revisions: list[int],
+        revisions: PackedRevisions,
         keys: list[bytes],
         keys_only: bool,
         heads: Heads = KVS,
@@ -125,17 +126,17 @@ class Selection(Listing):
         self._keys = keys
 
     def held_bytes(self) -> int:
-        return REFERENCE_BYTES * (len(self._revisions) + len(self._keys))
+        return self._revisions.size_bytes + REFERENCE_BYTES * len(self._keys)
 
     def _rows(self, pages_in: bool) -> Iterator[tuple[list[bytes], list[int]]]:
         return _slices(self.reader, self._revisions, self._keys, self.found, self.wanted, pages_in)
 
 
 def _slices(
-    reader: Reader, revisions: list[int], keys: list[bytes], first: int, end: int, pages_in: bool
+    reader: Reader, revisions: PackedRevisions, keys: list[bytes], first: int, end: int, pages_in: bool
 ) -> Iterator[tuple[list[bytes], list[int]]]:
     while first < end:
-        for some in reader.index.large.sliced(revisions[first : min(first + SLICE_KEYS, end)]):
+        for some in reader.index.large.sliced(revisions.read(first, min(first + SLICE_KEYS, end))):
             while pages_in and not reader.has(some):
                 yield [], []
             yield keys[first : first + len(some)] or [b""] * len(some), some

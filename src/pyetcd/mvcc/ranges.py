@@ -22,6 +22,7 @@ from typing import Final, TypeAlias
 from pyetcd.mvcc.answer import Answer, Job, Work, started
 from pyetcd.mvcc.left_out import LeftOut, read_into
 from pyetcd.mvcc.listing import Listing, Selection
+from pyetcd.mvcc.packed_revisions import PackedRevisions
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
@@ -146,9 +147,8 @@ class Ranges:
                 return self._single(request, bound)
             parts: Parts = []
             if not has_filters(request) or _passes(request, reader.records([revision])[0]):
-                yield from read_into(
-                    parts, Selection(reader, bound, [revision], [], request.keys_only), left_out
-                )
+                listing = Selection(reader, bound, PackedRevisions([revision]), [], request.keys_only)
+                yield from read_into(parts, listing, left_out)
             return [*parts, COUNT_ONE]
 
     def _single(self, request: RangeRequest, bound: int) -> Parts:
@@ -217,7 +217,7 @@ class Ranges:
         keys = index.keys.slice_last(start, end, min(limit, total))
         keys.reverse()
         parts: Parts = []
-        listing = Selection(self._reader, bound, index.now(keys), keys, request.keys_only)
+        listing = Selection(self._reader, bound, PackedRevisions(index.now(keys)), keys, request.keys_only)
         yield from read_into(parts, listing, left_out)
         if limit < total:
             parts.append(MORE)
@@ -260,11 +260,11 @@ class Ranges:
         count = limit if more else rows.added
         left = rows.added if is_by_value else count
         parts: Parts = []
-        chosen: list[int] = []
+        chosen = PackedRevisions([])
         chosen_keys: list[bytes] = []
         while left:
             taken = rows.take(min(left, SLICE_KEYS))
-            chosen += [revision for _, revision in taken]
+            chosen.add([revision for _, revision in taken])
             if request.keys_only and request.sort_target == KEY:  # such a list needs no records
                 chosen_keys += [key for key, _ in taken if isinstance(key, bytes)]
             left -= len(taken)

@@ -22,6 +22,7 @@ from typing import Final, TypeAlias, TypeVar
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, Work, started
 from pyetcd.mvcc.left_out import LeftOut, read_into
 from pyetcd.mvcc.listing import Listing, Selection
+from pyetcd.mvcc.packed_revisions import PackedRevisions
 from pyetcd.mvcc.ranges import Parts, Ranges, resolve, run_at_once, upper_end
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, Heads, value_of
@@ -406,7 +407,9 @@ class Transactions:
     ) -> Job[Parts]:
         """Return a job that encodes the record that `key` has now, between the other parts of a response."""
         reader, bound = self._reader, self._writer.bound
-        listing = Selection(reader, bound, [reader.revision_of(key, bound)], [], False, heads)
+        listing = Selection(
+            reader, bound, PackedRevisions([reader.revision_of(key, bound)]), [], False, heads
+        )
         return started(_between(before, listing, after, left_out))
 
 

@@ -6,7 +6,10 @@ stretches are equal get another pass, by the next stretch. The sort is stable.
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from pyetcd.mvcc.answer import Job
+from pyetcd.mvcc.packed_revisions import PackedRevisions
 from pyetcd.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.mvcc.sorting import ROW_BYTES, SortedRows
 from pyetcd.proto.splice import view
@@ -14,34 +17,43 @@ from pyetcd.proto.splice import view
 SORTED_BYTES = 16 << 20
 STRETCH_BYTES_MIN = 32  # less would save little beside the rest of a row
 
+Group: TypeAlias = tuple[PackedRevisions, int, int, int]
+"""Numbers, a first and an end place in them, and the bytes that these values share, or -1 if in order."""
 
-def by_value(reader: Reader, revisions: list[int], descending: bool, wanted: int) -> Job[list[int]]:
+
+def by_value(
+    reader: Reader, revisions: PackedRevisions, descending: bool, wanted: int
+) -> Job[PackedRevisions]:
     """Return the first `wanted` of these revision numbers, in the order of their values."""
-    ordered: list[int] = []
-    left = [(revisions, 0)]  # see `_groups`; the next one is last
+    ordered = PackedRevisions([])
+    left: list[Group] = [(revisions, 0, len(revisions), 0)]  # the next one is last
     while left and len(ordered) < wanted:
-        group, shared = left.pop()
+        numbers, start, end, shared = left.pop()
         if shared < 0:
-            ordered += group
+            ordered.add_from(numbers, start, min(end, start + wanted - len(ordered)))
             continue
-        stretch = max(SORTED_BYTES // max(len(group), 1), STRETCH_BYTES_MIN)
+        stretch = max(SORTED_BYTES // max(end - start, 1), STRETCH_BYTES_MIN)
         kept = 0
         rows: SortedRows[tuple[bytes, int]] = SortedRows(descending)
-        for first in range(0, len(group), SLICE_KEYS):
-            for some in reader.index.large.sliced(group[first : first + SLICE_KEYS]):
+        for first in range(start, end, SLICE_KEYS):
+            for some in reader.index.large.sliced(numbers.read(first, min(first + SLICE_KEYS, end))):
                 while not reader.has(some):
                     yield
                 size = _add(rows, reader.records(some), some, shared, stretch)
                 kept += size
                 reader.kept_bytes += size
-                if first or some[-1] != group[-1]:
+                if first > start or rows.added < end - start:
                     yield
         groups = yield from _groups(rows, stretch, shared + stretch)
         reader.kept_bytes -= kept
         left += reversed(groups)
+        groups.clear()  # so that each is freed in its turn
         if len(left) > 1:
             yield
-    return ordered[:wanted]
+    while len(left) > SLICE_KEYS:
+        del left[-SLICE_KEYS:]
+        yield
+    return ordered
 
 
 def _add(
@@ -60,24 +72,25 @@ def _add(
     return size
 
 
-def _groups(
-    rows: SortedRows[tuple[bytes, int]], stretch: int, shared: int
-) -> Job[list[tuple[list[int], int]]]:
-    """Split sorted rows into runs that are in order, with -1, and ties, with the bytes that they share."""
-    groups: list[tuple[list[int], int]] = []
-    run: list[int] = []
-    tied: list[int] = []
+def _groups(rows: SortedRows[tuple[bytes, int]], stretch: int, shared: int) -> Job[list[Group]]:
+    """Split sorted rows into runs that are in order, and ties, whose values share `shared` bytes."""
+    groups: list[Group] = []
+    order = PackedRevisions([])
+    run = tied = at = 0  # places in `order`: where the current run and tie begin, and of the next row
     last = b""
     while taken := rows.take(SLICE_KEYS):
-        for part, revision in taken:
+        order.add([revision for _, revision in taken])
+        for part, _ in taken:
             if part != last or len(part) < stretch:
-                if len(tied) > 1:
-                    groups += [(run, -1), (tied, shared)]
-                    run = []
-                else:
-                    run += tied
-                tied, last = [], part
-            tied.append(revision)
+                if at - tied > 1:
+                    groups += [(order, run, tied, -1), (order, tied, at, shared)]
+                    run = at
+                tied, last = at, part
+            at += 1
         if len(taken) == SLICE_KEYS:
             yield
-    return [*groups, (run, -1), (tied, shared)] if len(tied) > 1 else [*groups, (run + tied, -1)]
+    if at - tied > 1:
+        groups += [(order, run, tied, -1), (order, tied, at, shared)]
+    else:
+        groups.append((order, run, at, -1))
+    return groups
