@@ -10,6 +10,7 @@ import pytest
 
 from pyetcd._native import Meta
 from pyetcd.api.failures import Failures
+from pyetcd.api.leadership import Leadership
 from pyetcd.api.reviews import SLICE_STEPS, Reviews
 from pyetcd.api.services.watch import Watch
 from pyetcd.auth.simple_tokens import SimpleTokens
@@ -43,7 +44,8 @@ class Scene(World):
         self.failures = Failures()
         reviews = Reviews(auth, self.hub, self.loop, self.failures)
         holder_of = partial(Holder, Identity(auth, False))
-        self._service = Watch(self.hub, Mock(), self._finish, Mock(), holder_of, reviews)
+        leadership = Leadership(Mock(leader=1, is_learner=False))
+        self._service = Watch(self.hub, leadership, self._finish, lambda *_: None, holder_of, reviews)
 
     def _finish(self, call: int, code: int, message: str) -> None:
         self.ended[call] = code, message

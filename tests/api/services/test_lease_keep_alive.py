@@ -609,7 +609,7 @@ def test_only_the_longest_queues_are_closed_when_too_many_requests_wait(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("pyetcd.api.services.keep_alive.UNANSWERED_MAX", 100)
-    (line, _), outbox = following(), Mock()
+    (line, _), outbox = following(), Mock(finish=Mock(return_value=None))
     flood(line.open(CALL + 1, outbox), 95)
     line.ask(*range(10))
     outbox.finish.assert_called_once_with(CALL + 1, RESOURCE_EXHAUSTED, OVERRUN)
