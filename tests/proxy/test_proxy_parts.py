@@ -17,7 +17,7 @@ from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
 from pyetcd.proxy.kv import RANGE, TXN
 from pyetcd.proxy.namespace import NamespaceKv, prefixed_span
 from pyetcd.proxy.remotes import Remote, Remotes
-from pyetcd.proxy.watch_line import Watch, WatchLine
+from pyetcd.proxy.watch_line import WatchLine
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENDS = st.one_of(st.just(b""), st.just(b"\0"), st.binary(min_size=1, max_size=2))
@@ -135,14 +135,10 @@ def test_the_proxy_and_the_client_hide_a_prefix_alike() -> None:
     assert done.call_args.args[0] == remove_prefix(b"in/", TXN, answer(b"in/k")) == answer(b"k")
 
 
-@pytest.mark.parametrize("bases", [(), (Watch,)])
-@pytest.mark.parametrize("callback", ["on_response", "told"])  # the present name, and the former one
-def test_a_refused_watch_does_not_silence_another_on_its_stream(
-    callback: str, bases: tuple[type, ...]
-) -> None:
+def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:
     received = Mock()
     line = WatchLine(Mock(), "")
-    first = type("Owner", bases, {"creation": WatchCreateRequest, callback: received})()
+    first = Mock(creation=WatchCreateRequest, on_response=received)
     refused = Mock(creation=WatchCreateRequest)
     line.add(first)
     line.on_message(WatchResponse(watch_id=0, created=True).SerializeToString())

@@ -117,10 +117,7 @@ class WatchLine:
             del self._watches[number]
             if number in self._ids:  # a refused watch never had an ID
                 self._numbers.pop(self._ids.pop(number), None)
-        if hasattr(type(watch), "on_response"):
-            watch.on_response(response)
-        else:  # a class that was written for 0.3.0
-            watch.told(response)  # type: ignore[attr-defined]
+        watch.on_response(response)
 
     def on_end(self, code: int, text: str) -> None:
         self._line = None
