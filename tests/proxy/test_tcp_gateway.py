@@ -137,9 +137,8 @@ def test_both_connections_have_tcp_keepalive(servers: list[Named], tmp_path: Pat
 
         def timers() -> list[str]:
             lines = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-            towards_client = [
-                each for each in lines if each[1].endswith(f":{gateway.port:04X}") and each[3] == "01"
-            ]
+            lines = [each for each in lines if each[3] == "01"]  # closed ones of a port's former user linger
+            towards_client = [each for each in lines if each[1].endswith(f":{gateway.port:04X}")]
             towards_endpoint = [each for each in lines if each[2].endswith(f":{servers[0].port:04X}")]
             return [each[5][:2] for each in towards_client + towards_endpoint]
 
