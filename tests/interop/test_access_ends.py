@@ -131,8 +131,10 @@ class Scene:
 
 
 def revoke_certificate(scene: Scene) -> None:
+    """A handshake reads the list itself, so its refusal does not show that the member has loaded it."""
     scene.lost.revoke(scene.name)
-    until(lambda: not knock(scene.http.port, scene.tls))
+    assert not knock(scene.http.port, scene.tls)
+    until(lambda: "certificates were loaded again" in scene.server.printed.text())
 
 
 def remove_authority(scene: Scene) -> None:
