@@ -293,6 +293,30 @@ def test_a_revocation_counts_for_the_next_connection(
     assert f"open {listed}: no such file or directory".encode() in told(server, 4)
 
 
+def test_nothing_is_sent_to_a_revoked_client_once_the_list_is_loaded(
+    server: Harness, client: Harness, tmp_path: Path
+) -> None:
+    """The connection's task often learns of the list and of the reply in one turn."""
+    shown = issue(Form(hosts=HOSTS), ROOT)
+    listed = tmp_path / "revoked.crl"
+    listed.write_bytes(
+        issue_crl([shown.certificate.serial_number], ROOT).public_bytes(serialization.Encoding.DER)
+    )
+    admitting = Tls(shown.pem, shown.key_pem, ROOT.pem)
+    refusing = Tls(shown.pem, shown.key_pem, ROOT.pem, crl_file=str(listed))
+    tls = Tls(shown.pem, shown.key_pem, ROOT.pem)
+    port = listen_tcp(server.server, 0, tls)
+    for count in range(1, 51):
+        tls.replace(admitting)
+        own = ClientTls(ca=ROOT.pem, cert=shown.pem, key=shown.key_pem)
+        client.server.dial(f"localhost:{port}", "GET", "/hold", [], tls=own)
+        call = server.wait("HTTP", count)[-1].call
+        tls.replace(refusing)
+        server.server.http_reply(call, 200, [], b"secret")
+        until(lambda count=count: len(client.events("RESPONSE") + client.events("FAILED")) >= count)
+        assert not client.events("RESPONSE")
+
+
 def armoured(der: bytes) -> bytes:
     return b"-----BEGIN X509 CRL-----\n" + b64encode(der) + b"\n-----END X509 CRL-----\n"
 

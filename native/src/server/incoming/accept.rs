@@ -146,11 +146,11 @@ async fn visit(
         Some(standing) => {
             guest.hello = BytesMut::new();
             tokio::select! {
-                biased;
-                () = talk.as_mut() => {}
+                biased; // a client that has lost its standing must not get what is already queued for it
                 why = standing.lost() => {
                     wire.queues.push_if_room(guest.rejected("", &io::Error::other(why)));
                 }
+                () = talk.as_mut() => {}
             }
         }
     }
