@@ -93,6 +93,7 @@ CASES = {
         TAIL, (5, 3), "entry 5 in term 2, yet .* in term 3", is_gos=True
     ),
     "a database without a term": Case(TAIL, (10, 0), (30, 2, 10), is_gos=True),
+    "a database without a term, ahead of the log": Case(TAIL, (31, 0), "catch up with etcd 3.4", is_gos=True),
     "restored by etcd 3.4": Case(
         [entries(1, 3, 1), state(1, 3), marker(3, 1)], (3, 7), (3, 1, 3), is_gos=True
     ),

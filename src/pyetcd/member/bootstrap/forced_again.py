@@ -48,14 +48,14 @@ async def check_forcing_again(forced: ForcedBefore, files: Files, calls: Calls, 
 
 
 async def _are_in_use(forced: ForcedBefore, calls: Calls, seconds: float) -> bool:
-    """Ask the other members. Those that run get `seconds` to elect a leader."""
+    """Ask the other members for `seconds`, in which the network may come up, and they may elect a leader."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + seconds
     while loop.time() < deadline:
         lists = await calls.lists_of(forced.others, seconds)
         running = [url for url, info in lists.items() if info.id == forced.identity.cluster_id]
-        if not running or forced.identity.refused_forcings:
-            return bool(running)
+        if running and forced.identity.refused_forcings:
+            return True
         if any(await asyncio.gather(*(_has_leader(calls, url, seconds) for url in running))):
             return True
         await asyncio.sleep(ASK_AGAIN_SECONDS)

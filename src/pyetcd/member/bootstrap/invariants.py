@@ -54,6 +54,8 @@ def shortfall(replay: Replay[E], applied: Applied) -> str:
 def damage(replay: Replay[E], applied: Applied, *, may_be_ahead: bool, is_forced: bool = False) -> str:
     """Say why no start may go on from this log, or return "". The database has reached the log's marker."""
     if lacking := shortfall(replay, applied):
+        if may_be_ahead and not applied.term and not is_forced:  # a log cannot go on from an unknown term
+            return f"{lacking}, and has no term. Let the member catch up with etcd 3.4 first"
         is_disputed = applied.entry <= commit_of(replay)  # no crash leaves another entry in a committed place
         return "" if may_be_ahead and not is_disputed else lacking
     disorder = "" if is_forced else _disorder(replay, applied)

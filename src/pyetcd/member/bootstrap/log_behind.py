@@ -27,8 +27,9 @@ def begin_anew(
 ) -> None:
     """Restart the log after the database's position, and update `replay` to match."""
     stored = replay.hard_state
-    marker = Marker(position.index, position.term, conf_state)
     assert stored is not None, "a log without a hard state counts as a first start, and never gets here"
+    # Only a forced start gets here without a term, and then no other log has to match.
+    marker = Marker(position.index, position.term or stored.term, conf_state)
     _log.info(
         "the database is ahead of the log, as after a crash of Go etcd; continuing from the database",
         {"last-index": replay.last_index, "consistent-index": position.index},
