@@ -48,7 +48,7 @@ from tests.simulator.checks.log_model import (
     position,
 )
 from tests.simulator.checks.request_rules import request_in
-from tests.simulator.checks.voters import Voters
+from tests.simulator.checks.voters import Voters, removed_by
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.surroundings import current
 
@@ -169,6 +169,7 @@ class _Watcher:
         self._commit_at_start = history.commit
         self._may_run_ahead = member.config.feature("ApplyAheadOfDisk")
         self._is_published = False  # in this start
+        self._leaving: frozenset[int] = frozenset()  # by the entry that is being applied
         self._term = self._commit = self._led_term = 0
         self._send, consensus._send = consensus._send, self._sending
         self._apply, consensus._apply = consensus._apply, self._applying
@@ -296,7 +297,9 @@ class _Watcher:
             self._first_applied = index
         if (committed := self._history.entries.setdefault(index, applied)) != applied:
             self._fail(f"applies another entry than was committed at {index}: {applied}, not {committed}")
+        self._leaving = removed_by(entry)  # its effect lets the waiting reads run
         is_done = self._apply(entry)
+        self._leaving = frozenset()
         self._applied = self._past.applied = index
         if entry.type and not self._history.voters.admit(entry, counted := self._node.config.voters.incoming):
             self._fail(f"counts other voters than its log names, {_listed(counted)} after entry {index}")
@@ -387,7 +390,7 @@ class _Watcher:
 
     def _reading(self, question: _Question, needs_entries: bool, run: Callable[[], object]) -> None:
         """Check a read that has waited for a round. `question` is that round's first."""
-        if not (self._reads.are_current and self._voters() == {self._id}):
+        if not (self._reads.are_current and self._voters() - self._leaving == {self._id}):
             if self._answered_moment < question.moment:
                 self._fail("runs a read without an answer to its round or a later one")
             if needs_entries and min(self._reads._applied(), self._reached) < question.commit:

@@ -34,3 +34,9 @@ class Voters:
         self._indexes.append(entry.index)
         self._voters.append(counted)
         return counted in (before, effects.get(change.type))
+
+
+def removed_by(entry: Entry) -> frozenset[int]:
+    """Return the member that this entry removes, if it removes one."""
+    change = raft_pb2.ConfChange.FromString(entry.data if entry.type else b"")
+    return frozenset([change.node_id] if change.type == raft_pb2.ConfChangeRemoveNode else [])
