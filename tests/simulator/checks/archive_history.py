@@ -57,7 +57,8 @@ def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
     """Raise Violation unless a restore has the keys that a client has `read`. Raises ArchiveError."""
 
     def keys(replay: ArchiveReplay) -> list[KeyValue]:
-        work = replay.store.range(RangeRequest(key=b"\0", range_end=b"\0"))
+        """The store may have gone on by one entry, which the restore does not keep."""
+        work = replay.store.range(RangeRequest(key=b"\0", range_end=b"\0", revision=revision))
         answer = work if isinstance(work, Answer) else finish(work)
         return list(RangeResponse.FromString(b"".join(answer.body)).kvs)
 
