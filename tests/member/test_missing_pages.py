@@ -156,18 +156,20 @@ def test_a_read_without_a_user_that_waits_for_the_disk_ends_with_auth_enable(
 ) -> None:
     async def run() -> None:
         async with cold(shutil.copytree(filled, tmp_path / "copy")) as (member, disk, _):
-            outbox, meta = Mock(), Meta(peer="10.0.0.1:1", authority="", headers=[])
+            wire = Mock(**{"finish_many.return_value": []})
+            outbox, meta = Outbox(wire, Mock()), Meta(peer="10.0.0.1:1", authority="", headers=[])
             request = RangeRequest(key=key(599), range_end=b"z")
             Read(member, outbox, 1, request, meta).start(serializable=True)
             await ask(member, AuthUserAddRequest(name="root", options={"no_password": True}))
             await ask(member, AuthUserGrantRoleRequest(user="root", role="root"))
             await ask(member, AuthEnableRequest())
-            assert not outbox.method_calls
-            while not outbox.method_calls:
+            outbox.flush()
+            assert not wire.method_calls
+            while not wire.method_calls:
                 disk.run_held()
                 await asyncio.sleep(0)
-            assert outbox.fail.called
-            assert isinstance(outbox.fail.call_args.args[1], USER_EMPTY)
+                outbox.flush()
+            assert wire.method_calls == [("finish_many", ([(1, USER_EMPTY.code, USER_EMPTY.message)],), {})]
 
     asyncio.run(run())
 
