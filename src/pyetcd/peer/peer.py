@@ -5,9 +5,11 @@ use the general stream. A MsgSnap, and any message without an open stream, goes 
 
 A proposal that is bound to a term never reaches a program that would ignore the term, or crash on it. It uses
 a stream only if that very stream's request has announced support, and is otherwise posted to `BOUND_PATH`.
- Go etcd serves the posted requests of anybody with its cluster's ID, but gives streams only to its members.
+
+Go etcd serves the posted requests of anybody with its cluster's ID, but gives streams only to its members.
 The process at the peer's URLs may have been restored without us. So a request that finds no stream to that
-process is posted only once it has given us one, and is dropped if it gives none.
+process is posted only once it has given us one, and is dropped if it gives none. Behind a proxy that has
+never passed a stream, all requests are posted.
 
 Incoming messages are processed at once and in order. Their sender must be the stream's peer, except for
 forwarded proposals, read indexes and leader transfers. A MsgSnap without its database is dropped; it would
@@ -74,6 +76,7 @@ class Peer:
         self._on_refused = on_refused
         self._binds_reads = announcement.takes_bound_reads
         self._refusing: set[Url] = set()  # the URLs that have refused since any dial last ended otherwise
+        self._gives_streams = False  # it has accepted `_incoming_appends` at least once
         self._is_listed = False  # by the process that has accepted `_incoming_appends`, and is still there
         self._held: list[Message] = []  # until that is known
         self._reader = NOTHING  # what the process that reads `_messages` has announced
@@ -111,6 +114,7 @@ class Peer:
         held, self._held = self._held, []
         self._is_listed = self._incoming_appends.is_open
         if self._is_listed:
+            self._gives_streams = True
             for message in held:
                 self.send(message)
         elif held:
@@ -138,7 +142,7 @@ class Peer:
 
     def _must_wait(self, message: Message) -> bool:
         is_request = message.type in FORWARDED and not message.is_bound_proposal  # Go has no `BOUND_PATH`
-        return is_request and not (self._is_listed and self._incoming_appends.is_open)
+        return is_request and self._gives_streams and not (self._is_listed and self._incoming_appends.is_open)
 
     def _hold(self, message: Message) -> bool:
         """Keep a request until the peer has answered a new dial. Return False if too many wait."""
