@@ -23,7 +23,7 @@ from pyetcd.raft import Entry
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from pyetcd.storage.snap import Snapshot, Snapshots
+from pyetcd.storage.snap import Snapshot, decode
 from pyetcd.storage.wal import Replay, read_only
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, put, serving
@@ -42,9 +42,7 @@ def log_of(directory: Path) -> Replay[Entry]:
 
 def files_of(directory: Path) -> list[Snapshot]:
     """All snapshot files, oldest first."""
-    names = sorted(path.name for path in (directory / "member" / "snap").glob("*.snap"))
-    files = Snapshots(OsFiles(), str(directory / "member" / "snap"))
-    return [files.load({(int(name[17:33], 16), int(name[:16], 16))}) for name in names]
+    return [decode(path.read_bytes()) for path in sorted(directory.glob("member/snap/*.snap"))]
 
 
 def in_v2_store(snapshot: Snapshot, name: str) -> dict[str, object]:
