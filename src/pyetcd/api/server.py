@@ -138,7 +138,13 @@ class ClientServer:
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
         named = None if observers.audit is None else observers.audit.names.note
         member.connect_client_port(
-            self._server, self.hub, outbox, lambda: self._dispatcher.has_more, named, self._tick
+            self._server,
+            self.hub,
+            outbox,
+            lambda: self._dispatcher.has_more,
+            named,
+            self._tick,
+            SlowReaders(member, outbox).is_compaction_overdue,
         )
         self._metrics_port: MetricsPort | None = None
         self._memory = MemoryParts(member, self._server.held_bytes)

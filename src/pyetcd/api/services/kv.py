@@ -18,7 +18,6 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.services.range_stream import RangeStream
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
-from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, SMALL_BYTES
 from pyetcd.member.applying.quota import cost_of, put_cost, txn_cost
@@ -262,7 +261,6 @@ class KV:
         self._max_txn_ops = member.config.max_txn_ops
         self._outbox = outbox
         self._done: Done[int] = self._finish
-        member.jobs.is_compaction_overdue = SlowReaders(member, outbox).is_compaction_overdue
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.KV/Range": self.range,
             "/etcdserverpb.KV/Put": self.put,

@@ -559,11 +559,13 @@ class Parts:
         answers: Outbox,
         has_backlog: Callable[[], bool],
         on_named: Callable[[str, str], None] | None,
-        on_tick: Callable[[], None] = lambda: None,
+        on_tick: Callable[[], None],
+        is_compaction_overdue: Callable[[], bool],
     ) -> None:
         """Set the hooks by which the parts call `api/server.py`. `on_named` is the audit log's."""
         self.store.watch(watches.on_change, watches.on_bulk, watches.restored)
         self.responses.wire = wire
+        self.jobs.is_compaction_overdue = is_compaction_overdue
         self.turn.watches = watches
         self.turn.answers = answers
         self.pause_guard.has_backlog = has_backlog
