@@ -6,9 +6,9 @@ lease.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from threading import Event, Lock, Thread
-from time import monotonic
 
 from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
@@ -74,13 +74,13 @@ class Keeper:
     def _renew_on(self, stream: ClientStream) -> bool:
         """Renew until the stream breaks. Return False once the lease is gone or `stop` was called."""
         while not self._stopped.is_set():
-            sent_at = monotonic()  # the server restarts the TTL later, so we give up before it does
+            sent_at = time.monotonic()  # the server restarts the TTL later, so we give up before it does
             answer = renewal(stream, self._lease, self._patience())
             ttl = answer.number("TTL")
             if ttl <= 0:
                 return False
             self._on_renewed(answer)
-            self._alive = Deadline(sent_at + ttl - monotonic())
+            self._alive = Deadline(sent_at + ttl - time.monotonic())
             self._pause(ttl / 3)
         return False
 
