@@ -16,11 +16,11 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.store import AuthStore
 from pyetcd.config.checks import ConfigError, check_start
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.reconfigure import connected_since
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.replication.proposals import SUCCESSION_TICKS, Proposals
 from pyetcd.net.urls import parse_urls
+from pyetcd.peer.activity import connected_since
 from pyetcd.proto import errors
 from pyetcd.raft import (
     Config,

@@ -6,7 +6,7 @@ A voter that cannot hear the new leader fails all its calls, and it deposes nobo
 from __future__ import annotations
 
 from pyetcd.cluster.membership import Membership
-from pyetcd.member.admin.reconfigure import PeerActivity
+from pyetcd.peer.activity import PeerActivity
 from pyetcd.peer.calls import CallFailed, Calls
 
 

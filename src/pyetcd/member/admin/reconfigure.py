@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
-from typing import Protocol
 
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
@@ -23,6 +22,7 @@ from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.net.urls import UrlError, parse_urls
+from pyetcd.peer.activity import PeerActivity, connected_since
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.retries import TOO_LATE
@@ -39,12 +39,6 @@ _OWN_WORDS = {
 }
 
 _log = logs.get("member")
-
-
-class PeerActivity(Protocol):
-    """Reports since when each peer has been connected."""
-
-    def active_since(self, id: int) -> float | None: ...
 
 
 class Reconfiguration:
@@ -283,15 +277,6 @@ class Reconfiguration:
         return connected_since(
             self._connections, self._clock() - HEALTH_SECONDS, self._cluster.local_id, members
         )
-
-
-def connected_since(connections: PeerActivity, since: float, local_id: int, members: Sequence[Member]) -> int:
-    """Count the `members` that were connected before `since` and still are, including this one."""
-    return sum(
-        member.id == local_id
-        or ((active := connections.active_since(member.id)) is not None and active < since)
-        for member in members
-    )
 
 
 def _rejected(why: str, fields: Mapping[str, object], error: type[errors.KnownError]) -> errors.KnownError:

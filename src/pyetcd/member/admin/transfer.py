@@ -7,9 +7,9 @@ import asyncio
 from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs import duration
-from pyetcd.member.admin.reconfigure import PeerActivity
 from pyetcd.member.replication._succession import Choose, without_priorities
 from pyetcd.member.replication.consensus import Consensus
+from pyetcd.peer.activity import PeerActivity
 from pyetcd.proto import errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 

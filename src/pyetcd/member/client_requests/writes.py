@@ -26,7 +26,6 @@ from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.member.admin.reconfigure import connected_since
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
@@ -41,6 +40,7 @@ from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.left_out import LeftOut
+from pyetcd.peer.activity import connected_since
 from pyetcd.peer.transport import Transport
 from pyetcd.proto import _replicas, errors, shadows
 from pyetcd.proto.errors import EtcdError
