@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from pyetcd.config.processor_limit import usable_processors as usable_processors
+from pyetcd.config.processor_limit import usable_processors
 from pyetcd.metrics import Family, Number, Registry, go_number
 from pyetcd.runtime.version import IN_PLACE_OF_GO
 from pyetcd.storage.files import Files
