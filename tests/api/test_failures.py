@@ -18,7 +18,7 @@ from pyetcd.api.gateway import exchanges, streams, unary
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.local.counts import LocalCounts
-from pyetcd.api.plain_http.metrics_port import handle_events
+from pyetcd.api.plain_http.metrics_wire import handle_events
 from pyetcd.member.jobs import Jobs
 from pyetcd.metrics import Registry
 from tests.native.wire_harness import (

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api.plain_http.metrics_port import CONNECTIONS_MAX
+from pyetcd.api.plain_http.metrics_wire import CONNECTIONS_MAX
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, RealEtcd, Server, free_port

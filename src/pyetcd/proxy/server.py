@@ -17,7 +17,7 @@ from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.local.counts import CALLER_HEADER
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.plain_http.metrics_port import handle_events, metrics_server
+from pyetcd.api.plain_http.metrics_wire import handle_events, metrics_server
 from pyetcd.api.telemetry.grpc_metrics import GrpcMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Entrance

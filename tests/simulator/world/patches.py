@@ -26,7 +26,7 @@ import bcrypt
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api import dispatch, server
-from pyetcd.api.plain_http import metrics_port
+from pyetcd.api.plain_http import metrics_port, metrics_wire
 from pyetcd.autopilot import space
 from pyetcd.logs import lines
 from pyetcd.member.admin import _sick_leader
@@ -115,7 +115,7 @@ def install(level: str = "warn") -> None:
         module.random = chance
     for module in (run, lines):
         module.time = times
-    for module in (run, peer_wire, server, metrics_port):
+    for module in (run, peer_wire, server, metrics_port, metrics_wire):
         module.Wake = lambda: Wake(current())
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)
     dispatch.HttpRequest = Request

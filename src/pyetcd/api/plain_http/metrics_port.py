@@ -7,51 +7,18 @@ fails to come up. They have their own wire, so scrapes and client requests never
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from pyetcd import logs
-from pyetcd._native import FAILURES, HTTP, PANICKED, REJECTED, HttpRequest, Limits, Meta, Server, Wake
+from pyetcd._native import Wake
 from pyetcd.api.failures import Failures
-from pyetcd.api.http_reply import Reply
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
+from pyetcd.api.plain_http.metrics_wire import handle_events, metrics_server
 from pyetcd.api.plain_http.paths import HttpRoutes
-from pyetcd.logs.rejected import log_rejected
 from pyetcd.net.listen import Entrance
 
-EVENTS_PER_TURN = 64
-CONNECTIONS_MAX = 64
-HELD_BYTES_MAX = 64 << 20
-
 _log = logs.get("api")
-
-
-def metrics_server(wake: Wake) -> Server:
-    """Make the wire for a member's or a proxy's metrics addresses."""
-    return Server(
-        wake, [], Limits(connections=CONNECTIONS_MAX, calls_make_way=True, held_bytes=HELD_BYTES_MAX)
-    )
-
-
-def handle_events(server: Server, http: Callable[[int, HttpRequest, Meta], None], failures: Failures) -> bool:
-    """Handle one batch of that wire's events. Return whether more may be waiting."""
-    events = server.drain(EVENTS_PER_TURN)
-    for kind, call, _, payload, meta in events:
-        if kind == HTTP:
-            assert isinstance(payload, HttpRequest)
-            assert meta is not None
-            try:
-                http(call, payload, meta)
-            except FAILURES as error:
-                failures.note(error)
-                server.http_reply(call, *Reply.error(500, "Internal Server Error"))
-        elif kind == REJECTED:
-            assert isinstance(payload, bytes)
-            log_rejected(_log, "client", payload)
-        elif kind == PANICKED:
-            assert isinstance(payload, bytes)
-            failures.note_panic(payload)
-    return len(events) == EVENTS_PER_TURN
 
 
 class MetricsPort:
