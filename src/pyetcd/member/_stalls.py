@@ -9,7 +9,6 @@ Time is counted in ticks, so that a paused machine does not mistake its disk for
 
 from __future__ import annotations
 
-import math
 from functools import partial
 from typing import Final
 
@@ -107,7 +106,7 @@ class Stall:
 class Stalls:
     """All stalls of one member. `SlowDisks` ticks `log` and `proposals`, and `StallGuard` the others."""
 
-    def __init__(self, node: Node, tick_ms: int = 100, limit_seconds: float = math.inf) -> None:
+    def __init__(self, node: Node, tick_ms: int, limit_seconds: float) -> None:
         stall = partial(Stall, node, tick_ms, limit_seconds)
         self.log = stall("the log is waiting for its disk", "the log is no longer waiting for its disk")
         self.database = stall(

@@ -2,71 +2,26 @@
 
 from __future__ import annotations
 
-import random
-import select
 import threading
-import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from pyetcd._native import Appender, Wake
-from pyetcd.cluster.bootstrap import metadata
-from pyetcd.member.replication.consensus import APPLY_SECONDS, WAITING_BYTES_MAX, Consensus
-from pyetcd.member.replication.pacing import Pacing
-from pyetcd.member.telemetry.phases import Phases
+from pyetcd.member.replication.consensus import APPLY_SECONDS, WAITING_BYTES_MAX
 from pyetcd.raft import (
     ConfChange,
     ConfChangeType,
-    Config,
     Entry,
-    HardState,
-    InvariantBroken,
-    MemoryStorage,
     Message,
     MessageType,
-    Node,
     ProposalDropped,
-    Snapshot,
 )
-from pyetcd.raft.codec import conf_change_of, encode_conf_change
+from pyetcd.raft.codec import encode_conf_change
 from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import Wal
 from tests.support.log_lines import warnings
+from tests.support.member.consensus import DEADLINE_SECONDS, MEMBER, SoleVoter
 from tests.support.waiting import until
-
-MEMBER = 0x8E9E05C52164694D
-DEADLINE_SECONDS = 60.0
-
-
-class NoSnapshots:
-    """A member alone is sent none."""
-
-    def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
-        raise AssertionError("nobody sends a snapshot")
-
-    def install(self, snapshot: Snapshot) -> None:
-        raise AssertionError("nobody sends a snapshot")
-
-
-class LogThread:
-    """The native one, whose news can be held back or be bad."""
-
-    def __init__(self, wake: Wake) -> None:
-        self._appender = Appender(wake)
-        self.append = self._appender.append
-        self.close = self._appender.close
-        self.completed = self._appender.completed
-
-    @contextmanager
-    def saying(self, completed: Callable[[], int]) -> Iterator[None]:
-        self.completed = completed
-        yield
-        self.completed = self._appender.completed
 
 
 class SlowFiles(OsFiles):
@@ -89,137 +44,8 @@ class SlowFiles(OsFiles):
         self._wait()
 
 
-class Log:
-    """The log as raft reads it; it contradicts itself once `is_broken`."""
-
-    def __init__(self, kept: MemoryStorage) -> None:
-        self.kept = kept
-        self.is_broken = False
-
-    def __getattr__(self, name: str) -> Any:
-        if self.is_broken:
-            raise InvariantBroken("cannot be")
-        return getattr(self.kept, name)
-
-
-class Turns:
-    """The loop, turned by hand. Time stands still unless it is moved."""
-
-    def __init__(self) -> None:
-        self.now = 0.0
-        self.next: list[Callable[[], object]] = []
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, callback: Callable[[], object]) -> None:
-        self.next.append(callback)
-
-    def turn(self) -> None:
-        callbacks, self.next = self.next, []
-        for callback in callbacks:
-            callback()
-
-
-class Member:
-    """One voter with its log in `directory`; what it applies is gathered in `applied`. `apply_seconds`: how
-    long an entry takes.
-    """
-
-    def __init__(
-        self,
-        directory: Path,
-        *,
-        busy_on: bytes | None = None,
-        applying_bytes: int = 1 << 20,
-        files: OsFiles | None = None,
-        **of_new_log: Any,
-    ) -> None:
-        self.wake = Wake()
-        self.appender = LogThread(self.wake)
-        self.applied: list[bytes] = []
-        self.failures: list[Exception] = []
-        self.dropped: list[bytes] = []
-        self.busy_on = busy_on
-        self.is_full = False
-        self.turns = Turns()
-        self.apply_seconds = 0.0
-        self.phases = Phases(time.monotonic)
-        storage = MemoryStorage()
-        self.log = Log(storage)
-        path = str(directory / "wal")
-        fresh = not (directory / "wal").exists()
-        if fresh:
-            self.wal = Wal.create(files or OsFiles(), path, metadata(MEMBER, 1), self.appender, **of_new_log)
-        else:
-            self.wal, replay = Wal.open(OsFiles(), path, self.appender, entry=Entry)
-            assert replay.hard_state is not None
-            found = replay.hard_state
-            storage.set_hard_state(HardState(found.term, found.vote, found.commit))
-            storage.append(replay.entries)
-        config = Config(
-            id=MEMBER,
-            election_ticks=10,
-            heartbeat_ticks=1,
-            storage=self.log,
-            random=random.Random(1),
-            async_storage=True,
-            max_message_bytes=applying_bytes,
-        )
-        node = Node(config)
-        if fresh:
-            node.bootstrap([(MEMBER, b"")])
-        self.consensus = Consensus(
-            node,
-            storage,
-            self.wal,
-            apply=self.apply,
-            on_applied=lambda: None,
-            on_leadership=lambda: None,
-            on_read_state=lambda state: None,
-            on_dropped=self.dropped.extend,
-            on_failure=self.failures.append,
-            send=lambda messages: None,
-            is_full=lambda: self.is_full,
-            snapshots=NoSnapshots(),
-            phases=self.phases,
-            pacing=Pacing(time.monotonic),
-            loop=self.turns,
-        )
-
-    def apply(self, entry: Entry) -> bool:
-        self.turns.now += self.apply_seconds
-        if entry.type:  # the change that makes this member the first voter, at bootstrap and again at restart
-            self.consensus.node.apply_conf_change(conf_change_of(entry))
-            return True
-        if entry.data:
-            self.applied.append(entry.data)
-        return entry.data != self.busy_on
-
-    def until(self, done: Callable[[], bool]) -> None:
-        """Turn the loop by hand: the log thread's news, then time."""
-        for _ in range(int(DEADLINE_SECONDS / 0.01)):
-            if done():
-                return
-            readable, _, _ = select.select([self.wake.fileno()], [], [], 0.01)
-            if readable:
-                self.wake.clear()
-                self.consensus.flush()
-            else:
-                self.consensus.tick()
-        raise AssertionError("did not happen in time")
-
-    def lead(self) -> None:
-        self.consensus.flush()
-        self.until(lambda: self.consensus.node.is_leader)
-
-    def close(self) -> None:
-        self.appender.close()
-        self.wal.close()
-
-
 def test_proposals_are_applied_once_each_and_in_order(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     expected = [b"%d" % number for number in range(1000)]
     for start in range(0, 1000, 50):
@@ -232,7 +58,7 @@ def test_proposals_are_applied_once_each_and_in_order(tmp_path: Path) -> None:
 
 
 def test_proposals_wait_while_the_database_is_full(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.is_full = True
     for number in range(10):
@@ -253,7 +79,7 @@ def test_proposals_wait_while_the_database_is_full(tmp_path: Path) -> None:
 
 
 def test_nothing_is_applied_before_the_log_thread_says_it_is_durable(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
     done = member.wal.completed()
@@ -267,7 +93,7 @@ def test_nothing_is_applied_before_the_log_thread_says_it_is_durable(tmp_path: P
 
 
 def test_a_restart_applies_the_same_log_again(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     for number in range(100):
         member.consensus.propose(b"%d" % number)
@@ -275,7 +101,7 @@ def test_a_restart_applies_the_same_log_again(tmp_path: Path) -> None:
     member.until(lambda: len(member.applied) == 100)
     before = member.applied
     member.close()
-    again = Member(tmp_path)
+    again = SoleVoter(tmp_path)
     again.lead()
     again.until(lambda: len(again.applied) == 100)
     assert again.applied == before
@@ -283,7 +109,7 @@ def test_a_restart_applies_the_same_log_again(tmp_path: Path) -> None:
 
 
 def test_a_snapshot_marker_is_reported_when_it_is_durable_and_after_a_failure_never(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
     index, term, told = member.consensus.applied_index, member.consensus.node.term, []
@@ -308,7 +134,7 @@ def test_a_snapshot_marker_is_reported_when_it_is_durable_and_after_a_failure_ne
 
 
 def test_an_entry_that_needs_more_turns_holds_back_those_behind_it(tmp_path: Path) -> None:
-    member = Member(tmp_path, busy_on=b"long")
+    member = SoleVoter(tmp_path, busy_on=b"long")
     member.lead()
     for data in (b"before", b"long", b"after"):
         member.consensus.propose(data)
@@ -322,7 +148,7 @@ def test_an_entry_that_needs_more_turns_holds_back_those_behind_it(tmp_path: Pat
 
 
 def test_a_long_backlog_is_applied_over_several_turns(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     expected = [b"%d" % number for number in range(1000)]
     for data in expected:
@@ -331,19 +157,19 @@ def test_a_long_backlog_is_applied_over_several_turns(tmp_path: Path) -> None:
     member.consensus.flush()
     member.until(lambda: bool(member.applied))
     applied = 0
-    while member.turns.next:
+    while member.loop.next:
         assert applied < len(member.applied) < applied + 110
         assert member.consensus.node.applied_index == member.consensus.applied_index
         applied = len(member.applied)
         member.consensus.flush()
         assert len(member.applied) == applied, "the rest waits for its turn"
-        member.turns.turn()
+        member.loop.turn()
     assert member.applied == expected
     member.close()
 
 
 def test_a_log_that_raft_hands_out_in_parts_is_replayed_without_waiting_for_ticks(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     for number in range(100):
         member.consensus.propose(b"%d" % number)
@@ -353,16 +179,16 @@ def test_a_log_that_raft_hands_out_in_parts_is_replayed_without_waiting_for_tick
     member.consensus.flush()
     member.until(lambda: len(member.applied) == 101)
     member.close()
-    again = Member(tmp_path, applying_bytes=50)
+    again = SoleVoter(tmp_path, applying_bytes=50)
     again.consensus.flush()
-    while again.turns.next:
-        again.turns.turn()
+    while again.loop.next:
+        again.loop.turn()
     assert again.applied[:100] == member.applied[:100]
     again.close()
 
 
 def test_a_failed_write_ends_it_and_what_was_not_durable_is_never_applied(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
 
@@ -383,18 +209,18 @@ def test_a_failed_write_ends_it_and_what_was_not_durable_is_never_applied(tmp_pa
 def test_each_sync_of_a_new_segment_ends_the_stall(tmp_path: Path) -> None:
     files = SlowFiles()
     with ThreadPoolExecutor(1) as executor:
-        member = Member(tmp_path, files=files, executor=executor, segment_bytes=4096)
+        member = SoleVoter(tmp_path, files=files, executor=executor, segment_bytes=4096)
         member.lead()
         executor.submit(setattr, files, "is_slow", True).result()  # once the next segment's file is ready
         consensus = member.consensus
         consensus.propose(bytes(4096))
         member.until(lambda: len(member.applied) == 1)
         consensus.propose(b"behind the cut")
-        member.until(lambda: files.begun == 1 and consensus.writing_ticks > 3)
+        member.until(lambda: files.begun == 1 and member.stall.ticks > 3)
         files.ends.release()
         until(lambda: files.begun == 2)
         consensus.tick()
-        assert consensus.writing_ticks == 0
+        assert member.stall.ticks == 0
         assert len(member.applied) == 1
         files.is_slow = False
         files.ends.release()
@@ -407,7 +233,7 @@ def forwarded(*datas: bytes) -> Message:
 
 
 def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_up(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     consensus, node = member.consensus, member.consensus.node
     member.until(lambda: consensus.applied_index == node.last_index)
@@ -438,7 +264,7 @@ def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_u
 def test_no_more_is_taken_from_followers_than_may_wait(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     consensus = member.consensus
     with pytest.raises(ProposalDropped):
         consensus.forward(forwarded(b"nobody leads"))
@@ -467,7 +293,7 @@ def test_no_more_is_taken_from_followers_than_may_wait(
 
 
 def test_changes_of_members_that_followers_forward_do_not_wait(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.is_full = True
     before = member.consensus.node.last_index
@@ -479,7 +305,7 @@ def test_changes_of_members_that_followers_forward_do_not_wait(tmp_path: Path) -
 
 
 def test_proposals_wait_while_leadership_is_moving(tmp_path: Path) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
     member.consensus.node._raft.transferee = 2
@@ -493,12 +319,12 @@ def test_proposals_wait_while_leadership_is_moving(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_log_that_contradicts_itself_ends_it(tmp_path: Path, leads: bool) -> None:
-    member = Member(tmp_path)
+    member = SoleVoter(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
     if not leads:
         member.close()
-        member = Member(tmp_path)
+        member = SoleVoter(tmp_path)
     member.log.is_broken = True
     if leads:
         member.consensus.propose(b"never")

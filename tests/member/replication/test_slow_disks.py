@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.member._stalls import PATIENCE_TIMEOUTS
 from pyetcd.member.member import Member
-from pyetcd.member.replication.slow_disks import PATIENCE_TIMEOUTS
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import MessageType
 from tests.member.virtual_time import run

@@ -45,12 +45,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a leader that cannot commit stays",
-        ("member/replication/slow_disks.py", "commits.hangs and self._rivals", "False and self._rivals"),
+        ("member/replication/slow_disks.py", "commits.hangs,", "False,"),
         schedule="a_leader_that_reaches_too_few_disks_gives_way",
     ),
     defect(
         "stalls: a leader hands over to a disk that hangs too",
-        ("member/replication/slow_disks.py", "self._rivals.could_lead(id)", "True"),
+        ("member/replication/slow_disks.py", "rivals.could_lead,", "_anybody,"),
         schedule="a_leader_whose_database_hangs_hands_over_to_a_sound_one",
     ),
     defect(

@@ -171,13 +171,13 @@ def _member(**arguments: Any) -> Member:
         return waits
 
     member.jobs.waits_for_room = noting
-    on_leader_found = member.consensus.on_leader_found
+    on_leader_found = member.consensus._on_leader_found
 
     def counting() -> None:
         around.machine.leaders_found += 1
         on_leader_found()
 
-    member.consensus.on_leader_found = counting
+    member.consensus._on_leader_found = counting
     around.machine.member = member
     if isinstance(around.machine, Watched):
         around.machine.watch(member)

@@ -55,8 +55,8 @@ from pyetcd.member.replication._early_election import EarlyElection
 from pyetcd.member.replication._peer_disks import PeerDisks
 from pyetcd.member.replication._succession import Succession
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
+from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
-from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.pause_guard import PauseGuard
 from pyetcd.member.replication.peers import Peers
 from pyetcd.member.replication.retention import Retention
@@ -290,30 +290,36 @@ class Parts:
         )
         shares = MemoryShares(config.effective_memory_budget_bytes)
         self._build_view_of_disks(config, opened, shares)
+        slow_disks = SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks)
+        predecessor = Predecessor(opened.node, loop.time, self._longest_election_seconds)
         self.consensus = Consensus(
-            opened.node,
-            opened.storage,
-            opened.wal,
-            apply=self._applier.apply,
-            on_applied=self._applied,
-            on_leadership=self._leadership_changed,
-            on_read_state=self._read_index_answered,
-            on_dropped=self._dropped,
-            on_failure=self._log_failed,
-            send=self.peers.send,
-            is_full=lambda: self.writes.must_wait(),
-            is_paused=lambda: self.pause_guard.is_needed(),
-            snapshots=self.installer,
-            phases=self.phases,
-            pacing=Pacing(loop.time),
-            loop=loop,
-            is_behind=lambda: self.backend.is_behind,
-            look_ahead=self._applier.look_ahead,
-            lost_writes=self.lost_writes,
-            disks=SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks),
-            ahead=self._ahead,
-            window_bytes_max=shares.window,
-            holds_revocations=Predecessor(opened.node, loop.time, self._longest_election_seconds).may_renew,
+            ConsensusConfig(
+                node=opened.node,
+                storage=opened.storage,
+                wal=opened.wal,
+                snapshots=self.installer,
+                lost_writes=self.lost_writes,
+                ahead=self._ahead,
+                phases=self.phases,
+                loop=loop,
+                window_bytes_max=shares.window,
+            ),
+            ConsensusListener(
+                apply=self._applier.apply,
+                look_ahead=self._applier.look_ahead,
+                on_applied=self._applied,
+                send=self.peers.send,
+                on_tick=slow_disks.tick,
+                on_leadership=self._leadership_changed,
+                on_leader_found=self._leader_found,
+                on_read_state=self._read_index_answered,
+                on_dropped=self._dropped,
+                on_failure=self._log_failed,
+                is_full=lambda: self.writes.must_wait(),
+                is_paused=lambda: self.pause_guard.is_needed(),
+                is_behind=lambda: self.backend.is_behind,
+                holds_revocations=predecessor.may_renew,
+            ),
         )
         self.retention = Retention(
             config=config,
@@ -544,7 +550,6 @@ class Parts:
         self.quota.on_exceeded = self.writes.raise_no_space
         self._waiters.on_failed = self.writes.proposal_failed
         self._applier.resume = self.consensus.resume
-        self.consensus.on_leader_found = self._leader_found
 
     def _size_max(self) -> int:
         """Return the size of the file for which snapshots give way, or 0 if they would avert no alarm."""

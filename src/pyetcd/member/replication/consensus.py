@@ -26,36 +26,30 @@ while there is no leader or the leadership is moving. A leader batches forwarded
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from pyetcd import logs
 from pyetcd.containers.turns import connection_of
-from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._contact import Contact
-from pyetcd.member.replication._succession import Choose, without_priorities
+from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
-from pyetcd.member.replication.slow_disks import SlowDisks
 from pyetcd.member.replication.window import Window
-from pyetcd.member.telemetry.phases import Phases
 from pyetcd.raft import (
     AnyConfChange,
     Entry,
     HardState,
     InvariantBroken,
-    MemoryStorage,
     Message,
     MessageType,
     Node,
     ProposalDropped,
-    ReadState,
     Ready,
     Snapshot,
 )
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage.wal import Wal
 
 WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dropped
 # Beyond this, the leader's appends are dropped. Go's leader sends 512 of any size, and at twice as much the
@@ -63,35 +57,8 @@ WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dr
 _UNSYNCED_BYTES_MAX = 128 << 20
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
-Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
 
 _log = logs.get("member")
-
-
-class Loop(Protocol):
-    """The part of the event loop that is used here."""
-
-    def time(self) -> float: ...
-    def call_soon(self, callback: Callable[[], object], /) -> object: ...
-
-
-class SnapshotInstaller(Protocol):
-    """Handles a leader's snapshot. Each method calls back on the loop, or calls `on_failure`."""
-
-    def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
-        """Write its `.snap` file."""
-        ...
-
-    def install(self, snapshot: Snapshot) -> None:
-        """Replace the state machine; then call `Consensus.resume`."""
-        ...
-
-
-class _BoundWrites(Protocol):
-    """The part of `LostWrites` that notes the term of each batch, and holds newer ones back."""
-
-    def bind(self, batch: list[bytes]) -> bool: ...
-    def are_undecided(self) -> bool: ...
 
 
 def is_sole_voter(node: Node) -> bool:
@@ -118,81 +85,40 @@ class _Marker:
 
 
 class Consensus:
-    """One member's log and consensus. Use it only on the loop.
+    """One member's log and consensus. Use it only on the loop."""
 
-    It hands its results to these callbacks:
-
-    * `apply` gets each committed entry, and `on_applied` follows a run of them.
-    * `look_ahead` is shown what follows an entry that needs more turns.
-    * `on_leadership` is called when the leader or this member's role has changed.
-    * `on_read_state` gets each read index, and `send` the messages for other members.
-    * `on_dropped` gets the proposals that raft has refused, and `on_failure` a fatal error.
-
-    `is_full` tells whether proposals must wait for the database, and `is_paused` whether they must after a
-    pause of the process. `is_behind` tells whether the database commits more slowly than it is written to.
-    Without `lost_writes`, no proposal is bound to a term. `disks` takes the place of `choose_successor`.
-    `holds_revocations` tells whether those of leases must wait.
-    """
-
-    def __init__(
-        self,
-        node: Node,
-        storage: MemoryStorage,
-        wal: Wal,
-        *,
-        apply: Apply,
-        on_applied: Callable[[], None],
-        on_leadership: Callable[[], None],
-        on_read_state: Callable[[ReadState], None],
-        on_dropped: Callable[[list[bytes]], None],
-        on_failure: Callable[[Exception], None],
-        send: Callable[[list[Message]], None],
-        is_full: Callable[[], bool],
-        snapshots: SnapshotInstaller,
-        phases: Phases,
-        pacing: Pacing,
-        loop: Loop,
-        is_behind: Callable[[], bool] = lambda: False,
-        look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
-        lost_writes: _BoundWrites | None = None,
-        choose_successor: Choose = without_priorities,
-        ahead: Ahead | None = None,
-        window_bytes_max: int = 0,
-        is_paused: Callable[[], bool] = lambda: False,
-        disks: SlowDisks | None = None,
-        holds_revocations: Callable[[], bool] = lambda: False,
-    ) -> None:
+    def __init__(self, config: ConsensusConfig, listener: ConsensusListener) -> None:
+        node, loop = config.node, config.loop
         self.node = node
-        self._storage = storage
-        self._wal = wal
-        self._apply = apply
-        self._look_ahead = look_ahead
-        self._on_applied = on_applied
-        self._on_leadership = on_leadership
-        self._on_read_state = on_read_state
-        self._on_dropped = on_dropped
-        self._on_failure = on_failure
-        self._send = send
-        self._is_full = is_full
-        self._is_paused = is_paused
-        self._is_behind = is_behind
-        self._lost_writes = lost_writes
-        self._ahead = ahead
-        self._snapshots = snapshots
-        self._phases = phases
-        self._pacing = pacing
+        self._storage = config.storage
+        self._wal = config.wal
+        self._lost_writes = config.lost_writes
+        self._ahead = config.ahead
+        self._snapshots = config.snapshots
+        self._phases = config.phases
         self._loop = loop
+        self._apply = listener.apply
+        self._look_ahead = listener.look_ahead
+        self._on_applied = listener.on_applied
+        self._send = listener.send
+        self._on_tick = listener.on_tick
+        self._on_leadership = listener.on_leadership
+        self._on_leader_found = listener.on_leader_found
+        self._on_read_state = listener.on_read_state
+        self._on_dropped = listener.on_dropped
+        self._on_failure = listener.on_failure
+        self._is_full = listener.is_full
+        self._is_paused = listener.is_paused
+        self._is_behind = listener.is_behind
+        self._pacing = Pacing(loop.time)
         self.contact = Contact(node)
-        self._disks = disks or SlowDisks(node, choose_successor)
-        self._proposals = Proposals(node, holds_revocations)
+        self._proposals = Proposals(node, listener.holds_revocations)
         self._queue = self._proposals.queue
-        self._window = Window(node, loop.time, window_bytes_max)
+        self._window = Window(node, loop.time, config.window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[_Append] = deque()
         self._markers: deque[_Marker] = deque()
         self._committed: deque[Entry | Snapshot] = deque()
-        # Called just before the waiting proposals go out.
-        self.on_leader_found: Callable[[], None] = lambda: None
         self._has_leader = False
         self._is_flush_due = False
         self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
@@ -239,11 +165,6 @@ class Consensus:
     @property
     def is_saving_snapshot(self) -> bool:
         return self._saving is not None
-
-    @property
-    def writing_ticks(self) -> int:
-        """The log's stall."""
-        return self._disks.writing_ticks
 
     def watch_log(self) -> Callable[[], bool]:
         """Return a function that tells whether the log has synced all entries that are applied by now. It
@@ -314,8 +235,7 @@ class Consensus:
         try:
             self.after_fsync()
             self._pacing.committed(self.node.committed_index)
-            if self._ahead is not None:
-                self._ahead.decide(self._unsynced_bytes(), len(self._appending))
+            self._ahead.decide(self._unsynced_bytes(), len(self._appending))
             if self._as_leader:
                 self._propose_as_leader()
             self._follow_leader()
@@ -343,7 +263,7 @@ class Consensus:
         had_leader = self._has_leader
         self._has_leader = not self.contact.is_lost
         if self._has_leader and not had_leader:
-            self.on_leader_found()
+            self._on_leader_found()
         for_successor = self._proposals.settle()
         if for_successor:
             self._propose(for_successor, is_bound=False)
@@ -378,7 +298,7 @@ class Consensus:
         batch = self._window.take(self._queue, self._is_behind())
         if batch:
             self._phases.proposed()
-            self._propose(batch, self._lost_writes is not None and self._lost_writes.bind(batch))
+            self._propose(batch, self._lost_writes.bind(batch))
         return bool(batch)
 
     def _propose(self, proposals: list[bytes], is_bound: bool) -> None:
@@ -399,7 +319,7 @@ class Consensus:
             and not node.transferee
             and not self._is_paused()
             and not self._is_full()
-            and not (self._lost_writes is not None and self._lost_writes.are_undecided())
+            and not self._lost_writes.are_undecided()
         )
 
     def _is_batch_due(self) -> bool:
@@ -432,7 +352,7 @@ class Consensus:
         try:
             self.after_fsync()
             self.contact.tick()
-            self._disks.tick(self._awaited_write(), self._is_full())
+            self._on_tick(self._awaited_write(), self._is_full())
             if not node.is_leader and self._appending:
                 pass
             elif node.lead or not is_sole_voter(self.node):

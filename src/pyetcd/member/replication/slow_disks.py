@@ -20,9 +20,8 @@ from functools import partial
 from typing import Protocol
 
 from pyetcd import logs
-from pyetcd.member._stalls import PATIENCE_TIMEOUTS as PATIENCE_TIMEOUTS
 from pyetcd.member._stalls import SETTLING_TIMEOUTS, Stalls
-from pyetcd.member.replication._succession import Choose, without_priorities
+from pyetcd.member.replication._succession import Choose
 from pyetcd.raft import NONE, Node
 
 _log = logs.get("member")
@@ -37,25 +36,15 @@ class _Rivals(Protocol):
 
 
 class SlowDisks:
-    """Decides at each tick whether to hand over. Without `rivals`, all other voters count as sound."""
+    """Decides at each tick whether to hand over."""
 
-    def __init__(
-        self,
-        node: Node,
-        choose: Choose = without_priorities,
-        stalls: Stalls | None = None,
-        rivals: _Rivals | None = None,
-    ) -> None:
+    def __init__(self, node: Node, choose: Choose, stalls: Stalls, rivals: _Rivals) -> None:
         self._node = node
         self._choose = choose
-        self._stalls = stalls or Stalls(node)
+        self._stalls = stalls
         self._rivals = rivals
         self._sound_ticks = 0  # since its own log last hung
         self._handed_over_in = 0  # the term in which a transfer was attempted during this stall
-
-    @property
-    def writing_ticks(self) -> int:
-        return self._stalls.log.ticks
 
     def tick(self, write: int, is_full: bool) -> None:
         """Count one tick. `write` identifies the sync for which the log is waiting, or is 0. `is_full`
@@ -69,6 +58,7 @@ class SlowDisks:
     def _resign_if_due(self) -> None:
         """Follow the first rule whose condition holds."""
         log, disk, commits = self._stalls.log, self._stalls.disk, self._stalls.commits
+        rivals = self._rivals
         waits = f"the {'log' if log.hangs else 'database'} is waiting for its disk"
         rules: tuple[tuple[bool, Callable[[], None]], ...] = (
             (
@@ -77,15 +67,15 @@ class SlowDisks:
             ),
             (
                 disk.calls_for_handover,
-                partial(self._give_way_to, self._could_lead, waits),
+                partial(self._give_way_to, rivals.could_lead, waits),
             ),
             (
                 commits.is_over_limit and self._is_stopped_by_followers(),
                 self._step_down_for_followers,
             ),
             (
-                commits.hangs and self._rivals is not None,
-                partial(self._give_way_to, self._could_commit, "it reaches too few working disks to commit"),
+                commits.hangs,
+                partial(self._give_way_to, rivals.could_commit, "it reaches too few working disks to commit"),
             ),
         )
         for holds, follow in rules:
@@ -97,18 +87,12 @@ class SlowDisks:
     def _is_stopped_by_followers(self) -> bool:
         """Whether only their logs keep it from committing."""
         has_settled = self._sound_ticks >= SETTLING_TIMEOUTS * self._node.election_ticks
-        return has_settled and self._rivals is not None and self._rivals.leave_no_quorum()
+        return has_settled and self._rivals.leave_no_quorum()
 
     def _step_down_for_followers(self) -> None:
         fields = {"local-member-id": f"{self._node.id:x}"}
         _log.warn("too many followers' logs are waiting for their disks; stepping down", fields)
         self._node.step_down()
-
-    def _could_lead(self, id: int) -> bool:
-        return self._rivals is None or self._rivals.could_lead(id)
-
-    def _could_commit(self, id: int) -> bool:
-        return self._rivals is not None and self._rivals.could_commit(id)
 
     def _is_left_behind(self) -> bool:
         """Whether the others, by a quorum of their own, have committed more than is on disk here."""

@@ -166,7 +166,7 @@ class _Sink:
 
 
 class Installer:
-    """Implements `consensus.SnapshotInstaller`. Use it only on the loop.
+    """Implements `consensus_seams.SnapshotInstaller`. Use it only on the loop.
 
     `adopt(database, snapshot)` switches the member to the new database in one turn, and resumes applying. The
     key index and the leases are read beforehand, in slices.
