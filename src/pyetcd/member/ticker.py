@@ -17,7 +17,6 @@ from pyetcd import logs
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs import duration
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.member.client_requests.reads import Reads
 from pyetcd.member.replication.consensus import is_sole_voter
 from pyetcd.member.turn import Turn
 from pyetcd.peer.transport import Transport
@@ -29,16 +28,12 @@ _log = logs.get("member")
 
 
 class Ticker:
-    """Runs a turn every heartbeat interval, with `on_tick` as its event handler.
-
-    `reads` is unused, and stays for former callers.
-    """
+    """Runs a turn every heartbeat interval, with `on_tick` as its event handler."""
 
     def __init__(
         self,
         config: ServerConfig,
         opened: Opened,
-        reads: Reads,
         turn: Turn,
         on_tick: Callable[[], None],
         loop: asyncio.AbstractEventLoop,

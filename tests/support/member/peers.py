@@ -10,7 +10,7 @@ from typing import Any
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.member.bootstrap.amnesia import Amnesia
-from pyetcd.member.replication.peers import Peers
+from pyetcd.member.replication.peers import Peers, PeersListener
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.seams import PeerRefusal
@@ -108,10 +108,16 @@ class World:
             None,
             lambda: self.now,
             self._spawn,
-            self.node.step,
-            self._removed,
-            self.failures.append,
+            PeersListener(
+                admits=lambda message: True,
+                admits_pre_vote=lambda request: True,
+                forward=self.node.step,
+                on_removed=self._removed,
+                on_failure=self.failures.append,
+            ),
             Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True),
+            ask_seconds=1.0,
+            token="",
         )
         self.peers.connect(self.transport, self.outgoing)
         self.peers.begin((), ())

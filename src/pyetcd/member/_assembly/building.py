@@ -58,7 +58,7 @@ from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pause_guard import PauseGuard
-from pyetcd.member.replication.peers import Peers
+from pyetcd.member.replication.peers import Peers, PeersListener
 from pyetcd.member.replication.retention import Retention
 from pyetcd.member.replication.slow_disks import SlowDisks
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
@@ -204,14 +204,16 @@ class Parts:
             incoming=self.incoming,
             clock=loop.time,
             spawn=self.background.spawn,
-            forward=lambda message: self.writes.forward(message),
-            on_removed=on_removed,
-            on_failure=self._on_failure,
+            listener=PeersListener(
+                admits=self.incarnation_guard.admits,
+                admits_pre_vote=lambda request: self._early_election.admits_pre_vote(request),
+                forward=lambda message: self.writes.forward(message),
+                on_removed=on_removed,
+                on_failure=self._on_failure,
+            ),
             amnesia=opened.amnesia,
             ask_seconds=config.peer_answer_seconds,
             token=config.initial_cluster_token,
-            admits_pre_vote=lambda request: self._early_election.admits_pre_vote(request),
-            admits=self.incarnation_guard.admits,
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(
@@ -271,13 +273,9 @@ class Parts:
         )
         self.installer = Installer(
             config=config,
-            files=opened.files,
-            place=opened.place,
-            snapshots=opened.snapshots,
-            backend=self.backend,
+            opened=opened,
             lessor=self.state.lessor,
             jobs=self.jobs,
-            executor=opened.executor,
             spawn=self.background.spawn,
             adopt=self._adopt_snapshot,
             on_failure=on_failure,
@@ -323,15 +321,8 @@ class Parts:
         )
         self.retention = Retention(
             config=config,
-            local_id=self.id,
-            node=opened.node,
-            storage=opened.storage,
+            opened=opened,
             consensus=self.consensus,
-            wal=opened.wal,
-            backend=self.backend,
-            cluster=self.cluster,
-            snapshots=opened.snapshots,
-            executor=opened.executor,
             loop=loop,
             spawn=self.background.spawn,
             in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
@@ -384,9 +375,7 @@ class Parts:
             on_woken=self._woken,
         )
         self.turn = turn
-        self.ticker = Ticker(
-            config=config, opened=opened, reads=self.reads, turn=turn, on_tick=self._tick, loop=loop
-        )
+        self.ticker = Ticker(config=config, opened=opened, turn=turn, on_tick=self._tick, loop=loop)
         tick_seconds = config.heartbeat_interval_ms / 1000
         self.pause_guard: PauseGuard = PauseGuard(loop, tick_seconds, turn.run)
         self._early_election: EarlyElection = EarlyElection(

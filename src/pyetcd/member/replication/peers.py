@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -79,6 +79,16 @@ class Node(Protocol):
     def report_snapshot(self, id: int, ok: bool) -> None: ...
 
 
+class PeersListener(NamedTuple):
+    """What `Peers` tells the member, and asks it."""
+
+    admits: Callable[[Message], bool]
+    admits_pre_vote: Callable[[Message], bool]
+    forward: Callable[[Message], None]  # gets each proposal in raft's place
+    on_removed: Callable[[], None]
+    on_failure: Callable[[BaseException], None]
+
+
 class Peers:
     """Implements `peer.seams.RaftReceiver`. Use it only on the loop."""
 
@@ -90,17 +100,13 @@ class Peers:
         incoming: Incoming,
         clock: Callable[[], float],
         spawn: Callable[[Coroutine[None, None, None]], None],
-        forward: Callable[[Message], None],
-        on_removed: Callable[[], None],
-        on_failure: Callable[[BaseException], None],
+        listener: PeersListener,
         amnesia: Amnesia,
-        ask_seconds: float = INTRODUCTION_SECONDS,
-        token: str = "",
-        admits_pre_vote: Callable[[Message], bool] = lambda request: True,
-        admits: Callable[[Message], bool] = lambda message: True,
+        ask_seconds: float,
+        token: str,
     ) -> None:
-        self._admits = admits
-        self._admits_pre_vote = admits_pre_vote
+        self._admits = listener.admits
+        self._admits_pre_vote = listener.admits_pre_vote
         self._token = token
         self._cluster = cluster
         self._node = node
@@ -108,9 +114,9 @@ class Peers:
         self._incoming = incoming
         self._clock = clock
         self._spawn = spawn
-        self._forward = forward
-        self._on_removed = on_removed
-        self._on_failure = on_failure
+        self._forward = listener.forward
+        self._on_removed = listener.on_removed
+        self._on_failure = listener.on_failure
         self._amnesia = amnesia
         self._ask_seconds = ask_seconds
         self._thinning = Thinning()

@@ -40,24 +40,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from concurrent.futures import Executor
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import duration
 from pyetcd.member.applying.configuration import conf_state_of
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.memory_shares import CACHE_BYTES_MAX, MemoryShares
 from pyetcd.member.replication.consensus import Consensus
-from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
+from pyetcd.raft import Compacted, Entry
 from pyetcd.raft import Snapshot as RaftSnapshot
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage import schema
-from pyetcd.storage.backend import BackendFailed, Pinned
-from pyetcd.storage.snap import Saved, Snapshot, Snapshots
+from pyetcd.storage.backend import BackendFailed
+from pyetcd.storage.snap import Saved, Snapshot
 
 COMPACT_EVERY_ENTRIES = 100
 CACHE_BYTES_KEPT = 48 << 20  # below `CACHE_BYTES_MAX`, so that a full cache is not compacted for every entry
@@ -70,40 +69,18 @@ _log = logs.get("member")
 T = TypeVar("T")
 
 
-class Flushable(Protocol):
-    """The part of `Backend` that is needed here."""
-
-    async def commit(self) -> None: ...
-    def pin(self) -> Pinned: ...
-
-
-class Releasable(Protocol):
-    """The part of `Wal` that is needed here."""
-
-    def release(self, index: int) -> None: ...
-    def purge(self, keep: int) -> list[str]: ...
-
-
 class Retention:
     """Takes snapshots and trims one member's log. Use it only on the loop.
 
     `spawn` runs a coroutine until it ends or the member stops. `in_flight` returns the size of a snapshot
-    that is being sent, or 0. `node` is unused, and stays for former callers.
+    that is being sent, or 0.
     """
 
     def __init__(
         self,
         config: ServerConfig,
-        local_id: int,
-        node: Node,
-        storage: MemoryStorage,
+        opened: Opened,
         consensus: Consensus,
-        wal: Releasable,
-        backend: Flushable,
-        cluster: Membership,
-        snapshots: Snapshots,
-        *,
-        executor: Executor,
         loop: asyncio.AbstractEventLoop,
         spawn: Callable[[Coroutine[None, None, None]], None],
         in_flight: Callable[[], int],
@@ -111,14 +88,14 @@ class Retention:
     ) -> None:
         self._config = config
         self._shares = MemoryShares(config.effective_memory_budget_bytes)
-        self._local_id = local_id
-        self._storage = storage
+        self._local_id = opened.member_id
+        self._storage = storage = opened.storage
         self._consensus = consensus
-        self._wal = wal
-        self._backend = backend
-        self._cluster = cluster
-        self._snapshots = snapshots
-        self._executor = executor
+        self._wal = opened.wal
+        self._backend = opened.backend
+        self._cluster = opened.cluster
+        self._snapshots = opened.snapshots
+        self._executor = opened.executor
         self._loop = loop
         self._spawn = spawn
         self._in_flight_bytes = in_flight

@@ -27,6 +27,7 @@ from pyetcd.lease.lessor import Lessor
 from pyetcd.member.applying.state import LoadedDatabase
 from pyetcd.member.bootstrap._checks import check_contents
 from pyetcd.member.bootstrap.old_members import settle_received
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.jobs import Jobs
 from pyetcd.mvcc.restore import Indexer, restore, take_indexer
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
@@ -175,25 +176,21 @@ class Installer:
     def __init__(
         self,
         config: ServerConfig,
-        files: Files,
-        place: DataDir,
-        snapshots: snap.Snapshots,
-        backend: Backend,
+        opened: Opened,
         lessor: Lessor,
         jobs: Jobs,
-        executor: Executor,
         spawn: Callable[[Coroutine[None, None, None]], None],
         adopt: Callable[[LoadedDatabase, Snapshot], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._config = config
-        self._files = files
-        self._data_dir = place
-        self._snapshots = snapshots
-        self._backend = backend
+        self._files = opened.files
+        self._data_dir = opened.place
+        self._snapshots = opened.snapshots
+        self._backend = opened.backend
         self._lessor = lessor
         self._jobs = jobs
-        self._executor = executor
+        self._executor = opened.executor
         self._spawn = spawn
         self._adopt = adopt
         self._on_failure = on_failure
