@@ -22,7 +22,7 @@ from pyetcd.lease.lessor import Lessor
 from pyetcd.member.applying.state import min_ttl_seconds
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.leasing.leader_leases import LeaderLeases
-from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases
+from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases, RaftView
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
@@ -34,11 +34,16 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeRequest,
 )
 from pyetcd.proto.splice import ResponseHeaders
+from pyetcd.raft import Compacted, Entry
 from tests.member import small_cluster, virtual_time
 from tests.support.clock import Clock
 
 CALL = 5
 TTL = 10
+
+
+def no_entries(index: int) -> list[Entry]:
+    raise Compacted
 
 
 class Backend:
@@ -93,8 +98,9 @@ class Line:
             self.loop,
             propose=self.propose,
             flush_soon=lambda: None,
-            last_index=lambda: self.committed_index,
             background=lambda job: list(job),
+            raft=RaftView(lambda: self.committed_index, no_entries, lambda: 0.0, lambda: False),
+            has_alarm=lambda: False,
         )
         member = SimpleNamespace(
             leases=self.leases,

@@ -179,7 +179,15 @@ IMAGINED = (
     ),
     defect(
         "a forwarded renewal waits for entries that do not concern its lease",
-        ("member/_assembly/building.py", "entries_after=opened.node.entries_after,", ""),
+        ("member/leasing/leases.py", "= raft.entries_after", "= _no_entries"),
+        (
+            "member/leasing/leases.py",
+            "class RaftView(",
+            "def _no_entries(index: int) -> list[Entry]:\n"
+            "    from pyetcd.raft import Compacted\n\n"
+            "    raise Compacted\n\n\n"
+            "class RaftView(",
+        ),
         schedule="only_a_revocation_makes_an_answer_wait_for_the_leaders_disk",
     ),
     defect(

@@ -42,10 +42,10 @@ from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.token_waits import TokenWaits
-from pyetcd.member.client_requests.writes import Writes
+from pyetcd.member.client_requests.writes import Meters, Pipeline, Writes
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.leasing.leader_leases import LeaderLeases
-from pyetcd.member.leasing.leases import Leases
+from pyetcd.member.leasing.leases import Leases, RaftView
 from pyetcd.member.leasing.predecessor import Predecessor
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.lost_files import FileWatch
@@ -405,15 +405,11 @@ class Parts:
             state=self.state,
             identity=self.identity,
             quota=self.quota,
-            waiters=self._waiters,
-            consensus=self.consensus,
-            transport=self.transport,
+            pipeline=Pipeline(self._waiters, self.consensus, self.transport),
             turn=turn,
-            times=self.times,
-            samples=self.samples,
+            meters=Meters(self.times, self.samples, self.flow_reasons),
             background=self.background,
             loop=loop,
-            reasons=self.flow_reasons,
         )
         self.leases = Leases(
             config=config,
@@ -424,11 +420,13 @@ class Parts:
             propose=self.writes.propose_as_leader,
             flush_soon=turn.soon,
             background=self.background.start_job,
-            last_index=lambda: opened.node.last_index,
-            entries_after=opened.node.entries_after,
+            raft=RaftView(
+                last_index=lambda: opened.node.last_index,
+                entries_after=opened.node.entries_after,
+                longest_election_seconds=self._longest_election_seconds,
+                is_sole_voter=lambda: is_sole_voter(opened.node),
+            ),
             has_alarm=lambda: bool(self.alarms.active()),
-            longest_election_seconds=self._longest_election_seconds,
-            is_sole_voter=lambda: is_sole_voter(opened.node),
         )
         self.renewals = Renewals(self.leases, self, self.reads.confirm)
         self.leader_leases = LeaderLeases(

@@ -16,7 +16,7 @@ import asyncio
 import math
 from collections.abc import Callable, Collection, Set
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyetcd import logs
 from pyetcd._native import Meta
@@ -85,6 +85,22 @@ def _settle(
         unheard(answer)
 
 
+class Pipeline(NamedTuple):
+    """The parts that carry a proposal to the leader, and its result back."""
+
+    waiters: Waiters
+    consensus: Consensus
+    transport: Transport
+
+
+class Meters(NamedTuple):
+    """The parts that measure writes."""
+
+    times: RequestTimes
+    samples: RequestSamples
+    reasons: FlowReasons
+
+
 class Writes:
     """The proposals of one member."""
 
@@ -94,21 +110,18 @@ class Writes:
         state: ReplicatedState,
         identity: Identity,
         quota: Quota,
-        waiters: Waiters,
-        consensus: Consensus,
-        transport: Transport,
+        pipeline: Pipeline,
         turn: _Turns,
-        times: RequestTimes,
-        samples: RequestSamples,
+        meters: Meters,
         background: Background,
         loop: asyncio.AbstractEventLoop,
-        reasons: FlowReasons | None = None,
     ) -> None:
+        waiters, consensus, transport = pipeline
         self.leads_since = -math.inf  # loop time at which this member last became leader
         self._config = config
         self._max_request_bytes = config.max_request_bytes
         self._pending_bytes_max = MemoryShares(config.effective_memory_budget_bytes).pending_writes
-        self._reasons = reasons or FlowReasons()
+        self._reasons = meters.reasons
         self._progress_checked_at = 0.0
         self._progress_index = 0  # the applied index at that time
         self._id = consensus.node.id
@@ -124,8 +137,8 @@ class Writes:
         self._consensus = consensus
         self._transport = transport
         self._turn = turn
-        self._times = times
-        self._samples = samples
+        self._times = meters.times
+        self._samples = meters.samples
         self._background = background
         self._loop = loop
         self._clock: Callable[[], float] = loop.time

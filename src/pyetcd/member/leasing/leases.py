@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from google.protobuf.message import Message
 
@@ -30,7 +30,7 @@ from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
-from pyetcd.raft import Compacted, Entry
+from pyetcd.raft import Entry
 
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER
@@ -112,8 +112,13 @@ class Hold:
             retry()
 
 
-def _no_entries(index: int) -> list[Entry]:
-    raise Compacted
+class RaftView(NamedTuple):
+    """What `Leases` asks about the log and the voters."""
+
+    last_index: Callable[[], int]
+    entries_after: Callable[[int], list[Entry]]
+    longest_election_seconds: Callable[[], float]  # of the election timeouts that the voters have announced
+    is_sole_voter: Callable[[], bool]
 
 
 class Leases:
@@ -130,31 +135,26 @@ class Leases:
         propose: Propose,
         flush_soon: Run,
         background: Callable[[Job[None]], object],
-        last_index: Callable[[], int] = lambda: 0,
-        entries_after: Callable[[int], list[Entry]] = _no_entries,
-        has_alarm: Callable[[], bool] = lambda: False,
-        longest_election_seconds: Callable[[], float] = lambda: 0.0,
-        is_sole_voter: Callable[[], bool] = lambda: False,
+        raft: RaftView,
+        has_alarm: Callable[[], bool],
     ) -> None:
-        """`flush_soon` schedules a turn, which sends out the proposals. `last_index` is that of the log.
-        Without `entries_after`, any entry that is not applied may revoke any lease.
-        `longest_election_seconds` returns the longest election timeout that a voter has announced."""
+        """`flush_soon` schedules a turn, which sends out the proposals."""
         self._config = config
         self._log = log
-        self._last_index = last_index
+        self._last_index = raft.last_index
         self._loop = loop
         self._propose = propose
         self._term = 0  # in which this member is, or was last, primary
         self._flush_soon = flush_soon
         self._background = background
-        self._entries_after = entries_after
+        self._entries_after = raft.entries_after
         self._has_alarm = has_alarm
-        self._longest_election_seconds = longest_election_seconds
-        self._is_sole_voter = is_sole_voter
+        self._longest_election_seconds = raft.longest_election_seconds
+        self._is_sole_voter = raft.is_sole_voter
         self.clock: Callable[[], float] = loop.time
         self.lessor = lessor
         self.unapplied = self._look_into(log)
-        self._logged = self._look_into(WholeLog(log, last_index))
+        self._logged = self._look_into(WholeLog(log, raft.last_index))
         self.revoker = Revoker(
             self.lessor,
             loop,
