@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd._native import HttpRequest, Limits, Meta, Server, Wake
 from pyetcd.api import failures
-from pyetcd.api.dispatch import Dispatcher, Outbox
+from pyetcd.api.dispatch import Dispatcher, Handlers, Outbox
 from pyetcd.api.gateway import exchanges, streams, unary
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
@@ -72,9 +72,7 @@ class Port:
             self.server,
             self.outbox,
             [name for name, _ in METHODS],
-            {RANGE: answer},
-            {LATER: answer_later},
-            {WATCH: self._open},
+            Handlers({RANGE: answer}, {LATER: answer_later}, {WATCH: self._open}),
             lambda call, request, meta: self.gateway.handle(call, request, meta, request.target, ()),
             lambda: None,
             lambda calls: None,

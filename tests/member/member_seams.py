@@ -22,7 +22,7 @@ from google.protobuf.message import Message as Request
 
 from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
-from pyetcd.api.server import ClientServer
+from pyetcd.api.server import ClientServer, Recorders
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.member.telemetry.metrics import MemberMetrics
@@ -342,12 +342,13 @@ class Clients:
             services = ClientServer(
                 member,
                 wake,
-                registry,
                 MemberMetrics(registry),
                 loop,
                 random.Random(1),
                 lambda: 1.7e9,
                 InPlace(),
+                connections=0,
+                recorders=Recorders(None, None, None),
             )
         [self._port] = process.servers
         self.turn = services._on_wake

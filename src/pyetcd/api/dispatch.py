@@ -22,7 +22,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -239,6 +239,14 @@ class Outbox:
         self.server.end_turn()
 
 
+class Handlers(NamedTuple):
+    """The handlers of gRPC methods, by their paths."""
+
+    unary: Mapping[str, Unary]
+    coroutines: Mapping[str, AsyncUnary]
+    streams: Mapping[str, OpenStream]
+
+
 class Dispatcher:
     """Calls the handler of each event's method."""
 
@@ -247,9 +255,7 @@ class Dispatcher:
         server: Server,
         outbox: Outbox,
         methods: Sequence[str],
-        unary: Mapping[str, Unary],
-        coroutines: Mapping[str, AsyncUnary],
-        streams: Mapping[str, OpenStream],
+        handlers: Handlers,
         http: HttpHandler,
         admission: Callable[[], Admit | None],
         on_ended: Callable[[Collection[int]], None],
@@ -263,9 +269,9 @@ class Dispatcher:
         self._deferring = deferring
         self._server = server
         self._outbox = outbox
-        self._unary: list[Unary | None] = [unary.get(name) for name in methods]
-        self._coroutines: list[AsyncUnary | None] = [coroutines.get(name) for name in methods]
-        self._open: list[OpenStream | None] = [streams.get(name) for name in methods]
+        self._unary: list[Unary | None] = [handlers.unary.get(name) for name in methods]
+        self._coroutines: list[AsyncUnary | None] = [handlers.coroutines.get(name) for name in methods]
+        self._open: list[OpenStream | None] = [handlers.streams.get(name) for name in methods]
         self._names = methods
         self._places = {name: place for place, name in enumerate(methods)}
         self._http = http

@@ -8,16 +8,13 @@ import random
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Executor
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyetcd import logs
 from pyetcd._native import Limits, Meta, Server, Wake, usable_cores
 from pyetcd.api._stranded.new_calls import NewCalls
 from pyetcd.api._stranded.open_calls import OpenCalls
-from pyetcd.api.dispatch import (
-    Dispatcher,
-    Outbox,
-)
+from pyetcd.api.dispatch import Dispatcher, Handlers, Outbox
 from pyetcd.api.entrances import Entrances, log_serving
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
@@ -33,7 +30,7 @@ from pyetcd.api.locks.lock import Lock
 from pyetcd.api.locks.lock_places import Places
 from pyetcd.api.plain_http.health import HealthChecks
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
+from pyetcd.api.plain_http.paths import AllowedHosts, ClientPaths, HttpRoutes
 from pyetcd.api.plain_http.variables import variables
 from pyetcd.api.reviews import Reviews
 from pyetcd.api.rpcs import METHODS, STREAMS, UNARY, check_handlers
@@ -82,6 +79,14 @@ HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go'
 _log = logs.get("api")
 
 
+class Recorders(NamedTuple):
+    """Where the calls are recorded. Each is None unless it is asked for."""
+
+    tracing: Tracing | None
+    audit_lines: AuditLines | None
+    authorities: Authorities | None  # logs each call's `:authority`
+
+
 class ClientServer:
     """One member's client side. Make it, `listen`, and `serve` once the member is ready."""
 
@@ -89,25 +94,24 @@ class ClientServer:
         self,
         member: Member,
         wake: Wake,
-        registry: Registry,
         metrics: MemberMetrics,
         loop: asyncio.AbstractEventLoop,
         chance: random.Random,
         unix: Callable[[], float],
         hashing: Executor,
-        tracing: Tracing | None = None,
-        connections: int = 0,
-        audit_lines: AuditLines | None = None,
-        authorities: Authorities | None = None,
+        connections: int,
+        recorders: Recorders,
     ) -> None:
         """`hashing` runs the password hashes. `connections` limits concurrent client connections; 0 means no
-        limit. `audit_lines` receives the audit log. `authorities` logs each call's `:authority`."""
-        config = member.config
+        limit."""
+        config, registry = member.config, metrics.registry
         self._member = member
         self._wake = wake
         self._actions: Callable[[], Sequence[object]] = list
         self._loop = loop
-        self._observers = observers = CallObservers(member, tracing, audit_lines, loop.time)
+        self._observers = observers = CallObservers(
+            member, recorders.tracing, recorders.audit_lines, loop.time
+        )
         self._server = Server(
             wake,
             [(path, False) for path in UNARY] + [(path, True) for path in STREAMS],
@@ -135,7 +139,7 @@ class ClientServer:
             message_bytes_max=config.max_request_bytes + GRPC_OVERHEAD_BYTES,
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
         )
-        self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
+        self._dispatcher = self._intercepted(self._services(unix, hashing), recorders.authorities)
         named = None if observers.audit is None else observers.audit.names.note
         member.connect_client_port(
             self._server,
@@ -249,9 +253,7 @@ class ClientServer:
             server=self._server,
             outbox=outbox,
             methods=METHODS,
-            unary=permissions.unary(unary),
-            coroutines=permissions.coroutines(coroutines),
-            streams=streams,
+            handlers=Handlers(permissions.unary(unary), permissions.coroutines(coroutines), streams),
             http=lambda call, request, meta: self._http.handle(call, request, meta),
             admission=admission,
             on_ended=self._calls_ended,
@@ -294,21 +296,17 @@ class ClientServer:
             profiles = Profiles(self._memory.sizes)
             if config.enable_pprof:
                 _log.info("pprof is enabled", {"path": profiles.prefix[:-1]})
-        return HttpRoutes(
-            server,
-            member,
-            checks,
-            scrapes,
+        client = ClientPaths(
             access=access,
-            gateway=gateway,
             variables=variables(member),
+            autopilot=lambda: {"enabled": config.autopilot, "actions": self._actions()},
+            ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
+            gateway=gateway,
             profiles=profiles,
             recent=self._observers.recent,
-            ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
-            failures=outbox.failures,
             archive=member.archive,
-            autopilot=lambda: {"enabled": config.autopilot, "actions": self._actions()},
         )
+        return HttpRoutes(server, member, checks, scrapes, outbox.failures, client)
 
     def report_to_autopilot(
         self, actions: Callable[[], Sequence[object]], on_damage: Callable[[BaseException], None]

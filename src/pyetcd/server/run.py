@@ -18,7 +18,7 @@ from pyetcd import logs
 from pyetcd._native import FAILURES, Appender, Wake
 from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
 from pyetcd.api.interceptors.permissions import peer_refusal
-from pyetcd.api.server import ClientServer
+from pyetcd.api.server import ClientServer, Recorders
 from pyetcd.api.telemetry import http2_debug
 from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
@@ -342,19 +342,17 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         Instruments(metrics, member, appender, loop.time, time.time)
         process = ProcessMetrics(registry, files, loop.time, time.time)
         lag = LoopLag(loop, metrics.histogram("pyetcd_loop_lag_seconds"), metrics.gather)
+        authorities = Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None
         server = ClientServer(
             member=member,
             wake=wake,
-            registry=registry,
             metrics=metrics,
             loop=loop,
             chance=chance,
             unix=time.time,
             hashing=outside.hashing,
-            tracing=outside.tracing,
             connections=outside.allowed.clients,
-            audit_lines=outside.audit,
-            authorities=Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
+            recorders=Recorders(outside.tracing, outside.audit, authorities),
         )
         if pilot is not None:
             pilot.export(registry)

@@ -6,15 +6,17 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
 from pyetcd import logs
 from pyetcd._native import Meta
+from pyetcd.api.failures import Failures
 from pyetcd.api.plain_http import paths as http
 from pyetcd.api.plain_http.health import HealthChecks
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
+from pyetcd.api.plain_http.paths import AllowedHosts, ClientPaths, HttpRoutes
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
 from tests.support.metrics import exposed
@@ -26,6 +28,7 @@ CORS = [
 ]
 LEVEL = "/config/local/log"
 TEXT = [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")]
+PLAIN_CLIENT_PORT = ClientPaths(AllowedHosts(), {}, dict, lambda: False, None, None, None, None)
 
 
 @dataclass
@@ -78,15 +81,18 @@ class Wire:
 class Port:
     """One port's routes over a wire that only remembers."""
 
-    def __init__(self, member: Member | None = None, **options: object) -> None:
+    def __init__(self, member: Member | None = None, *, is_for_clients: bool = True, **parts: Any) -> None:
         self.member = member or Member()
         self.registry = Registry()
         self.passed, self.failed = Counter(), Counter()
         self.wire = Wire()
-        checks = HealthChecks(self.member, self.registry, self.passed, self.failed)
-        options.setdefault("access", AllowedHosts())
+        self.is_secure = False
+        checks = HealthChecks(
+            self.member, self.registry, self.passed, self.failed, None, serves_as_learner=False
+        )
         self.scrapes = Scrapes(self.registry)
-        self.routes = HttpRoutes(self.wire, self.member, checks, self.scrapes, **options)
+        client = PLAIN_CLIENT_PORT._replace(**parts) if is_for_clients else None
+        self.routes = HttpRoutes(self.wire, self.member, checks, self.scrapes, Failures(), client)
 
     def ask(
         self,
@@ -98,7 +104,7 @@ class Port:
     ) -> tuple[int, list[tuple[str, str]], bytes]:
         named = [(name.replace("_", "-"), value) for name, value in headers.items()]
         request = SimpleNamespace(method=method, target=target, headers=named, body=body)
-        meta = SimpleNamespace(authority=host, is_secure=False, peer="127.0.0.1:40000")
+        meta = SimpleNamespace(authority=host, is_secure=self.is_secure, peer="127.0.0.1:40000")
 
         async def one() -> None:
             self.routes.handle(1, request, meta)
@@ -309,7 +315,7 @@ def test_metrics_are_served_whole_and_counted() -> None:
 
 def test_ports_of_one_server_count_scrapes_together() -> None:
     port = Port()
-    other = HttpRoutes(port.wire, port.member, port.routes._checks, port.scrapes)
+    other = HttpRoutes(port.wire, port.member, port.routes._checks, port.scrapes, Failures(), None)
     port.ask("/metrics")
     port.routes, port.wire.answers = other, {}
     assert b'promhttp_metric_handler_requests_total{code="200"} 1\n' in port.ask("/metrics")[2]
@@ -360,7 +366,8 @@ def test_a_foreign_host_name_is_refused_over_plaintext(host: str, status: int) -
 
 
 def test_any_host_name_is_taken_over_tls() -> None:
-    port = Port(access=AllowedHosts(host_whitelist=frozenset(("a.b",))), is_secure=lambda meta: True)
+    port = Port(access=AllowedHosts(host_whitelist=frozenset(("a.b",))))
+    port.is_secure = True
     assert port.ask("/version", host="evil.com")[0] == 200
 
 
@@ -380,7 +387,7 @@ def test_the_gateway_takes_its_paths() -> None:
 
 
 def test_a_metrics_port_has_fewer_paths_and_no_cors() -> None:
-    port = Port(access=None)
+    port = Port(is_for_clients=False)
     assert port.ask("/version") == (404, TEXT, b"404 page not found\n")
     assert port.ask("/livez") == (200, TEXT, b"ok\n")
     assert port.ask("/metrics")[0] == 200
@@ -417,7 +424,7 @@ def test_what_names_no_log_level_is_refused(body: bytes, message: str) -> None:
     status, _, text = Port().ask(LEVEL, "PUT", body=body)
     assert (status, json.loads(text)) == (400, {"message": message})
     assert Port().ask(LEVEL, "GET")[0] == 405
-    assert Port(access=None).ask(LEVEL, "PUT", body=body)[0] == 404
+    assert Port(is_for_clients=False).ask(LEVEL, "PUT", body=body)[0] == 404
 
 
 def test_a_check_that_breaks_is_answered_and_logged() -> None:

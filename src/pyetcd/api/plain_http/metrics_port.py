@@ -30,13 +30,13 @@ class MetricsPort:
         checks: HealthChecks,
         scrapes: Scrapes,
         loop: asyncio.AbstractEventLoop,
-        failures: Failures | None = None,
+        failures: Failures,
     ) -> None:
         self._loop = loop
-        self._failures = failures or Failures()
+        self._failures = failures
         self._wake = Wake()
         self._server = metrics_server(self._wake)
-        self._http = HttpRoutes(self._server, member, checks, scrapes, failures=self._failures)
+        self._http = HttpRoutes(self._server, member, checks, scrapes, failures, client=None)
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
         """Start serving."""

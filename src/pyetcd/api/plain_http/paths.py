@@ -88,15 +88,25 @@ class AllowedHosts(NamedTuple):
         return not self.host_whitelist or "*" in self.host_whitelist or host in self.host_whitelist
 
 
+class ClientPaths(NamedTuple):
+    """What a client port has beyond a metrics port. A part that is None has no paths."""
+
+    access: AllowedHosts
+    variables: Mapping[str, Callable[[], object]]  # each key of `/debug/vars`, with a result that fits JSON
+    autopilot: Callable[[], object]  # gives the body of `AUTOPILOT_ACTIONS`
+    # Whether a certificate's name identifies a user over gRPC, which it does not through the gateway.
+    ignores_names: Callable[[], bool]
+    gateway: GatewayHandler | None  # `/v3/`
+    profiles: Profiles | None  # `/debug/pprof/`
+    recent: RecentRequests | None  # `/debug/requests`
+    archive: Archive | None
+
+
 class HttpRoutes:
     """One port's routes. `handle` is an `HttpHandler` for the dispatcher.
 
-    `member` supplies versions and users, `checks` health, `scrapes` metrics, `profiles` `/debug/pprof/` and
-    `recent` `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a
-    JSON-serializable result. `gateway` handles the paths under `/v3/`. Without `access`, the port is
-    metrics-only. `is_secure` says whether a request came over TLS. `ignores_names` says whether a
-    certificate's name identifies a user over gRPC, which it does not through the gateway. `autopilot` gives
-    the body of `AUTOPILOT_ACTIONS`.
+    `member` supplies versions and users, `checks` health and `scrapes` metrics. Without `client`, the port is
+    metrics-only.
     """
 
     def __init__(
@@ -105,33 +115,18 @@ class HttpRoutes:
         member: HealthSource,
         checks: HealthChecks,
         scrapes: Scrapes,
-        *,
-        access: AllowedHosts | None = None,
-        gateway: GatewayHandler | None = None,
-        variables: Mapping[str, Callable[[], object]] | None = None,
-        profiles: Profiles | None = None,
-        recent: RecentRequests | None = None,
-        is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
-        ignores_names: Callable[[], bool] = lambda: False,
-        failures: Failures | None = None,
-        archive: Archive | None = None,
-        autopilot: Callable[[], object] | None = None,
+        failures: Failures,
+        client: ClientPaths | None,
     ) -> None:
         self._server = server
         self._member = member
         self._checks = checks
         self._scrapes = scrapes
-        self._access = access
-        self._paths = METRICS_PATHS if access is None else HTTP_PATHS
-        self._gateway = gateway
-        self._variables = variables or {}
-        self._profiles = profiles
-        self._recent = recent
-        self._archive = archive
-        self._is_secure = is_secure
-        self._ignores_names = ignores_names
-        self._autopilot = autopilot
-        self._failures = failures or Failures()
+        self._failures = failures
+        self._client = client
+        self._paths = METRICS_PATHS if client is None else HTTP_PATHS
+        self._gateway = None if client is None else client.gateway
+        self._profiles = None if client is None else client.profiles
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_warned_of_v2 = False
 
@@ -142,16 +137,16 @@ class HttpRoutes:
             self._send(call, problem, ())
             return
         headers: Headers = ()
-        if self._access is not None:
+        if (client := self._client) is not None:
             host = _hostname(meta.authority or header(request, "host"))
-            if not self._is_secure(meta) and not self._access.host_allowed(host):
+            if not meta.is_secure and not client.access.host_allowed(host):
                 _log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {"host": host})
                 self._send(call, Reply.error(421, _wrong_host(host)), ())
                 return
-            if self._ignores_names() and self._is_nameless_call(request, meta):
+            if client.ignores_names() and self._is_nameless_call(request, meta):
                 self._send(call, Reply.error(400, NAME_IGNORED), ())
                 return
-            headers = self._access.origin_headers(header(request, "origin"))
+            headers = client.access.origin_headers(header(request, "origin"))
             if request.method == "OPTIONS":
                 self._send(call, EMPTY, headers)
                 return
@@ -162,15 +157,13 @@ class HttpRoutes:
         path = unquote(raw)
         if path.startswith(_BETA_PREFIX):
             path = raw = GATEWAY_PREFIX + path[len(_BETA_PREFIX) :]
-        has_gateway = self._access is not None and self._gateway is not None
-        if has_gateway and path == GATEWAY_PREFIX[:-1]:
+        if self._gateway is not None and path == GATEWAY_PREFIX[:-1]:
             self._send(call, _redirect(GATEWAY_PREFIX, query, request.method), headers)
             return
         clean = raw if request.method == "CONNECT" else _clean(raw)
         if clean != raw:
             self._send(call, _redirect(clean, query, request.method), headers)
-        elif has_gateway and path.startswith(GATEWAY_PREFIX):
-            assert self._gateway is not None
+        elif self._gateway is not None and path.startswith(GATEWAY_PREFIX):
             self._gateway(call, request, meta, path, headers)
         elif self._profiles is not None and path == self._profiles.prefix[:-1]:
             self._send(call, _redirect(self._profiles.prefix, query, request.method), headers)
@@ -228,17 +221,21 @@ class HttpRoutes:
         if path in ("/version", "/debug/vars"):
             if request.method != "GET":
                 return lambda: NOT_ALLOWED
-            return self._version if path == "/version" else self._vars
-        if path == AUTOPILOT_ACTIONS and self._autopilot is not None:
-            return partial(_json, self._autopilot) if request.method == "GET" else lambda: NOT_ALLOWED
+            variables = {} if self._client is None else self._client.variables
+            return self._version if path == "/version" else partial(_vars, variables)
         if path == http_log_level.PATH:
             return partial(self._change_log_level, request, meta)
-        if self._archive is not None and path == ARCHIVE_BASE:
-            return partial(_request_base, self._archive, request.method)
+        client = self._client
+        if client is None:
+            return None
+        if path == AUTOPILOT_ACTIONS:
+            return partial(_json, client.autopilot) if request.method == "GET" else lambda: NOT_ALLOWED
+        if client.archive is not None and path == ARCHIVE_BASE:
+            return partial(_request_base, client.archive, request.method)
         if self._profiles is not None and path.startswith(self._profiles.prefix):
             return partial(self._profile, self._profiles, path, query, meta)
-        if self._recent is not None and path in self._recent.paths:
-            return partial(self._recent.answer, path, query)
+        if client.recent is not None and path in client.recent.paths:
+            return partial(client.recent.answer, path, query)
         return None
 
     async def _profile(self, profiles: Profiles, path: str, query: str, meta: Meta) -> Reply:
@@ -256,7 +253,7 @@ class HttpRoutes:
 
     def _may_read_all(self, meta: Meta) -> bool:
         """The metrics port is often open to more than the clients, so nobody there counts."""
-        if self._access is None:
+        if self._client is None:
             return False
         try:
             self._member.identity.require_admin(meta)
@@ -298,13 +295,11 @@ class HttpRoutes:
         body = json.dumps(versions, separators=(",", ":")).encode()
         return Reply(200, (("Content-Type", "application/json"),), body)
 
-    def _vars(self) -> Reply:
-        rows = (
-            f"{quote(key)}: {json.dumps(read(), default=str)}"
-            for key, read in sorted(self._variables.items())
-        )
-        body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
-        return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
+
+def _vars(variables: Mapping[str, Callable[[], object]]) -> Reply:
+    rows = (f"{quote(key)}: {json.dumps(read(), default=str)}" for key, read in sorted(variables.items()))
+    body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
+    return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
 
 
 def _request_base(archive: Archive, method: str) -> Reply:
