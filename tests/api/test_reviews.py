@@ -42,7 +42,8 @@ class Scene(World):
         auth.enable()
         self.ended: dict[int, tuple[int, str]] = {}
         self.failures = Failures()
-        reviews = Reviews(auth, self.hub, self.loop, self.failures)
+        reviews = Reviews(self.hub, self.loop, self.failures)
+        auth.subscribe(reviews.rights_narrowed)
         holder_of = partial(Holder, Identity(auth, False))
         leadership = Leadership(Mock(leader=1, is_learner=False))
         self._service = Watch(self.hub, leadership, self._finish, lambda *_: None, holder_of, reviews)

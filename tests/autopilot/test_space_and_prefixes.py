@@ -28,7 +28,9 @@ from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 def gate_of(member: Member) -> Gate:
     """Return a gate that the member's own writes do not pass, as if they came through other members."""
     clock = asyncio.get_running_loop().time
-    return Gate(member, Logbook(time.time, clock, ()), clock, random.Random(1))
+    gate = Gate(member, Logbook(time.time, clock, ()), clock, random.Random(1))
+    gate.connect()
+    return gate
 
 
 def admits(gate: Gate, key: bytes, size: int) -> bool:

@@ -18,6 +18,7 @@ class Log:
         self.under_way: list[tuple[LeaseCheckpointRequest, Done]] = []
         self.refuses = False
         self.checkpointer = Checkpointer(self.world.lessor, self.world.loop, self.propose)
+        self.world.lessor.on_checkpoint = self.checkpointer.wake_up.at
         self.world.promote()
 
     def propose(self, request: LeaseCheckpointRequest, done: Done) -> None:

@@ -52,8 +52,15 @@ class LessorModel(RuleBasedStateMachine):
         self.lessor = world.lessor
         self.under_way: deque[Lease] = deque()
         self.revoker = Revoker(
-            self.lessor, world.loop, self.under_way.append, lambda: world.loop.set_timers, RETRY_SECONDS
+            self.lessor,
+            world.loop,
+            self.under_way.append,
+            lambda: world.loop.set_timers,
+            RETRY_SECONDS,
+            lambda: None,
+            lambda id: False,
         )
+        self.lessor.on_deadline = self.revoker.wake_up.at
 
     @property
     def now(self) -> float:

@@ -26,8 +26,15 @@ class Log:
         self.is_commit_wanted = False
         self.refuses = False
         self.revoker = Revoker(
-            self.world.lessor, self.world.loop, self.propose, lambda: self.commits, RETRY_SECONDS, self.ask
+            self.world.lessor,
+            self.world.loop,
+            self.propose,
+            lambda: self.commits,
+            RETRY_SECONDS,
+            self.ask,
+            lambda id: False,
         )
+        self.world.lessor.on_deadline = self.revoker.wake_up.at
 
     def ask(self) -> None:
         self.is_commit_wanted = True

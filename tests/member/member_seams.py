@@ -352,6 +352,7 @@ class Clients:
             )
         [self._port] = process.servers
         self.turn = services._on_wake
+        services.connect()
         services.serve()
 
     def begin(

@@ -418,6 +418,7 @@ class Member:
         self.server: FakeServer = self.wire.server
         self.transport = Transport(id, cluster_id, [self.url.text], self.wire, self.raft, loop)
         self.port = PeerPort(self.wire, self.transport, {}, {})
+        self.wire.on_request = self.port.handle
         self.server.listen_at(self.url.host)
         self.wire.run_turn = lambda handle_events: (handle_events(), self.transport.flush())
         self.wire.start()

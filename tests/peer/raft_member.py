@@ -81,6 +81,7 @@ class RaftMember:
         texts = [url.text for url in urls]
         self.transport = Transport(id, cluster_id, texts, self.wire, self, loop)
         self.port = PeerPort(self.wire, self.transport, {"/version": _version}, {})
+        self.wire.on_request = self.port.handle
         self.wire.run_turn = lambda handle_events: (handle_events(), self.turn())
 
     def start(self) -> None:

@@ -273,7 +273,9 @@ def serving() -> tuple[Member, PeerPort]:
     one = Member(1)
     exact: dict[str, Handler] = {"/members": _fine, "/slow": _slow, "/broken": _broken, "/no": _refusing}
     prefixes: dict[str, Handler] = {"/members/": _fine, "/members/promote/": _promoting}
-    return one, PeerPort(one.wire, one.transport, exact, prefixes)
+    port = PeerPort(one.wire, one.transport, exact, prefixes)
+    one.wire.on_request = port.handle
+    return one, port
 
 
 @pytest.mark.parametrize(

@@ -169,6 +169,7 @@ def test_a_request_that_is_given_up_leaves_nothing(tmp_path: Path) -> None:
 
     async def work(one: Member, two: Member) -> None:
         port = PeerPort(two.wire, two.transport, {"/slow": slow}, {})
+        two.wire.on_request = port.handle
         task = asyncio.create_task(one.wire.request(two.url, "GET", "/slow", timeout_seconds=100))
         await until(lambda: port._tasks)
         task.cancel()
@@ -204,6 +205,7 @@ def test_one_address_serves_both_schemes(tmp_path: Path) -> None:
         wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
         transport = Transport(1, CLUSTER_ID, [plain.text], wire, FakeRaft(), loop)
         port = PeerPort(wire, transport, {"/hello": _hello}, {})
+        wire.on_request = port.handle
         served = Tls(pem("server.pem"), pem("server.key"))
         port.listen(Sockets().bind([plain, secure], served, grpc=False))
         wire.start()

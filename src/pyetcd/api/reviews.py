@@ -14,7 +14,6 @@ from typing import Final, Protocol
 
 from pyetcd._native import FAILURES
 from pyetcd.api.failures import Failures
-from pyetcd.auth.store import AuthStore
 from pyetcd.mvcc.watch.group import Watcher
 from pyetcd.mvcc.watch.hub import WatchHub
 
@@ -34,9 +33,7 @@ class Reviewed(Protocol):
 class Reviews:
     """`open` has the streams by their calls. Each adds and removes itself."""
 
-    def __init__(
-        self, auth: AuthStore, hub: WatchHub, loop: asyncio.AbstractEventLoop, failures: Failures
-    ) -> None:
+    def __init__(self, hub: WatchHub, loop: asyncio.AbstractEventLoop, failures: Failures) -> None:
         self.open: dict[int, Reviewed] = {}
         self.is_running = False
         self._hub = hub
@@ -44,7 +41,10 @@ class Reviews:
         self._failures = failures
         self._changes = 0
         self._steps: Iterator[None] = iter(())
-        auth.subscribe(lambda: failures.contain(self._changed))
+
+    def rights_narrowed(self) -> None:
+        """Begin a review of all streams. This is for `AuthStore.subscribe`."""
+        self._failures.contain(self._changed)
 
     def _changed(self) -> None:
         if not self.open:

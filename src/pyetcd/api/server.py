@@ -88,7 +88,7 @@ class Recorders(NamedTuple):
 
 
 class ClientServer:
-    """One member's client side. Make it, `listen`, and `serve` once the member is ready."""
+    """One member's client side. Make it, `connect`, `listen`, and `serve` once the member is ready."""
 
     def __init__(
         self,
@@ -140,16 +140,6 @@ class ClientServer:
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
         )
         self._dispatcher = self._intercepted(self._services(unix, hashing), recorders.authorities)
-        named = None if observers.audit is None else observers.audit.names.note
-        member.connect_client_port(
-            self._server,
-            self.hub,
-            outbox,
-            lambda: self._dispatcher.has_more,
-            named,
-            self._tick,
-            SlowReaders(member, outbox).is_compaction_overdue,
-        )
         self._metrics_port: MetricsPort | None = None
         self._memory = MemoryParts(member, self._server.held_bytes)
         self._memory.export(registry)
@@ -167,6 +157,23 @@ class ClientServer:
         self._entrances: Sequence[Entrance] = ()
         self._serving = False
 
+    def connect(self) -> None:
+        """Set the hooks by which the member calls the parts of this port."""
+        member, outbox, audit = self._member, self._outbox, self._observers.audit
+        member.auth.subscribe(self._reviews.rights_narrowed)
+        member.auth.subscribe(self._permissions.rights_narrowed)
+        member.leader_leases.whenever_capacity_grows(self._leases.keep_alives.use_room)
+        named = None if audit is None else audit.names.note
+        member.connect_client_port(
+            self._server,
+            self.hub,
+            outbox,
+            lambda: self._dispatcher.has_more,
+            named,
+            self._tick,
+            SlowReaders(member, outbox).is_compaction_overdue,
+        )
+
     def _services(self, unix: Callable[[], float], hashing: Executor) -> list[object]:
         """Make the gRPC services. Each maps paths to handlers in `unary`, `coroutines` or `streams`."""
         member, outbox, leadership, loop = self._member, self._outbox, self._leadership, self._loop
@@ -179,7 +186,7 @@ class ClientServer:
             from pyetcd.auth.remembered import Remembered
 
             remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
-        reviews = Reviews(member.auth, self.hub, loop, outbox.failures)
+        self._reviews = reviews = Reviews(self.hub, loop, outbox.failures)
         client, places = LocalClient(member, self.hub, outbox.local, reviews), Places()
         holder_of = partial(Holder, member.identity)
         readers = SlowReaders(member, outbox)
@@ -193,7 +200,7 @@ class ClientServer:
             member.jobs.waits_for_room,
             readers,
         )
-        leases = Leases(member, outbox, leadership)
+        self._leases = leases = Leases(member, outbox, leadership)
         self._open_calls = OpenCalls(member, self._server, watches, leases, places.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [
@@ -224,7 +231,7 @@ class ClientServer:
         )
         check_handlers([*unary, *coroutines], streams)
         audit, spans = self._observers.audit, self._observers.spans
-        permissions = PermissionInterceptor(member.identity, outbox)
+        self._permissions = permissions = PermissionInterceptor(member.identity, outbox)
         rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
         limits = None
         if any(rates):

@@ -57,8 +57,6 @@ class Gate:
         if member.config.autopilot:
             self._quota_bytes = member.config.quota_limit_bytes or 0
         self._prefix_quotas = [PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
-        if self._prefix_quotas:
-            self._store.watch_puts(self._count_put)
         self._filling_prefix: bytes | None = None  # by the latest survey
         self._live_bytes = 0  # likewise
         # Writes that were admitted in the last two periods of POLL_SECONDS may not be committed yet.
@@ -67,6 +65,11 @@ class Gate:
         self._previous_period_bytes = 0
         self._second = 0
         self._written: Counter[bytes] = Counter()  # by key, in that second
+
+    def connect(self) -> None:
+        """Have the store report its puts, if a prefix has a quota."""
+        if self._prefix_quotas:
+            self._store.watch_puts(self._count_put)
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         """Yield the background tasks that measure the prefixes and sample the keys."""

@@ -67,6 +67,7 @@ class Autopilot:
         logbook = self.logbook
         clock = self._loop.time
         self._gate = Gate(member, logbook, clock, self._random)
+        self._gate.connect()
         self._replacing = Replacing(
             member=member, requests=wire, logbook=logbook, clock=clock, unix=self._unix
         )

@@ -197,6 +197,7 @@ class Rejoining:
         if data is None and await self._try_to_begin(initial):
             return
         port = PeerPort(self._wire, None, {pleas.CONFIRM: self.confirm}, {"/": self._answer_while_waiting})
+        self._wire.on_request = port.handle
         port.listen(entrances)
         await self._request_until_restart(initial, data, error)
         self._data_error = None

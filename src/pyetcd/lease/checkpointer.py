@@ -33,9 +33,8 @@ class Checkpointer:
         self._lessor = lessor
         self._loop = loop
         self._propose = propose
-        self._wake_up = WakeUp(loop, self._pump)
+        self.wake_up = WakeUp(loop, self._pump)  # its `at` is for `Lessor.on_checkpoint`
         self._under_way = False
-        lessor.on_checkpoint = self._wake_up.at
 
     def take_back(self, lease_id: int, done: Done) -> None:
         """Clear a lease's checkpoint, which restores its full TTL.
@@ -49,14 +48,14 @@ class Checkpointer:
             done(error)
 
     def stop(self) -> None:
-        self._wake_up.stop()
+        self.wake_up.stop()
 
     def _pump(self) -> None:
         if self._under_way or not self._lessor.is_primary:
             return
         checkpoints = self._lessor.take_checkpoints(BATCH_MAX)
         if not checkpoints:
-            self._wake_up.at(self._lessor.next_checkpoint)
+            self.wake_up.at(self._lessor.next_checkpoint)
             return
         self._under_way = True
         self._lessor.being_checkpointed = {checkpoint.ID for checkpoint in checkpoints}
@@ -73,4 +72,4 @@ class Checkpointer:
         self._lessor.being_checkpointed = set()
         pause = TICK_SECONDS if error is not None else 0.0
         if self._lessor.next_checkpoint is not None:
-            self._wake_up.at(max(self._lessor.next_checkpoint, self._loop.time() + pause))
+            self.wake_up.at(max(self._lessor.next_checkpoint, self._loop.time() + pause))

@@ -58,8 +58,8 @@ class Revoker:
         propose: Propose,
         commits: Callable[[], int],
         retry_seconds: float,
-        commit_soon: Callable[[], object] = lambda: None,
-        may_be_replaced: Callable[[int], bool] = lambda lease_id: False,
+        commit_soon: Callable[[], object],
+        may_be_replaced: Callable[[int], bool],
     ) -> None:
         self.expired = 0
         self._lessor = lessor
@@ -69,7 +69,7 @@ class Revoker:
         self._commit_soon = commit_soon
         self._may_be_replaced = may_be_replaced
         self._retry_seconds = retry_seconds
-        self._wake_up = WakeUp(loop, self._pump)
+        self.wake_up = WakeUp(loop, self._pump)  # its `at` is for `Lessor.on_deadline`
         self._under_way = 0  # the cost of the revocations in flight
         self._proposed_at: dict[Lease, float] = {}  # the loop time of each of them
         self._batch = BATCH_MIN
@@ -78,7 +78,6 @@ class Revoker:
         self._uncommitted = 0  # the cost of those applied since the last commit; the next commit frees it
         self._scheduled = False
         self._stopped = False
-        lessor.on_deadline = self._wake_up.at
 
     def hurry(self, lease_id: int) -> None:
         """Revoke this lease now, if it has run out."""
@@ -95,7 +94,7 @@ class Revoker:
 
     def stop(self) -> None:
         self._stopped = True
-        self._wake_up.stop()
+        self.wake_up.stop()
 
     def _pump(self) -> None:
         """Propose the next batch if there is room for it."""
@@ -129,7 +128,7 @@ class Revoker:
             if self._uncommitted:
                 self._commit_soon()
             next_expiry = max(next_expiry, self._loop.time() + TICK_SECONDS / 8)
-        self._wake_up.at(next_expiry)
+        self.wake_up.at(next_expiry)
 
     def _revoke(self, lease: Lease) -> None:
         now = self._loop.time()

@@ -34,6 +34,19 @@ class LogThread(Protocol):
     def write_seconds(self) -> list[float]: ...
 
 
+def instrument(
+    metrics: MemberMetrics,
+    member: Member,
+    log: LogThread,
+    clock: Callable[[], float],
+    unix: Callable[[], float],
+) -> None:
+    """Bind the metrics of one member, and connect the parts that feed its histograms."""
+    instruments = Instruments(metrics, member, log, clock, unix)
+    metrics.gatherers += [instruments.gather, instruments.peers.gather]
+    member.connect_metrics(instruments.committed, instruments.saved, instruments.lease_ttls.observe)
+
+
 class Instruments:
     """Binds the metrics of one member. `clock`: the loop's; `unix`: seconds since 1970."""
 
@@ -61,11 +74,9 @@ class Instruments:
         times = member.times
         for family in (times.apply_duration, times.request_duration, times.range_duration):
             metrics.registry.add(family)
-        peers = PeerMetrics(metrics.registry, member.id, member.transport.counters)
-        metrics.gatherers += [self._gather, peers.gather]
+        self.peers = PeerMetrics(metrics.registry, member.id, member.transport.counters)
         metrics.registry.on_scrape(times.fold)  # in between, each turn bounds these samples
-        ttls = metrics.histogram("etcd_debugging_lease_ttl_total")
-        member.connect_metrics(self._committed, self._saved, ttls.observe)
+        self.lease_ttls = metrics.histogram("etcd_debugging_lease_ttl_total")
 
     def _bind_server(self) -> None:
         member = self._member
@@ -198,20 +209,20 @@ class Instruments:
         ended_at = self._member.store.compactions.ended_at
         return 0 if ended_at is None else int(self._unix() - (self._clock() - ended_at))
 
-    def _committed(self, times: CommitTimes) -> None:
+    def committed(self, times: CommitTimes) -> None:
         observe = self._metrics.histogram
         observe("etcd_debugging_disk_backend_commit_rebalance_duration_seconds").observe(times.rebalance)
         observe("etcd_debugging_disk_backend_commit_spill_duration_seconds").observe(times.spill)
         observe("etcd_debugging_disk_backend_commit_write_duration_seconds").observe(times.write)
         observe("etcd_disk_backend_commit_duration_seconds").observe(times.total)
 
-    def _saved(self, saved: Saved) -> None:
+    def saved(self, saved: Saved) -> None:
         observe = self._metrics.histogram
         observe("etcd_debugging_snap_save_marshalling_duration_seconds").observe(saved.encode_seconds)
         observe("etcd_debugging_snap_save_total_duration_seconds").observe(saved.total_seconds)
         observe("etcd_snap_fsync_duration_seconds").observe(saved.sync_seconds)
 
-    def _gather(self) -> None:
+    def gather(self) -> None:
         """Move the collected durations into the histograms."""
         member = self._member
         upkeep, compactions = member.upkeep, member.store.compactions

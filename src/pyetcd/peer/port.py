@@ -34,7 +34,7 @@ _log = logs.get("peer")
 
 
 class PeerPort:
-    """Routes the wire's requests from construction on. `handlers` match exactly, `prefixes` by prefix.
+    """Routes the wire's requests. `handlers` match exactly, `prefixes` by prefix.
 
     `shortcut` may return the response that the handler would give, which saves its task.
     """
@@ -55,7 +55,6 @@ class PeerPort:
         self._handlers = handlers
         self._prefixes = sorted(prefixes.items(), key=lambda item: -len(item[0]))
         self._tasks: set[asyncio.Task[None]] = set()
-        wire.on_request = self._request
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
         """Start accepting connections. Requests wait until the wire is started."""
@@ -70,7 +69,8 @@ class PeerPort:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _request(self, call: int, request: HttpRequest, meta: Meta) -> None:
+    def handle(self, call: int, request: HttpRequest, meta: Meta) -> None:
+        """Answer a request, now or in a task. This is for `PeerWire.on_request`."""
         path = unquote(request.target.partition("?")[0])
         refusal = self._guard(path, request, meta)
         if refusal is not None:

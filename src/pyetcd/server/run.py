@@ -35,7 +35,7 @@ from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_aga
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
-from pyetcd.member.instruments import Instruments
+from pyetcd.member.instruments import instrument
 from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
@@ -332,6 +332,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         guard = partial(_peer_refusal, member)
         prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
         peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard, endpoints.shortcut)
+        peer_wire.on_request = peer_port.handle
         peer_port.listen(outside.entrances.peers)
         if initial is None and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port, rejoining)
@@ -339,7 +340,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         if archive is not None:
             member.archive = Archiver(member, opened, archive, registry, time.time)
         metrics = MemberMetrics(registry)
-        Instruments(metrics, member, appender, loop.time, time.time)
+        instrument(metrics, member, appender, loop.time, time.time)
         process = ProcessMetrics(registry, files, loop.time, time.time)
         lag = LoopLag(loop, metrics.histogram("pyetcd_loop_lag_seconds"), metrics.gather)
         authorities = Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None
@@ -354,6 +355,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             connections=outside.allowed.clients,
             recorders=Recorders(outside.tracing, outside.audit, authorities),
         )
+        server.connect()
         if pilot is not None:
             pilot.export(registry)
             server.report_to_autopilot(pilot.logbook.actions, pilot.damaged)

@@ -102,6 +102,8 @@ class Line:
             raft=RaftView(lambda: self.committed_index, no_entries, lambda: 0.0, lambda: False),
             has_alarm=lambda: False,
         )
+        lessor.on_deadline = self.leases.revoker.wake_up.at
+        lessor.on_checkpoint = self.leases.checkpointer.wake_up.at
         member = SimpleNamespace(
             leases=self.leases,
             leader_leases=self,

@@ -45,7 +45,7 @@ def test_a_renewal_is_answered_in_the_turn_in_which_it_arrives(tmp_path: Path) -
         async with granted(tmp_path) as (leader, _):
             handlers, wire, lessor = PeerHandlers(PeerService(leader)), mock.Mock(), leader.leases.lessor
             port = PeerPort(wire, None, {}, {"/": handlers.handle}, shortcut=handlers.shortcut)
-            wire.on_request(1, RENEWAL, Meta())
+            port.handle(1, RENEWAL, Meta())
             assert not port._tasks
             assert lessor.remaining_seconds(lessor.lookup(LEASE)) == pytest.approx(TTL_SECONDS, abs=0.01)
             wire.server.http_reply.assert_called_once_with(1, *await handlers.handle(RENEWAL, Meta()))

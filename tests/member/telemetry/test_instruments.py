@@ -12,7 +12,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from pyetcd.member.applying.quota import DEFAULT_BYTES
-from pyetcd.member.instruments import Instruments
+from pyetcd.member.instruments import instrument
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
@@ -33,7 +33,7 @@ from tests.support.metrics import exposed
 def instrumented(member: Member) -> Registry:
     registry, clock = Registry(), asyncio.get_running_loop().time
     member.transport.counters = {}  # the harness's transport counts nothing
-    Instruments(
+    instrument(
         MemberMetrics(registry), member, SimpleNamespace(sync_seconds=list, write_seconds=list), clock, clock
     )
     return registry
@@ -50,7 +50,7 @@ def test_gathering_makes_no_call_for_a_histogram_without_samples(tmp_path: Path)
         async with serving(configured(tmp_path), UnsyncedFiles()) as member:
             metrics, clock = MemberMetrics(Registry()), asyncio.get_running_loop().time
             member.transport.counters = {2: Counters(), 3: Counters()}
-            Instruments(metrics, member, SimpleNamespace(sync_seconds=list, write_seconds=list), clock, clock)
+            instrument(metrics, member, SimpleNamespace(sync_seconds=list, write_seconds=list), clock, clock)
             counted = Work()
             with counted.step():
                 metrics.gather()
@@ -65,7 +65,7 @@ def test_each_sync_above_a_second_is_logged(tmp_path: Path, capfd: pytest.Captur
             metrics, clock = MemberMetrics(Registry()), asyncio.get_running_loop().time
             member.transport.counters = {}
             log = SimpleNamespace(sync_seconds=lambda: [0.01, 1.5, 1.0, 3.0], write_seconds=lambda: [2.0])
-            Instruments(metrics, member, log, clock, clock)
+            instrument(metrics, member, log, clock, clock)
             metrics.gather()
 
     run(work())

@@ -40,6 +40,7 @@ class Member:
         self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
         self.transport = Transport(id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts)
         self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
+        self.wire.on_request = self.port.handle
         served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None
         self.port.listen(Sockets().bind([url], served, grpc=False))
         self.wire.run_turn = lambda handle_events: (handle_events(), self.transport.flush())

@@ -110,7 +110,6 @@ class PermissionInterceptor:
         self._identity = identity
         self._outbox = outbox
         self._open: dict[int, Callable[[], None]] = {}  # the check of each stream; swept when one opens
-        identity.auth.subscribe(lambda: outbox.failures.contain(self._end_lost))
         self._checks = {Need.NAMED: identity.require, Need.ROOT: identity.require_admin}
 
     def unary(self, handlers: Mapping[str, Unary]) -> dict[str, Unary]:
@@ -173,6 +172,10 @@ class PermissionInterceptor:
         lasts = holder.check_admin if need is Need.ROOT else holder.check_login
         lasts()
         return lasts
+
+    def rights_narrowed(self) -> None:
+        """End the streams whose users have lost their right. This is for `AuthStore.subscribe`."""
+        self._outbox.failures.contain(self._end_lost)
 
     def _end_lost(self) -> None:
         for call, lasts in list(self._open.items()):

@@ -41,8 +41,7 @@ class Leases:
         self._member = member
         self._leases = member.leases
         self._outbox = outbox
-        self._streams = KeepAlives(outbox.server, outbox, member.leases.clock)
-        member.leader_leases.whenever_capacity_grows(self._streams.use_room)
+        self.keep_alives = KeepAlives(outbox.server, outbox, member.leases.clock)
         self._leadership = leadership
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {
@@ -193,10 +192,10 @@ class Leases:
     # Streams
 
     def keep_alive(self, call: int, meta: Meta) -> KeepAlive:
-        stream = KeepAlive(self._member, self._outbox, self._streams, self._leadership, call, meta)
+        stream = KeepAlive(self._member, self._outbox, self.keep_alives, self._leadership, call, meta)
         self._leadership.admit(call, meta, stream.end)
-        self._streams.open[call] = stream
+        self.keep_alives.open[call] = stream
         return stream
 
     def open_streams(self) -> list[KeepAlive]:
-        return list(self._streams.open.values())
+        return list(self.keep_alives.open.values())

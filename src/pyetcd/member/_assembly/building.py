@@ -537,6 +537,8 @@ class Parts:
         self.quota.on_exceeded = self.writes.raise_no_space
         self._waiters.on_failed = self.writes.proposal_failed
         self._applier.resume = self.consensus.resume
+        self.state.lessor.on_deadline = self.leases.revoker.wake_up.at
+        self.state.lessor.on_checkpoint = self.leases.checkpointer.wake_up.at
 
     def _size_max(self) -> int:
         """Return the size of the file for which snapshots give way, or 0 if they would avert no alarm."""
