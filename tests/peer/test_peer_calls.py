@@ -360,12 +360,6 @@ def test_a_survey_arrives_as_it_was_made() -> None:
     assert run(straight(Surveying()).survey(Member(1, (URL.text,)), 1)) == made
 
 
-@pytest.mark.parametrize(("why_unfit", "hangs"), [(b"its log is waiting for its disk", True), (b"", False)])
-def test_a_survey_of_0_5_0_tells_of_a_hanging_log_by_its_sentence(why_unfit: bytes, hangs: bool) -> None:
-    calls = Calls(says(200, b'{"unfit": "%b", "seconds": {}}' % why_unfit))
-    assert run(calls.survey(Member(1, (URL.text,)), 1)).log_hangs is hangs
-
-
 @pytest.mark.parametrize(("text", "seconds"), [("2.5", 2.5), ("", 0), ("nan", 0), ("-1", 0), ("1.2.3", 0)])
 def test_a_stall_that_is_absent_or_malformed_counts_as_none(text: str, seconds: float) -> None:
     calls = Calls(Wire(lambda url, request: Answer(200, (("x-pyetcd-log-stall-seconds", text),), b"[]")))

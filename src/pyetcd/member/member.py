@@ -156,7 +156,7 @@ class Member(ReactingParts):
 
     async def check_fit_to_vote(self) -> None:
         """Wait until this member has applied its log. Raise EtcdError unless it then fits its quota."""
-        if self.is_replica:  # the leader of an earlier release asks all the same
+        if self.is_replica:  # the leader learns of a new --replica only once this member has published it
             raise EtcdError(errors.FAILED_PRECONDITION, "it is a replica")
         await self.read_barrier()
         await check_fits_quota(self.backend, self.quota.limit_bytes, self.alarms)

@@ -15,7 +15,6 @@ from pyetcd.peer.calls import (
     DATABASE_BYTES,
     DATABASE_STALL,
     LOG_STALL,
-    LOG_WAITS,
     TOKEN_HASH,
     PeerHash,
     Survey,
@@ -164,7 +163,7 @@ class PeerService:
         if any(alarm.memberID == member.id for alarm in member.alarms.active(CORRUPT)):
             return "it has the alarm CORRUPT"
         if member.stalls.log.makes_unfit:
-            return LOG_WAITS
+            return "its log is waiting for its disk"
         if member.backend.full or member.stalls.database.hangs:
             return "its database is waiting for its disk"
         sync_seconds = member.phases.median_sync_seconds(within_seconds=_RECENT_SECONDS)

@@ -1,8 +1,8 @@
 """What a member's running process tells its peers about itself, beyond etcd's protocol.
 
 It travels in the headers of each stream's request and response. So it is never stored, and a member that
-restarts with another program or other flags replaces it. Go etcd and pyetcd before 0.4.0 ignore these
-headers, and announce `NOTHING`.
+restarts with another program or other flags replaces it. Go etcd ignores these headers, and announces
+`NOTHING`.
 """
 
 from __future__ import annotations

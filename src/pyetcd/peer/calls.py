@@ -79,7 +79,6 @@ MISMATCH: Final = "cluster ID mismatch"
 LEASE_BEHIND: Final = "waiting for node to catch up its applied index has timed out"
 ID_NOT_FOUND: Final = "membership: ID not found"
 NOT_A_LEARNER: Final = "membership: can only promote a learner member"
-LOG_WAITS: Final = "its log is waiting for its disk"  # pyetcd 0.5.0 takes this for `Survey.log_hangs`
 
 _RANGE_ANSWER_BYTES_MAX: Final = 100 << 20
 _JSON: Final = ("Content-Type", "application/json")
@@ -118,7 +117,7 @@ class OtherCluster(CallFailed):
 
 
 class NotPyetcd(CallFailed):
-    """The remote member lacks a path of ours. It runs Go etcd, or an earlier release."""
+    """The remote member lacks a path of ours. It runs Go etcd."""
 
 
 class BadClusterId(CallFailed):
@@ -530,8 +529,10 @@ class Calls:
         return _shown(response.body).strip() or f"it answers with the status {response.status}"
 
     async def linked_ids(self, member: Member, timeout_seconds: float) -> Sequence[int] | None:
-        """Ask a member to which others it is connected. Go etcd and pyetcd before 0.5.0 cannot tell, which
-        gives None. Raises CallFailed."""
+        """Ask a member to which others it is connected. Go etcd cannot tell, which gives None.
+
+        Raises CallFailed.
+        """
 
         async def ask(url: Url) -> Response:
             return await self._ask(url, "GET", LINKS, timeout_seconds=timeout_seconds)
@@ -554,11 +555,10 @@ class Calls:
         if response.status != 200:
             raise CallFailed(f"it makes no survey: {_shown(response.body).strip()}")
         found = _fields(_json(response.body, SHORT_ANSWER_BYTES_MAX))
-        why_unfit = _text(found, "unfit")
-        log_hangs = found.get("log_hangs", why_unfit == LOG_WAITS)
+        log_hangs = found.get("log_hangs", False)
         if not isinstance(log_hangs, bool):
             raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
-        return Survey(why_unfit, _round_trips(found.get("seconds")), log_hangs)
+        return Survey(_text(found, "unfit"), _round_trips(found.get("seconds")), log_hangs)
 
     async def stalls(self, member: Member, timeout_seconds: float) -> PeerStalls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""

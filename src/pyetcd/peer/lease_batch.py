@@ -15,7 +15,7 @@ LEASE_BATCH: Final = "/pyetcd/leases"
 MAY_WAIT: Final = "?wait"
 BATCH_MAX: Final = 1024
 ASK_AGAIN: Final = -1  # in place of a TTL: this renewal has to wait
-ASK_PATIENTLY: Final = -2  # the same, and it waits for a disk; earlier releases take it for ASK_AGAIN
+ASK_PATIENTLY: Final = -2  # the same, and it waits for a disk
 
 
 def encode_numbers(numbers: Sequence[int]) -> bytes:

@@ -6,7 +6,7 @@ are elsewhere, or do not answer. Collecting may raise EtcdError, or one of `corr
 A Go member answers nothing while it computes a hash, so it is spared:
 
 * Each request first goes to a path that only pyetcd serves. So it does no harm if the peer has been rolled
-  back to Go etcd a moment ago. pyetcd before 0.4.0 lacks that path, and counts as Go.
+  back to Go etcd a moment ago.
 * A Go member caches the hashes of its last compactions until it restarts. If it lacks that of the latest, it
   computes it. If it lacks an earlier one, it only answers "compacted". So just the earlier ones are free.
 * If the operator has asked for a check, Go members hash one after the other, as they do for a Go peer.
