@@ -21,7 +21,8 @@ from google.protobuf.descriptor_pb2 import (
 from grpc_tools import protoc
 
 from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.interceptors.permissions import RPCS, Need
+from pyetcd.api.interceptors.permissions import RPCS
+from pyetcd.api.routes import Need
 from pyetcd.proto import errors as etcd_errors
 from reference.markdown import code, prose, table
 

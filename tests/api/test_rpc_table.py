@@ -2,7 +2,8 @@
 
 import pytest
 
-from pyetcd.api.rpcs import STREAMS, TABLE, UNARY, Kind, check_handlers
+from pyetcd.api.routes import TABLE, Kind
+from pyetcd.api.rpcs import STREAMS, UNARY, check_handlers
 from pyetcd.api.telemetry.grpc_metrics import kinds
 
 

@@ -13,7 +13,8 @@ import grpc
 import pytest
 
 from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.interceptors.permissions import RPCS, Need
+from pyetcd.api.interceptors.permissions import RPCS
+from pyetcd.api.routes import Need
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.rpc_pb2 import (

@@ -8,10 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from pyetcd.api.routes import TABLE as TABLE
-from pyetcd.api.routes import Kind as Kind
-from pyetcd.api.routes import Need as Need
-from pyetcd.api.routes import Rpc as Rpc
+from pyetcd.api.routes import TABLE, Kind
 
 UNARY: Final = tuple(rpc.path for rpc in TABLE if rpc.kind is Kind.UNARY)
 STREAMS: Final = tuple(rpc.path for rpc in TABLE if rpc.kind is Kind.STREAM)

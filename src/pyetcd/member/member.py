@@ -68,11 +68,6 @@ class Member(ReactingParts):
         return self._waiters.failed
 
     @property
-    def log_stall_seconds(self) -> float:
-        """For how long the pending writes to the log have not advanced."""
-        return self.stalls.log.seconds
-
-    @property
     def reported_index(self) -> int:
         """The commit index, but no more than a stalled log has synced."""
         return self._stall_guard.reported_index

@@ -14,7 +14,8 @@ from opentelemetry.sdk import environment_variables
 from pyetcd import logs
 from pyetcd.api.telemetry._otel_tls import tls_of
 from pyetcd.api.telemetry._otel_variables import translated
-from pyetcd.api.telemetry.tracing import RATE_MAX, Tracing, TracingUnavailable
+from pyetcd.api.telemetry.tracing import RATE_MAX, Tracing
+from pyetcd.config.checks import TracingUnavailable
 from pyetcd.config.server_config import TracingConfig
 from tests.interop.collector import Collector
 from tests.support.certificates import Authority

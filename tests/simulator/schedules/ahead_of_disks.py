@@ -64,7 +64,7 @@ async def a_member_serves_while_its_disk_hangs(stage: Stage) -> None:
     for machine in (follower, leader):
         machine.disk.hangs = True
         await _check_serves(stage, machine, 700)
-        assert machine.member.log_stall_seconds > 10
+        assert machine.member.stalls.log.seconds > 10
         assert not machine.member.consensus.node.is_leader
         machine.disk.hangs = False
         await stage.all_alike()

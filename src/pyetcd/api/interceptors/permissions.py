@@ -10,8 +10,7 @@ from pyetcd._native import FAILURES, HttpRequest, Meta
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox, Stream, Unary
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_reply import NOT_FOUND, Reply
-from pyetcd.api.routes import PATHS, TABLE, Port
-from pyetcd.api.routes import Need as Need
+from pyetcd.api.routes import PATHS, TABLE, Need, Port
 from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.peer.calls import CLUSTER_ID

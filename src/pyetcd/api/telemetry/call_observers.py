@@ -12,7 +12,6 @@ from pyetcd.api.dispatch import (
 )
 from pyetcd.api.rpcs import METHODS
 from pyetcd.api.telemetry.request_stats import EVERY_CALL_SECONDS, RequestStats
-from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
 from pyetcd.member.member import Member
 
 if TYPE_CHECKING:

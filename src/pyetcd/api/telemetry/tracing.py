@@ -23,7 +23,7 @@ from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.api.telemetry._otel_tls import tls_of
 from pyetcd.api.telemetry._otel_variables import translated_environment
 from pyetcd.api.telemetry.span_attributes import Inner, inner_of_message, inner_of_unary
-from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
+from pyetcd.config.checks import TracingUnavailable
 from pyetcd.config.server_config import TracingConfig
 from pyetcd.proto import errors
 
