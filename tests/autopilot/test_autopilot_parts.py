@@ -121,9 +121,9 @@ def test_a_replica_refuses_flags_that_contradict_it(other: str) -> None:
 
 
 def test_the_leadership_stays_when_all_disks_are_slow() -> None:
-    assert choose_transferee([Probe(0.3, {2: 0.02})] * 10) == 2
-    assert choose_transferee([Probe(0.6, {2: 0.3})] * 10) is None
-    assert choose_transferee([Probe(0.3, {2: 0.02})] * 9) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 10, lambda ids: next(iter(ids), 0)) == 2
+    assert choose_transferee([Probe(0.6, {2: 0.3})] * 10, lambda ids: next(iter(ids), 0)) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 9, lambda ids: next(iter(ids), 0)) is None
 
 
 def test_heartbeats_and_leader_elections_pass_a_refused_prefix() -> None:

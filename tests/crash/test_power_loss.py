@@ -44,6 +44,7 @@ from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.wal import WalError
 from tests.crash.crash_member import ROUNDS, SEED
 from tests.crash.power_appender import PowerAppender
+from tests.support.member.building import build_member
 from tests.support.power_loss import Image, place
 from tests.support.recording_files import RecordingFiles
 from tests.support.waiting import until_async
@@ -118,7 +119,7 @@ async def running(
     executor = ThreadPoolExecutor(2)
     opened = open_member(config, files, executor, appender, chance, segment_bytes=SEGMENT_BYTES)
     wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)  # a member without others dials nobody
-    member = Member(config, opened, loop, int(loop.time() * 1000), wire, failures.append, lambda: None)
+    member = build_member(config, opened, int(loop.time() * 1000), wire, failures.append)
     appender.on_news = member.turn.run
     member.start()
     try:

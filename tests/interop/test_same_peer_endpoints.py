@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.cluster.members import Member
 from pyetcd.peer.calls import PeerHash, Versions
-from pyetcd.peer.endpoints import LeaseLife, PeerHandlers, Response
+from pyetcd.peer.endpoints import LeaseLife, Response
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -29,6 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
     PutResponse,
 )
 from tests.interop.servers import GoEtcd
+from tests.support.peer.exchanges import handlers_of
 
 LEASE = 77
 TTL = 5000
@@ -209,7 +210,7 @@ def test_the_cluster_a_hash_is_asked_of_matters(go: GoEtcd, cluster_id: str) -> 
 
 
 def check(go: GoEtcd, serving: SameAs, request: Request) -> None:
-    ours = asyncio.run(PeerHandlers(serving).handle(request, Meta()))
+    ours = asyncio.run(handlers_of(serving).handle(request, Meta()))
     theirs = ask_go(go, request)
     if request.method == "HEAD":
         ours = (*ours[:2], b"")

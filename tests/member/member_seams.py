@@ -31,7 +31,6 @@ from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer._announcement import Announcement
 from pyetcd.peer.calls import CallFailed
-from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.seams import PeerRefusal, SnapshotSource
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
@@ -41,6 +40,7 @@ from pyetcd.storage.files import Files, OsFiles
 from tests.simulator.world.surroundings import idle_process
 from tests.simulator.world.wire import GrpcCall, Server, Wake
 from tests.support.direct_storage import DirectAppender
+from tests.support.peer.exchanges import handlers_of
 
 CHUNK_BYTES = 16 << 10
 
@@ -302,7 +302,7 @@ class PeerRequests:
         if {self._sender, member.id} & self._network.isolated:
             raise CallFailed("no route to host")
         request = mock.Mock(method=method, target=path, headers=headers, body=body)
-        status, headers, body = await PeerHandlers(PeerService(member)).handle(request, mock.Mock())
+        status, headers, body = await handlers_of(PeerService(member)).handle(request, mock.Mock())
         return SimpleNamespace(status=status, headers=headers, body=body)
 
 

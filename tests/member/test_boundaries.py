@@ -66,7 +66,7 @@ def test_a_leader_takes_proposals_for_its_successor_for_so_many_ticks() -> None:
     for voter in (2, 3):
         node.step(Message(MessageType.MsgVoteResp, to=1, from_=voter, term=node.term))
     node.transfer_leader(2)
-    proposals = Proposals(node)
+    proposals = Proposals(node, lambda: False)
     proposals.settle()
     node.step_down()
     for _ in range(SUCCESSION_TICKS):

@@ -53,6 +53,7 @@ from tests.member.member_seams import (
 from tests.simulator.world.loop import Loop
 from tests.support.counted_work import TickingLoop
 from tests.support.direct_storage import DirectAppender
+from tests.support.member.building import build_member
 from tests.support.waiting import until_async
 
 SEGMENT_BYTES = 4 << 10
@@ -126,9 +127,8 @@ async def running(
     unexpected: list[BaseException] = []
     on_failure = (unexpected if failures is None else failures).append
     data = opened(config, files, appender=appender, **parts)
-    loop, wire = asyncio.get_running_loop(), silent_wire()
     with mock.patch.object(building, "Transport", lambda **arguments: Line(network, **arguments)):
-        member = Member(config, data, loop, 1_700_000_000_000, wire, on_failure, lambda: None)
+        member = build_member(config, data, 1_700_000_000_000, silent_wire(), on_failure)
     if isinstance(appender, LaterAppender):
         appender.on_done = member.turn.run
     network.members[member.id] = member

@@ -18,6 +18,8 @@ import pytest
 from pyetcd._native import CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, RESPONSE, WRITABLE
 from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer import wire
+from pyetcd.peer._announcement import NOTHING
+from pyetcd.peer.context import Timeouts
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire
@@ -416,7 +418,9 @@ class Member:
         self.raft = FakeRaft()
         self.wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)
         self.server: FakeServer = self.wire.server
-        self.transport = Transport(id, cluster_id, [self.url.text], self.wire, self.raft, loop)
+        self.transport = Transport(
+            id, cluster_id, [self.url.text], self.wire, self.raft, loop, Timeouts(), NOTHING, lambda: None
+        )
         self.port = PeerPort(self.wire, self.transport, {}, {})
         self.wire.on_request = self.port.handle
         self.server.listen_at(self.url.host)

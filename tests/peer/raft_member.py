@@ -12,6 +12,8 @@ from collections.abc import Callable, Sequence
 from pyetcd._native import HttpRequest, Meta
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url, parse_urls
+from pyetcd.peer._announcement import NOTHING
+from pyetcd.peer.context import Timeouts
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire
@@ -79,7 +81,9 @@ class RaftMember:
         self._changed = asyncio.Event()
         self.wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)
         texts = [url.text for url in urls]
-        self.transport = Transport(id, cluster_id, texts, self.wire, self, loop)
+        self.transport = Transport(
+            id, cluster_id, texts, self.wire, self, loop, Timeouts(), NOTHING, lambda: None
+        )
         self.port = PeerPort(self.wire, self.transport, {"/version": _version}, {})
         self.wire.on_request = self.port.handle
         self.wire.run_turn = lambda handle_events: (handle_events(), self.turn())

@@ -13,6 +13,7 @@ import pytest
 from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url, parse_url
+from pyetcd.peer._announcement import NOTHING
 from pyetcd.peer.context import Timeouts
 from pyetcd.peer.headers import Introduction, hex_id
 from pyetcd.peer.port import PeerPort
@@ -203,7 +204,9 @@ def test_one_address_serves_both_schemes(tmp_path: Path) -> None:
         plain, secure = (parse_url(f"{scheme}://127.0.0.1:{port_number}") for scheme in ("http", "https"))
         tls = ClientTls(ca=pem("ca.pem"))
         wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
-        transport = Transport(1, CLUSTER_ID, [plain.text], wire, FakeRaft(), loop)
+        transport = Transport(
+            1, CLUSTER_ID, [plain.text], wire, FakeRaft(), loop, Timeouts(), NOTHING, lambda: None
+        )
         port = PeerPort(wire, transport, {"/hello": _hello}, {})
         wire.on_request = port.handle
         served = Tls(pem("server.pem"), pem("server.key"))

@@ -8,7 +8,6 @@ from functools import partial
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.auto_disarm import always_fits
 from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.self_check import SelfCheck
@@ -55,8 +54,8 @@ async def defragmenting(
     node: Node,
     upkeep: Upkeep,
     calls: Calls,
-    on_done: Callable[[], None] = lambda: None,
-    fits: Callable[[], Awaitable[bool]] = always_fits,
+    on_done: Callable[[], None],
+    fits: Callable[[], Awaitable[bool]],
 ) -> None:
     async def ask_peers() -> Mapping[int, DefragState]:
         peers = [member for member in state.cluster.list() if member.id != node.id and not member.is_replica]

@@ -36,7 +36,7 @@ _log = logs.get("member")
 class Member(ReactingParts):
     """One member of a cluster, with all its parts. Call `start` to run it, and `stop` to close it.
 
-    `on_removed` is called if the cluster removes this member. `tokens` defaults to simple tokens.
+    `on_removed` is called if the cluster removes this member.
     """
 
     # Status

@@ -169,8 +169,8 @@ class PeerHandlers:
     def __init__(
         self,
         serving: Serving,
-        about: Callable[[], Sequence[tuple[str, str]]] = tuple,
-        compare_soon: Callable[[bool], bool] = lambda is_outvoted: False,
+        about: Callable[[], Sequence[tuple[str, str]]],
+        compare_soon: Callable[[bool], bool],
     ) -> None:
         self._compare_soon = compare_soon
         self._serving = serving

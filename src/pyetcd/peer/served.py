@@ -58,7 +58,7 @@ class Served:
         raft: RaftReceiver,
         snapshots: SnapshotReceiver,
         messages: MessageReceiver,
-        announcement: Announcement = NOTHING,
+        announcement: Announcement,
     ) -> None:
         self._members = members
         self._wire = wire

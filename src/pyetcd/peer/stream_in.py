@@ -19,7 +19,7 @@ from pyetcd._native import FAILED, HALF_CLOSE, MESSAGE, RESPONSE
 from pyetcd.logs import quote
 from pyetcd.net.urls import Url
 from pyetcd.peer import kinds
-from pyetcd.peer._announcement import NOTHING, Announcement, parse_announcement
+from pyetcd.peer._announcement import Announcement, parse_announcement
 from pyetcd.peer.context import Link
 from pyetcd.peer.frames import BadStream, MessageDecoder
 from pyetcd.peer.headers import CLUSTER_ID_MISMATCH, INCOMPATIBLE_VERSION, header, hex_id, sends_streams
@@ -54,9 +54,9 @@ class IncomingStream:
         link: Link,
         kind: StreamKind,
         receive: Callable[[Message], None],
-        can_answer: Callable[[], bool] = bool,
-        announcement: Announcement = NOTHING,
-        on_dialled: Callable[[Url, bool], None] = lambda url, is_refused: None,
+        can_answer: Callable[[], bool],
+        announcement: Announcement,
+        on_dialled: Callable[[Url, bool], None],
     ) -> None:
         self._link = link
         self._kind = kind

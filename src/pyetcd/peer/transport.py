@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
 
 REMOTES_MAX = 64  # bounds the memory that unknown senders can take
-DEFAULT_TIMEOUTS = Timeouts()
 
 _log = logs.get("peer")
 
@@ -55,9 +54,9 @@ class Transport:
         wire: PeerWire,
         raft: RaftReceiver,
         loop: asyncio.AbstractEventLoop,
-        timeouts: Timeouts = DEFAULT_TIMEOUTS,
-        announcement: Announcement = NOTHING,
-        on_refused: Callable[[], None] = lambda: None,
+        timeouts: Timeouts,
+        announcement: Announcement,
+        on_refused: Callable[[], None],
     ) -> None:
         self.identity = Introduction(local_id, cluster_id, tuple(advertised))
         self.counters: dict[int, Counters] = {}  # by member ID, including removed members

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from collections.abc import Coroutine
 from itertools import pairwise
@@ -12,13 +13,17 @@ import pytest
 from pyetcd.config.checks import ConfigError, compaction_retention_bytes
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_defrag import AutoDefrag
-from pyetcd.member.admin.auto_disarm import Disarming
+from pyetcd.member.admin.auto_disarm import DISARM_CHECK_SECONDS, Disarming
 from pyetcd.member.admin.compactor import Size
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmRequest
 from tests.member.virtual_time import run
 
 MB = 10**6
+
+
+async def always_fits() -> bool:
+    return True
 
 
 def now() -> float:
@@ -58,7 +63,9 @@ def defragment(databases: list[Database], leader: int | None, seed: int = 0) -> 
 
         await asyncio.sleep(chance.uniform(0, 2))
         leaders = list(members) if leader is None else [leader]
-        await members[id].auto.for_ever(50, id, lambda: chance.choice(leaders), ask_peers)
+        await members[id].auto.for_ever(
+            50, id, lambda: chance.choice(leaders), ask_peers, lambda: None, always_fits
+        )
 
     run(for_seconds(290, *map(member, members)))
 
@@ -110,8 +117,18 @@ class FullDatabase(Database):
         self.size_bytes = 100 * MB
 
     async def disarm_for(self, seconds: float) -> None:
-        disarming = Disarming(1, 100 * MB, self, self, self.defragment, self.clear_and_fill_again, now)
-        await for_seconds(seconds, disarming.for_ever())
+        disarming = Disarming(
+            1,
+            100 * MB,
+            self,
+            self,
+            self.defragment,
+            self.clear_and_fill_again,
+            now,
+            always_fits,
+            lambda: False,
+        )
+        await for_seconds(seconds, disarming.for_ever(DISARM_CHECK_SECONDS, math.inf))
 
 
 def test_a_defragmentation_that_made_no_room_does_not_keep_the_alarm_for_long() -> None:
@@ -141,8 +158,10 @@ def test_only_a_gain_near_the_quota_is_worth_an_early_defragmentation(
         packed * MB,
     )
     database.active = lambda kind: []
-    disarming = Disarming(1, 100 * MB, database, database, database.defragment, None, lambda: 0.0)
-    run(for_seconds(600, disarming.for_ever(early_bytes=80 * MB)))
+    disarming = Disarming(
+        1, 100 * MB, database, database, database.defragment, None, lambda: 0.0, always_fits, lambda: False
+    )
+    run(for_seconds(600, disarming.for_ever(DISARM_CHECK_SECONDS, early_bytes=80 * MB)))
     assert len(database.starts) == count
 
 
@@ -179,6 +198,7 @@ def compactions(live_bytes: int, leads: bool = True, alarmed: bool = False) -> l
         lambda: done[-1][1],
         used_bytes,
         lambda: alarmed,
+        math.inf,
     )
     run(for_seconds(300, size.run()))
     return done[1:]

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd.cluster.members import Member
+from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.mvcc.hash import KeyValueHash
@@ -297,7 +298,7 @@ def test_an_ambiguous_hash_proves_nothing() -> None:
 def test_the_autopilot_sees_a_difference_only_where_the_hash_is_certain(certain: bool, theirs: int) -> None:
     compared = Compared(told(8))
     compared.own = [KeyValueHash(7, 3, REVISION, certain=certain)]
-    assert run(compared.corruption.hashes_of([1, 2])) == {1: 7, 2: theirs}
+    assert run(compared.corruption.hashes_of([1, 2], FromGo.COMPUTED)) == {1: 7, 2: theirs}
 
 
 def test_a_start_ends_when_one_of_the_others_holds_something_else() -> None:
@@ -423,7 +424,9 @@ def test_go_members_never_hash_at_the_same_time(are_go: bool, seconds: int) -> N
     async def work() -> float:
         clock = asyncio.get_running_loop().time
         began = clock()
-        assert all(answer.hash for answer in await compared.corruption.ask_all(REVISION, 5.0))
+        assert all(
+            answer.hash for answer in await compared.corruption.ask_all(REVISION, 5.0, FromGo.COMPUTED)
+        )
         return clock() - began
 
     assert round(run(work())) == seconds

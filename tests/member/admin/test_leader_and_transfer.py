@@ -418,7 +418,7 @@ class Moving:
         members = members or (member(1), member(2), member(3), member(9, learner=True))
         self.active: dict[int, float] = {2: 20.0, 3: 10.0}
         self.flushed = 0
-        self.transfer = Transfer(membership(*members), self, self, TIMEOUT_SECONDS)
+        self.transfer = Transfer(membership(*members), self, self, TIMEOUT_SECONDS, lambda ids: ids[0])
 
     def active_since(self, id: int) -> float | None:
         return self.active.get(id)

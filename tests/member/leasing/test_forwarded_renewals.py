@@ -14,7 +14,7 @@ import pytest
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.peer.calls import LEASES, LEASES_INTERNAL
-from pyetcd.peer.endpoints import PeerHandlers, Response
+from pyetcd.peer.endpoints import Response
 from pyetcd.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.port import PeerPort
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest
@@ -22,6 +22,7 @@ from pyetcd.raft import Message, MessageType
 from tests.member.virtual_time import run, stand_still
 from tests.member.whole_members import ELECTION_MS, Voters, ask, voting
 from tests.peer.fake_calls import Meta, Request
+from tests.support.peer.exchanges import handlers_of
 
 LEASE, TTL_SECONDS = 7, 60
 RENEWAL = Request("POST", LEASES, body=LeaseKeepAliveRequest(ID=LEASE).SerializeToString())
@@ -37,13 +38,13 @@ async def granted(directory: Path) -> AsyncIterator[tuple[Member, Voters]]:
 
 
 def shortcut(member: Member, request: Request = RENEWAL) -> Response | None:
-    return PeerHandlers(PeerService(member)).shortcut(request)
+    return handlers_of(PeerService(member)).shortcut(request)
 
 
 def test_a_renewal_is_answered_in_the_turn_in_which_it_arrives(tmp_path: Path) -> None:
     async def work() -> None:
         async with granted(tmp_path) as (leader, _):
-            handlers, wire, lessor = PeerHandlers(PeerService(leader)), mock.Mock(), leader.leases.lessor
+            handlers, wire, lessor = handlers_of(PeerService(leader)), mock.Mock(), leader.leases.lessor
             port = PeerPort(wire, None, {}, {"/": handlers.handle}, shortcut=handlers.shortcut)
             port.handle(1, RENEWAL, Meta())
             assert not port._tasks
@@ -106,7 +107,7 @@ def test_a_leader_that_hands_over_takes_no_shortcut(tmp_path: Path) -> None:
 def test_a_batch_waits_for_its_renewals_only_if_it_says_that_it_may(tmp_path: Path) -> None:
     async def batch(member: Member, query: str) -> tuple[int, ...] | int | None:
         request = Request("POST", LEASE_BATCH + query, body=encode_numbers([LEASE + 1, LEASE]))
-        status, _, body = await PeerHandlers(PeerService(member)).handle(request, Meta())
+        status, _, body = await handlers_of(PeerService(member)).handle(request, Meta())
         return decode_numbers(body) if status == 200 else status
 
     async def work() -> None:

@@ -113,7 +113,11 @@ def window():
     """That of a follower."""
     storage = MemoryStorage()
     storage.apply_snapshot(Snapshot(SnapshotMetadata(1, 1, ConfState((1, 2, 3)))))
-    return Window(Node(Config(id=1, election_ticks=10, heartbeat_ticks=1, storage=storage, random=Random(1))))
+    return Window(
+        Node(Config(id=1, election_ticks=10, heartbeat_ticks=1, storage=storage, random=Random(1))),
+        lambda: 0.0,
+        0,
+    )
 
 
 def fill(window, queue):

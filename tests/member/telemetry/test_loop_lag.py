@@ -12,7 +12,7 @@ from tests.support.clock import Clock
 def test_the_delay_of_a_timer_is_observed(capfd: pytest.CaptureFixture[str]) -> None:
     clock = Clock()
     histogram = Registry().histogram("lag", "Lag.", (0.01, 1))
-    lag = LoopLag(clock, histogram)
+    lag = LoopLag(clock, histogram, lambda: None)
     lag.start()
     for late in (0.001, 0.5):
         clock.now += INTERVAL_SECONDS + late
@@ -29,7 +29,7 @@ def test_it_runs_on_a_real_loop() -> None:
 
     async def run() -> None:
         loop = asyncio.get_running_loop()
-        lag = LoopLag(loop, histogram)
+        lag = LoopLag(loop, histogram, lambda: None)
         lag.start()
         seen = loop.create_future()
         loop.call_later(INTERVAL_SECONDS * 1.5, seen.set_result, None)

@@ -174,7 +174,7 @@ async def writes_in_a_queue_that_moves(stage: Stage) -> None:
     """They do not time out, and a small one overtakes the large ones of its own connection."""
     leader = await stage.leader()
     limits.apply({WINDOW_BYTES: len(VALUE)})
-    leader.member.consensus._window = Window(leader.member.consensus.node)  # which keeps its size
+    leader.member.consensus._window = Window(leader.member.consensus.node, lambda: 0.0, 0)  # keeps its size
     for other in stage.others(leader):
         stage.cluster.network.link(leader.name, other.name).seconds = 0.3
     began, request = stage.world.now, PutRequest(key=b"large", value=VALUE)

@@ -60,6 +60,7 @@ class World:
             self._propose,
             self._when_applied,
             lambda since: errors.TIMEOUT_LEADER_FAIL(),
+            self._hung_voters,
         )
 
     def active_since(self, id: int) -> float | None:
@@ -78,6 +79,9 @@ class World:
         self.proposed.append(change)
         if self.applies:
             asyncio.get_running_loop().call_soon(self.changing.applied, change.id, self.refusal)
+
+    async def _hung_voters(self) -> set[int]:
+        return set()
 
     async def _when_applied(self) -> None:
         if self.behind is not None:

@@ -5,17 +5,22 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd.peer.calls import Calls
-from pyetcd.peer.endpoints import PeerHandlers, Response
+from pyetcd.peer.endpoints import PeerHandlers, Response, Serving
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from tests.peer.fake_calls import FakeMember, Meta, Request, Straight
 
 
+def handlers_of(member: Serving) -> PeerHandlers:
+    """Return handlers that add no headers to the member list, and begin no comparison."""
+    return PeerHandlers(member, tuple, lambda is_outvoted: False)
+
+
 def straight(member: FakeMember) -> Calls:
-    return Calls(Straight(PeerHandlers(member)))
+    return Calls(Straight(handlers_of(member)))
 
 
 def ask(member: FakeMember, request: Request) -> Response:
-    return asyncio.run(PeerHandlers(member).handle(request, Meta()))
+    return asyncio.run(handlers_of(member).handle(request, Meta()))
 
 
 def snapshot(from_: int = 1, to: int = 2, index: int = 7, data: bytes = b"{}") -> Message:

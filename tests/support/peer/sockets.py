@@ -10,6 +10,7 @@ from pathlib import Path
 from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
+from pyetcd.peer._announcement import NOTHING
 from pyetcd.peer.context import Timeouts
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
@@ -38,7 +39,9 @@ class Member:
         tls = ClientTls(ca=pem("ca.pem"), cert=pem("client.pem"), key=pem("client.key")) if secure else None
         self.id, self.url, self.raft = id, url, FakeRaft()
         self.wire = PeerWire(loop, tls=tls, dial_timeout_seconds=1.0)
-        self.transport = Transport(id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts)
+        self.transport = Transport(
+            id, CLUSTER_ID, [url.text], self.wire, self.raft, loop, timeouts, NOTHING, lambda: None
+        )
         self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
         self.wire.on_request = self.port.handle
         served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None

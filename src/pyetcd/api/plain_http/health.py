@@ -69,8 +69,8 @@ class HealthChecks:
         registry: Registry,
         passed: Counter,
         failed: Counter,
-        archive: Callable[[], object] | None = None,
-        serves_as_learner: bool = False,
+        archive: Callable[[], object] | None,
+        serves_as_learner: bool,
     ) -> None:
         """`archive` reports for `/health?verbose`. A failing archive does not make a member unhealthy."""
         self._archive = archive

@@ -6,13 +6,11 @@ A part gets those that were built before it as arguments. It reaches a later one
 from __future__ import annotations
 
 import asyncio
-import random
 from abc import abstractmethod
 from collections.abc import Callable
 
 from pyetcd._native import Meta
 from pyetcd.auth.passwords import effective_cost
-from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member._stall_guard import StallGuard
@@ -110,8 +108,8 @@ class Parts:
         wire: PeerWire,
         on_failure: Callable[[BaseException], None],
         on_removed: Callable[[], None],
-        tokens: Tokens | None = None,
-        admit: Admit | None = None,
+        tokens: Tokens,
+        admit: Admit | None,
     ) -> None:
         self.config = config
         self.id = opened.member_id
@@ -157,11 +155,9 @@ class Parts:
         self._build_administration(config, opened)
         self._connect_parts(wire)
 
-    def _build_state(self, config: ServerConfig, opened: Opened, tokens: Tokens | None) -> None:
+    def _build_state(self, config: ServerConfig, opened: Opened, tokens: Tokens) -> None:
         """Build the replicated state, and the parts that only read or maintain it."""
         clock = self._loop.time
-        if tokens is None:
-            tokens = SimpleTokens(clock, random.SystemRandom(), config.auth_token_ttl_seconds)
         state = ReplicatedState(
             opened=opened,
             tokens=tokens,

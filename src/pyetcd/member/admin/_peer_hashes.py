@@ -132,7 +132,7 @@ class Survey:
     # At this member's revision
 
     async def hashes_at(
-        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
+        self, revision: int, timeout_seconds: float, from_go: FromGo
     ) -> tuple[dict[int, int], Sequence[PeerAnswer]]:
         """Return the comparable hashes by member ID, or none if no peer has one, and the peers' answers."""
         asking = asyncio.create_task(self.ask_all(revision, timeout_seconds, from_go))
@@ -251,7 +251,7 @@ class Survey:
 
     # After the others have caught up
 
-    async def hashes_of(self, ids: Collection[int], from_go: FromGo = FromGo.COMPUTED) -> dict[int, int]:
+    async def hashes_of(self, ids: Collection[int], from_go: FromGo) -> dict[int, int]:
         """Return the comparable hashes of these members at this one's present revision."""
         local, revision = self._cluster.local_id, self._revision()
         found = await self._hash_together(ids, revision, from_go)
@@ -336,9 +336,7 @@ class Survey:
         others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
         return [member for member in others if not member.stays_learner]  # those withhold their hashes
 
-    async def ask_all(
-        self, revision: int, timeout_seconds: float, from_go: FromGo = FromGo.COMPUTED
-    ) -> Sequence[PeerAnswer]:
+    async def ask_all(self, revision: int, timeout_seconds: float, from_go: FromGo) -> Sequence[PeerAnswer]:
         asks = (self._ask(member, revision, timeout_seconds, from_go) for member in self._others())
         return await asyncio.gather(*asks)
 

@@ -98,7 +98,7 @@ class SickLeader:
             self._next_survey_at = math.inf
             self._spawn(self._examine())
 
-    async def survey(self, why_unfit: Callable[[], Awaitable[str]], log_hangs: bool = False) -> Survey:
+    async def survey(self, why_unfit: Callable[[], Awaitable[str]], log_hangs: bool) -> Survey:
         """Time the round trips to the other voters. Meanwhile, `why_unfit` says whether this one may lead."""
 
         async def in_time() -> str:

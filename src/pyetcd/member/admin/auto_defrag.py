@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 
 from pyetcd import logs
-from pyetcd.member.admin.auto_disarm import DEFRAGMENT_SECONDS, Sizes, always_fits
+from pyetcd.member.admin.auto_disarm import DEFRAGMENT_SECONDS, Sizes
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed
@@ -48,8 +48,8 @@ class AutoDefrag:
         member_id: int,
         leader: Callable[[], int],
         ask_peers: AskPeers,
-        on_done: Callable[[], None] = lambda: None,
-        fits: Callable[[], Awaitable[bool]] = always_fits,
+        on_done: Callable[[], None],
+        fits: Callable[[], Awaitable[bool]],
     ) -> None:
         """`fits` tells whether the disk has the space. A member without it is idle, and holds up nobody."""
         while True:

@@ -30,10 +30,6 @@ DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-d
 _log = logs.get("member")
 
 
-async def always_fits() -> bool:
-    return True
-
-
 class Sizes(Protocol):
     """The part of the backend that is needed here."""
 
@@ -57,8 +53,8 @@ class Disarming:
         defragment: Callable[[], Awaitable[None]],
         send: Callable[[AlarmRequest], Awaitable[object]] | None,
         clock: Callable[[], float],
-        fits: Callable[[], Awaitable[bool]] = always_fits,
-        is_learner: Callable[[], bool] = lambda: False,
+        fits: Callable[[], Awaitable[bool]],
+        is_learner: Callable[[], bool],
     ) -> None:
         """`send` puts a request through the log. Without it, the alarm is left to the operator.
 
@@ -78,9 +74,7 @@ class Disarming:
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._paused_until = clock()
 
-    async def for_ever(
-        self, check_seconds: float = DISARM_CHECK_SECONDS, early_bytes: float = math.inf
-    ) -> None:
+    async def for_ever(self, check_seconds: float, early_bytes: float) -> None:
         """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
         backend = self._backend
         while True:

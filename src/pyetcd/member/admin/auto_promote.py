@@ -47,7 +47,7 @@ async def check_fits_quota(backend: Backend, quota_bytes: int | None, alarms: Al
 async def promote_learners(
     ready: Callable[[], Sequence[int]],
     promote: Callable[[int], Awaitable[object]],
-    is_fit: Callable[[int], Awaitable[bool]] | None = None,
+    is_fit: Callable[[int], Awaitable[bool]],
 ) -> None:
     """Keep promoting the learners that `ready` returns. It returns none unless this member leads.
 
@@ -56,7 +56,7 @@ async def promote_learners(
     while True:
         await asyncio.sleep(PROMOTE_CHECK_SECONDS)
         for id in ready():
-            if is_fit is not None and not await is_fit(id):
+            if not await is_fit(id):
                 continue
             fields = {"member-id": f"{id:x}"}
             try:

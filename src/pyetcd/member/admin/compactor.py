@@ -13,7 +13,6 @@ names an urgent size, beyond which nothing is spared.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
@@ -123,8 +122,8 @@ class Size(_Compactor):
         limit_bytes: int,
         compact_revision: Callable[[], int],
         used_bytes: Callable[[], Awaitable[int]],
-        is_alarmed: Callable[[], bool] = lambda: False,
-        urgent_bytes: float = math.inf,
+        is_alarmed: Callable[[], bool],
+        urgent_bytes: float,
     ) -> None:
         """`used_bytes` waits until earlier compactions have freed their pages."""
         super().__init__(revision, compact, is_leader)

@@ -88,7 +88,7 @@ class Corruption(Survey):
         is_leader: Callable[[], bool],
         raise_alarm: Callable[[int], None],
         timeout_seconds: float,
-        size_bytes: Callable[[], int] = lambda: 0,
+        size_bytes: Callable[[], int],
     ) -> None:
         """`current` waits until this member has applied all that the cluster had committed. `raise_alarm`
         takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies to each request."""

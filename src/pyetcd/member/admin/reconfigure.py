@@ -56,7 +56,7 @@ class Reconfiguration:
         propose: Callable[[AnyConfChange], None],
         when_applied: Callable[[], Awaitable[None]],
         timed_out: Callable[[float], Exception],
-        hung_voters: Callable[[], Awaitable[Set[int]]] | None = None,
+        hung_voters: Callable[[], Awaitable[Set[int]]],
     ) -> None:
         """`propose` may raise ProposalDropped. `timed_out(since)` returns the error for a proposal that was
         not applied in time. `hung_voters` finds the voters whose disks hang."""
@@ -223,7 +223,7 @@ class Reconfiguration:
             fields = {"local-member-id": local, "requested-member-remove-id": f"{id:x}"}
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
         hung: Set[int] = set()
-        if self._hung_voters is not None and self._is_connected(id):
+        if self._is_connected(id):
             hung = await self._hung_voters()
         if not self._is_connected(id):  # which may have changed during the wait
             return  # the current quorum does not depend on it

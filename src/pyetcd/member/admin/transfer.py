@@ -7,7 +7,7 @@ import asyncio
 from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs import duration
-from pyetcd.member.replication._succession import Choose, without_priorities
+from pyetcd.member.replication._succession import Choose
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.peer.activity import PeerActivity
 from pyetcd.proto import errors
@@ -28,7 +28,7 @@ class Transfer:
         consensus: Consensus,
         connections: PeerActivity,
         timeout_seconds: float,
-        choose: Choose = without_priorities,
+        choose: Choose,
     ) -> None:
         self._cluster = cluster
         self._consensus = consensus

@@ -50,9 +50,9 @@ class Trial:
         hash_kv: Callable[[int], Awaitable[KeyValueHash]],
         revision: Callable[[], int],
         clock: Callable[[], float],
-        hashes: Callable[[], Iterable[KeyValueHash]] = tuple,
-        pages: KeyPages | None = None,
-        go_hash_seconds: float | None = None,
+        hashes: Callable[[], Iterable[KeyValueHash]],
+        pages: KeyPages,
+        go_hash_seconds: float | None,
     ) -> None:
         """`hashes` returns those of compactions. With `go_hash_seconds`, a Go voter hashes that often."""
         self.comparisons = 0
@@ -105,8 +105,7 @@ class Trial:
             await self._compare_hash(voter, voters, await self._hash_kv(0), FromGo.NOTHING)
         else:
             await self._compare_compaction(voter, voters)
-            if self._pages is not None:
-                await self._compare_pages(voter, voters, self._pages)
+            await self._compare_pages(voter, voters)
 
     async def _compare_hash(
         self, voter: Member, voters: list[Member], own: KeyValueHash, from_go: FromGo
@@ -125,15 +124,15 @@ class Trial:
         if await self._compare_hash(voter, voters, own, FromGo.CACHED):
             self._compared_compaction = own.revision
 
-    async def _compare_pages(self, voter: Member, voters: list[Member], pages: KeyPages) -> None:
+    async def _compare_pages(self, voter: Member, voters: list[Member]) -> None:
         """Go on with the sweep, as far as its end or the first difference."""
         revision, differences = self._revision(), self.differences
         if self._next_key == FIRST_KEY:
             self._sweep_revision = revision
         for _ in range(_PAGES_MAX):
-            page = await pages.own(self._next_key, revision)
+            page = await self._pages.own(self._next_key, revision)
             own = KeyValueHash(page.hash, 0, revision)
-            if not await self._judge(voter, voters, own, partial(self._page_of, pages, page)):
+            if not await self._judge(voter, voters, own, partial(self._page_of, page)):
                 return
             if page.request.range_end == NO_END:
                 self._next_key = FIRST_KEY
@@ -186,10 +185,10 @@ class Trial:
                 break
         return None
 
-    async def _page_of(self, pages: KeyPages, page: Page, voter: Member) -> PeerHash | None:
+    async def _page_of(self, page: Page, voter: Member) -> PeerHash | None:
         """Return a voter's checksum of the same page. If it gives none, log why, but not each time."""
         try:
-            theirs = await pages.of_voter(voter, self._cluster.cluster_id, page)
+            theirs = await self._pages.of_voter(voter, self._cluster.cluster_id, page)
         except CallFailed as error:
             if voter.id not in self._unread:
                 fields = {"remote-peer-id": voter.hex_id, "error": str(error)}

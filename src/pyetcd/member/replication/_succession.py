@@ -52,11 +52,6 @@ def choose_successor(candidates: Sequence[Candidate]) -> int:
     return max(candidates, key=lambda each: (each.is_healthy, each.is_reliable, each.priority)).id
 
 
-def without_priorities(ids: Sequence[int]) -> int:
-    """Choose among members of which only the IDs are known."""
-    return choose_successor([Candidate(id) for id in ids])
-
-
 @dataclass(slots=True)
 class _Health:
     """What the leader has seen of one voter, in one term and over one connection."""

@@ -39,7 +39,7 @@ def follower(member_id: int) -> int:
 class Proposals:
     """One member's queue of proposals."""
 
-    def __init__(self, node: Node, holds_revocations: Callable[[], bool] = lambda: False) -> None:
+    def __init__(self, node: Node, holds_revocations: Callable[[], bool]) -> None:
         self._node = node
         self._holds_revocations = holds_revocations
         self.queue = FairQueue()

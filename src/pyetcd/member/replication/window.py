@@ -105,10 +105,10 @@ class _Size:
 class Window:
     """Bounds the cost of the proposals in raft's pipeline. `fair_queue.cost_of` defines a cost.
 
-    It grows up to `widest_bytes`. Without a `clock`, it keeps its size.
+    It grows up to `widest_bytes`.
     """
 
-    def __init__(self, node: Node, clock: Callable[[], float] = lambda: 0.0, widest_bytes: int = 0) -> None:
+    def __init__(self, node: Node, clock: Callable[[], float], widest_bytes: int) -> None:
         self._node = node
         self._clock = clock
         self._widest_bytes = widest_bytes

@@ -29,7 +29,7 @@ class LoopLag:
         self,
         loop: asyncio.AbstractEventLoop,
         histogram: Histogram,
-        also: Callable[[], object] = lambda: None,
+        also: Callable[[], object],
     ) -> None:
         self._loop = loop
         self._histogram = histogram
