@@ -54,7 +54,7 @@ def test_a_learner_is_ready_only_while_raft_knows_it_and_its_leader(
     matches: dict[int, int], ready: list[int]
 ) -> None:
     world = World(member(1), member(2), LEARNER)
-    world.node.is_leader, world.node.matches = True, matches
+    world.node.matches = matches
     assert world.changing.ready_learners() == ready
 
 

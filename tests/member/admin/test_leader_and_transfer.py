@@ -21,29 +21,11 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from tests.member import virtual_time
 from tests.member.small_cluster import member, membership
+from tests.support.member.fake_node import FakeNode
 
 T = TypeVar("T")
 TIMEOUT_SECONDS = 7.0
 URLS = ("http://m2:1", "http://m2:2")
-
-
-class FakeNode:
-    def __init__(self) -> None:
-        self.lead = 2
-        self.term = 1
-        self.transferee = 0
-        self.asked_for: list[int] = []
-
-    @property
-    def is_leader(self) -> bool:
-        return self.lead == 1
-
-    def progress(self) -> dict[int, object]:
-        return {}
-
-    def transfer_leader(self, to: int) -> None:
-        self.asked_for.append(to)
-        self.transferee = to
 
 
 def play(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
@@ -57,7 +39,7 @@ class Asking:
     """Member 1. Of the leader's URLs those in `answers` answer, with what stands there."""
 
     def __init__(self) -> None:
-        self.node = FakeNode()
+        self.node = FakeNode(lead=2)
         self.cluster = membership(member(1), member(2, *URLS), member(3))
         self.leader = Leader(self.cluster, self.node, TIMEOUT_SECONDS)
         self.answers: dict[str, object] = {}
@@ -413,8 +395,7 @@ class Moving:
     """Member 1, which leads two voters and a learner."""
 
     def __init__(self, *members: Member) -> None:
-        self.node = FakeNode()
-        self.node.lead = 1
+        self.node = FakeNode(lead=1)
         members = members or (member(1), member(2), member(3), member(9, learner=True))
         self.active: dict[int, float] = {2: 20.0, 3: 10.0}
         self.flushed = 0

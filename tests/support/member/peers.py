@@ -19,22 +19,10 @@ from pyetcd.raft import Message, MessageType
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.small_cluster import CLUSTER_ID, member, membership
 from tests.peer.fake_calls import Answer, Request, Wire
+from tests.support.member.fake_node import FakeNode
 
 M = MessageType
 LOCAL, OTHER, THIRD, NEW, GONE = 1, 2, 3, 0xAB, 0xDEAD
-
-
-class FakeNode:
-    def __init__(self) -> None:
-        self.stepped: list[Message] = []
-        self.error: Exception | None = None
-        self.lead = THIRD
-        self.term = 1
-
-    def step(self, message: Message) -> None:
-        if self.error is not None:
-            raise self.error
-        self.stepped.append(message)
 
 
 class FakeTransport:
@@ -93,7 +81,7 @@ class World:
         self.cluster.removed.add(GONE)
         self.known: dict[str, list[Member] | None] = {}
         self.their_cluster = CLUSTER_ID
-        self.node = FakeNode()
+        self.node = FakeNode(lead=THIRD)
         self.transport = FakeTransport()
         self.outgoing = FakeOutgoing()
         self.failures: list[BaseException] = []

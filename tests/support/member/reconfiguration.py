@@ -13,23 +13,9 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, ProposalDropped
 from tests.member.small_cluster import member, membership
+from tests.support.member.fake_node import FakeNode
 
 LEARNER = member(9, learner=True)
-
-
-class Progress:
-    def __init__(self, match: int) -> None:
-        self.match = match
-
-
-class FakeNode:
-    id = 1
-
-    def __init__(self) -> None:
-        self.matches: dict[int, int] = {}  # a leader's
-
-    def progress(self) -> dict[int, Progress]:
-        return {id: Progress(match) for id, match in self.matches.items()}
 
 
 class World:
@@ -39,7 +25,7 @@ class World:
     def __init__(self, *members: Member, strict: bool = True) -> None:
         self.cluster = membership(*members)
         self.cluster.version = SERVER.of_cluster
-        self.node = FakeNode()
+        self.node = FakeNode(lead=1)
         self.lost: set[int] = set()
         self.fresh: set[int] = set()
         self.proposed: list[ConfChange] = []
