@@ -18,7 +18,7 @@ from pyetcd.net.listen import Entrance
 from pyetcd.peer import replies
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.transport import Transport
-from pyetcd.peer.wire import PeerWire
+from pyetcd.peer.wire import RAFT_PATH, PeerWire
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -48,6 +48,7 @@ class PeerPort:
         guard: Guard = lambda path, request, meta: None,
         shortcut: Callable[[HttpRequest], Response | None] = lambda request: None,
     ) -> None:
+        self.is_starting = False  # the member has not joined raft yet, so raft's requests get a 503
         self._wire = wire
         self._transport = transport
         self._guard = guard
@@ -71,6 +72,9 @@ class PeerPort:
 
     def handle(self, call: int, request: HttpRequest, meta: Meta) -> None:
         """Answer a request, now or in a task. This is for `PeerWire.on_request`."""
+        if self.is_starting and request.target.startswith(RAFT_PATH):
+            replies.error(self._wire.server, call, 503, "the member is starting")
+            return
         path = unquote(request.target.partition("?")[0])
         refusal = self._guard(path, request, meta)
         if refusal is not None:

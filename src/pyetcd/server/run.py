@@ -48,7 +48,7 @@ from pyetcd.peer import replies
 from pyetcd.peer.calls import AUTOPILOT, Calls
 from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.port import PeerPort, Response
-from pyetcd.peer.wire import RAFT_PATH, PeerWire
+from pyetcd.peer.wire import PeerWire
 from pyetcd.server._descriptor_watch import watch_descriptors
 from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
@@ -335,7 +335,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         peer_wire.on_request = peer_port.handle
         peer_port.listen(outside.entrances.peers)
         if initial is None and not config.force_new_cluster:
-            await _compare(member, peer_wire, peer_port, rejoining)
+            await _compare(member, peer_port, rejoining)
         registry = Registry()
         if archive is not None:
             member.archive = Archiver(member, opened, archive, registry, time.time)
@@ -462,20 +462,12 @@ def _peer_refusal(member: Member, path: str, request: HttpRequest, meta: Meta) -
     return refusal or member.incarnation_guard.refusal(request)
 
 
-async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Rejoining | None) -> None:
+async def _compare(member: Member, port: PeerPort, rejoining: Rejoining | None) -> None:
     """Compare the incarnation and the data with the peers' before the member joins raft.
 
-    Its peers may be starting too, so it answers their hash requests meanwhile. Raft requests get a 503.
+    Its peers may be starting too, so it answers their hash requests meanwhile.
     """
-    serve = wire.on_request
-
-    def serve_all_but_raft(call: int, request: HttpRequest, meta: Meta) -> None:
-        if request.target.startswith(RAFT_PATH):
-            replies.error(wire.server, call, 503, "the member is starting")
-        else:
-            serve(call, request, meta)
-
-    wire.on_request = serve_all_but_raft
+    port.is_starting = True
     try:
         await member.incarnation_guard.check_remembered()
         if member.config.feature("InitialCorruptCheck"):
@@ -484,7 +476,7 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Re
         await port.close()
         raise
     finally:
-        wire.on_request = serve
+        port.is_starting = False
 
 
 async def _until_decided(member: Member, rejoining: Rejoining | None) -> None:
