@@ -59,7 +59,7 @@ DISCOVERY = "discovery uses the system's resolver or the native gRPC client, whi
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
 RELEASED = "kept for programs that call it; no member does"
-EMBEDDED = "only tests and embedding programs pass such arguments; `server/run.py` does not"
+EMBEDDED = "only tests and embedding programs pass such arguments; `server` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
     *_broken_invariants(),

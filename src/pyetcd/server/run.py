@@ -1,79 +1,49 @@
-"""Builds one member from its configuration, runs it, and shuts it down."""
+"""Runs one member, from its configuration to its exit code. `assembly.py` builds it."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import random
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, closing
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
-
-from google.protobuf.message import DecodeError
+from typing import TYPE_CHECKING
 
 from pyetcd import logs
-from pyetcd._native import FAILURES, Appender, Wake
-from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
-from pyetcd.api.interceptors.permissions import peer_refusal
-from pyetcd.api.server import ClientServer, Recorders
-from pyetcd.api.telemetry import http2_debug
-from pyetcd.api.telemetry.http2_debug import Authorities
+from pyetcd._native import FAILURES
+from pyetcd.api.entrances import ListenerFailed, bind_all
 from pyetcd.api.tls.certificates import Certificates
 from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
-from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster._standing.errors import Unfit
 from pyetcd.cluster.datadir import DataDir, has_log
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.lease.lease import BadLease
-from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.config_log import log_start
-from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
-from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
-from pyetcd.member.bootstrap.opening import CannotOpen, open_member
-from pyetcd.member.instruments import instrument
+from pyetcd.member.bootstrap.joining import Interrupted, find_initial
 from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
-from pyetcd.member.peer_service import PeerService
-from pyetcd.member.telemetry.loop_lag import LoopLag
-from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.member.telemetry.process_metrics import ProcessMetrics
-from pyetcd.metrics import Registry
 from pyetcd.net.listen import Sockets
-from pyetcd.peer import replies
-from pyetcd.peer.calls import AUTOPILOT, Calls
-from pyetcd.peer.endpoints import PeerHandlers
-from pyetcd.peer.port import PeerPort, Response
-from pyetcd.peer.wire import PeerWire
 from pyetcd.server._descriptor_watch import watch_descriptors
+from pyetcd.server.assembly import Outside, assemble
 from pyetcd.server.audit_log import open_audit
-from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
+from pyetcd.server.descriptors import RESERVED, TOO_LOW, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
 from pyetcd.server.local_address import local_address
 from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, lacks_threads, log_fields
-from pyetcd.server.taking_over import once_free
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.paging import Paging
 
 if TYPE_CHECKING:
-    from pyetcd._native import HttpRequest, Meta
-    from pyetcd.api.telemetry.audit_writer import AuditWriter
-    from pyetcd.api.telemetry.tracing import Tracing
-    from pyetcd.api.tls.expiry import Expiry
     from pyetcd.autopilot.pilot import Autopilot
-    from pyetcd.autopilot.rejoining import Rejoining
 
 _log = logs.get("etcd")
 
 FAILED = 1
 PAGE_THREADS = 16  # disks are quickest when they have several reads to choose from
-UNDECIDED_SECONDS = 2.0  # between two comparisons with the peers
 REMOVED_SECONDS = 1.0  # a removed member waits this long before exiting, to send its last responses
 REMOVED = "the member has been permanently removed from the cluster"
 KEEP_REMOVED = "Move the directory aside, and keep it until the other members are known to be healthy."
@@ -142,7 +112,7 @@ async def _start_and_serve(
             audit = open_audit(config.audit, executor, loop)
             if audit is not None:
                 undo.push_async_callback(audit.close)
-            outside = _Outside(
+            outside = Outside(
                 host=host,
                 undo=undo,
                 files=files,
@@ -175,23 +145,6 @@ async def _start_and_serve(
                 _log.fatal(UNFORESEEN, {"error": repr(error)}, exc=error)
             host.failed(error)
         return 1
-
-
-class _Outside(NamedTuple):
-    """The resources that `run` provides. `undo` closes them; `local` is the source address for dialling."""
-
-    host: Host
-    undo: AsyncExitStack
-    files: Files
-    executor: ThreadPoolExecutor
-    hashing: ThreadPoolExecutor
-    certificates: Certificates
-    entrances: Entrances
-    allowed: ConnectionLimits
-    local: str | None
-    tracing: Tracing | None
-    audit: AuditWriter | None
-    pilot: Autopilot | None
 
 
 class _Ending:
@@ -245,161 +198,18 @@ class _Ending:
             self.end(0)
 
 
-class _Parts(NamedTuple):
-    """A member with its ports and threads, ready to start."""
-
-    member: Member
-    server: ClientServer
-    peer_port: PeerPort
-    peer_wire: PeerWire
-    appender: Appender
-    lag: LoopLag
-    process: ProcessMetrics
-    expiry: Expiry | None
-
-
-async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside, ending: _Ending) -> _Parts:
-    """Open the data directory and build the member. A refused start leaves the directory as it was."""
-    undo, files, executor, certificates = outside.undo, outside.files, outside.executor, outside.certificates
-    loop = asyncio.get_running_loop()
-    archive = None
-    if config.archive.place:
-        from pyetcd.archive.archiver import Archiver
-        from pyetcd.archive.objects import open_objects
-
-        archive = open_objects(config.archive.place, config.archive.key_file, may_create=True)
-    server_name = initial.server_name if initial is not None else ""
-    peer_wire = PeerWire(
-        loop,
-        tls=certificates.dial(config.peer_tls, server_name),
-        dial_timeout_seconds=config.peer_dial_timeout_seconds,
-        connections=outside.allowed.peers,
-        local_address=outside.local,
-    )
-    peer_wire.start()
-    undo.push_async_callback(peer_wire.close)  # for a failed start; closing twice is harmless
-    wake = Wake()
-    appender = Appender(wake)
-    undo.callback(appender.close)
-    chance = random.Random()
-    # Whatever can refuse the start comes before the autopilot may give up the member's ID.
-    tokens = make_tokens(
-        config.auth_token,
-        config.auth_token_ttl_seconds,
-        loop.time,
-        time.time,
-        random.SystemRandom(),
-        files.read,
-    )
-    pilot = outside.pilot
-    rejoining = None if pilot is None else pilot.rejoining
-    if rejoining is None:
-        beginning = await find_cluster(config, files, peer_wire, executor, initial=initial)
-    else:
-        beginning = await rejoining.find_cluster(peer_wire, outside.entrances.peers, executor, initial)
-
-    def removed() -> None:
-        if rejoining is not None:
-            rejoining.removed(member)
-        ending.removed()
-
-    opening = partial(open_member, config, files, executor, appender, chance, cluster=beginning)
-    try:
-        try:
-            opened = await once_free(opening, config.data_dir)
-        except ForcedBefore as forced:
-            await check_forcing_again(forced, files, Calls(peer_wire), config.request_timeout_seconds)
-            opened = opening(may_force_again=True)
-    except OSError as error:
-        raise CannotOpen(str(error)) from error
-    opened.backend.pause_commits()
-    try:
-        unix_ms = int(time.time() * 1000)
-        admit = pilot.admit if pilot is not None and (config.autopilot or config.prefix_quota) else None
-        member = Member(
-            config=config,
-            opened=opened,
-            loop=loop,
-            unix_ms=unix_ms,
-            wire=peer_wire,
-            on_failure=ending.failed,
-            on_removed=removed,
-            tokens=tokens,
-            admit=admit,
-        )
-        service = PeerService(member)
-        endpoints = PeerHandlers(service, service.about, member.self_check.check_soon)
-        guard = partial(_peer_refusal, member)
-        prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
-        peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard, endpoints.shortcut)
-        peer_wire.on_request = peer_port.handle
-        peer_port.listen(outside.entrances.peers)
-        if initial is None and not config.force_new_cluster:
-            await _compare(member, peer_port, rejoining)
-        registry = Registry()
-        if archive is not None:
-            member.archive = Archiver(member, opened, archive, registry, time.time)
-        metrics = MemberMetrics(registry)
-        instrument(metrics, member, appender, loop.time, time.time)
-        process = ProcessMetrics(registry, files, loop.time, time.time)
-        lag = LoopLag(loop, metrics.histogram("pyetcd_loop_lag_seconds"), metrics.gather)
-        authorities = Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None
-        server = ClientServer(
-            member=member,
-            wake=wake,
-            metrics=metrics,
-            loop=loop,
-            chance=chance,
-            unix=time.time,
-            hashing=outside.hashing,
-            connections=outside.allowed.clients,
-            recorders=Recorders(outside.tracing, outside.audit, authorities),
-        )
-        server.connect()
-        if pilot is not None:
-            pilot.export(registry)
-            server.report_to_autopilot(pilot.logbook.actions, pilot.damaged)
-        expiry = None
-        if certificates.in_use:
-            from pyetcd.api.tls.expiry import Expiry
-
-            connected = {"clients": server.certificates, "peers": peer_wire.server.certificates}
-            expiry = Expiry(config, certificates.in_use, connected, time.time)
-            expiry.export(registry)
-        member.incarnation_guard.record()
-        server.listen(outside.entrances)
-        peer_wire.run_turn = member.turn.run
-    except (BadLease, DecodeError, ValueError) as error:
-        await opened.discard()
-        raise CannotOpen(f"{opened.backend.path}: its contents cannot be read: {error}") from None
-    except FAILURES:
-        await opened.discard()
-        raise
-    opened.backend.resume_commits()
-    return _Parts(
-        member=member,
-        server=server,
-        peer_port=peer_port,
-        peer_wire=peer_wire,
-        appender=appender,
-        lag=lag,
-        process=process,
-        expiry=expiry,
-    )
-
-
 async def _serve(
     config: ServerConfig,
     initial: Initial | None,
-    outside: _Outside,
+    outside: Outside,
     pool: type[ThreadPoolExecutor],
     ending: _Ending,
 ) -> int:
     host, undo, executor, certificates = outside.host, outside.undo, outside.executor, outside.certificates
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(ending.unhandled)
-    member, server, peer_port, peer_wire, appender, lag, process, expiry = await _open(
-        config, initial, outside, ending
+    member, server, peer_port, peer_wire, appender, lag, process, expiry = await assemble(
+        config, initial, outside, ending.failed, ending.removed
     )
     host.started(loop, ending.stop)
     if isinstance(host, Controller):
@@ -455,45 +265,6 @@ async def _serve(
         ending.failed(error)
     _log.info("closed etcd server", {"name": config.name, "data-dir": config.data_dir})
     return FAILED if ending.has_failed else code
-
-
-def _peer_refusal(member: Member, path: str, request: HttpRequest, meta: Meta) -> Response | None:
-    refusal = peer_refusal(member.identity, member.cluster_id, path, request, meta)
-    return refusal or member.incarnation_guard.refusal(request)
-
-
-async def _compare(member: Member, port: PeerPort, rejoining: Rejoining | None) -> None:
-    """Compare the incarnation and the data with the peers' before the member joins raft.
-
-    Its peers may be starting too, so it answers their hash requests meanwhile.
-    """
-    port.is_starting = True
-    try:
-        await member.incarnation_guard.check_remembered()
-        if member.config.feature("InitialCorruptCheck"):
-            await _until_decided(member, rejoining)
-    except BaseException:
-        await port.close()
-        raise
-    finally:
-        port.is_starting = False
-
-
-async def _until_decided(member: Member, rejoining: Rejoining | None) -> None:
-    """Run the initial check. Repeat it while a majority may yet agree, unless etcd's rule was asked for."""
-    while rejoining is None or rejoining.stop_code is None:
-        try:
-            return await member.check_initial_corruption()
-        except Undecided as error:
-            if rejoining is None and (member.config.asks_for_initial_check or not error.lacks_voters):
-                raise
-        _log.warn("waiting for more members, because this one differs from a peer and neither has a majority")
-        await asyncio.sleep(UNDECIDED_SECONDS)
-    raise Interrupted
-
-
-async def _without_autopilot(request: HttpRequest, meta: Meta) -> Response:
-    return 412, replies.TEXT, b"the autopilot does not run"
 
 
 async def _get_ready(member: Member) -> None:

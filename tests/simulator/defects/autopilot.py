@@ -118,7 +118,7 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
     ),
     defect(
         "healing locks a sound majority out",
-        ("server/run.py", "except Undecided as error:", "except () as error:"),
+        ("server/assembly.py", "except Undecided as error:", "except () as error:"),
         schedule="a_sound_majority_starts_after_the_member_that_differs",
     ),
 )

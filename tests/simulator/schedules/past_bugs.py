@@ -473,7 +473,7 @@ async def panic_during_a_start(stage: Stage) -> None:
     """It is reported like any other unforeseen error, and the next start works."""
     [machine] = stage.machines
     machine.kill()
-    with mock.patch("pyetcd.server.run.Member", panic):
+    with mock.patch("pyetcd.server.assembly.Member", panic):
         stage.start_again(machine)
         await stage.until(lambda: "PanicException" in repr(machine.failure), "it reports no panic")
     await stage.serves()

@@ -38,7 +38,7 @@ from pyetcd.member.telemetry import loop_lag
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as peer_wire
-from pyetcd.server import run
+from pyetcd.server import assembly, run
 from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
 from tests.simulator.checks import space_rules
@@ -91,17 +91,17 @@ def install(level: str = "warn") -> None:
     run.processor_limit = server.processor_limit = lambda: CORES
     run.OsFiles = lambda: current().files
     run.ThreadPoolExecutor = lambda *_: Threads(current())
-    run.Appender = lambda wake: Appender(current(), wake)
+    assembly.Appender = lambda wake: Appender(current(), wake)
     run.Sockets = _Sockets
-    run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)
+    assembly.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)
     run.watch_descriptors = lambda *_: asyncio.sleep(0)
     run._run_once = _run_once
     HealingHost.failed = _failed
-    run.open_member = _open_member
+    assembly.open_member = _open_member
     space.compact_at = _compact_once_seen
     space_rules.install()
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS
-    run.Member = _member
+    assembly.Member = _member
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)
     times = SimpleNamespace(
         time=lambda: current().unix_time(),
@@ -111,11 +111,11 @@ def install(level: str = "warn") -> None:
         gmtime=real_time.gmtime,
         strftime=real_time.strftime,
     )
-    for module in (run, server):
+    for module in (run, assembly, server):
         module.random = chance
-    for module in (run, lines):
+    for module in (run, assembly, lines):
         module.time = times
-    for module in (run, peer_wire, server, metrics_port, metrics_wire):
+    for module in (assembly, peer_wire, server, metrics_port, metrics_wire):
         module.Wake = lambda: Wake(current())
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)
     dispatch.HttpRequest = Request

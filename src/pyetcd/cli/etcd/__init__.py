@@ -2,7 +2,7 @@
 
 Exit codes are etcd's: 2 for a mistake in the flags, 1 for invalid settings or a failed start.
 
-Start at `main` below. `pyetcd.server.run` builds the member.
+Start at `main` below. `pyetcd.server.run` runs the member.
 """
 
 from __future__ import annotations
