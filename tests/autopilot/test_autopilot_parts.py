@@ -29,7 +29,7 @@ from pyetcd.cluster.heirs import heir_of
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.peer.calls import ClusterInfo
+from pyetcd.peer.answers import ClusterInfo
 from pyetcd.storage.files import OsFiles
 
 THREE = [Member(id, (f"http://m{id}:1",), name=f"m{id}") for id in (1, 2, 3)]

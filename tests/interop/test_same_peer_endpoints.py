@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cluster.members import Member
-from pyetcd.peer.calls import PeerHash, Versions
+from pyetcd.peer.answers import PeerHash, Versions
 from pyetcd.peer.endpoints import LeaseLife, Response
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest

@@ -30,7 +30,7 @@ from pyetcd.metrics import Registry
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer._announcement import Announcement
-from pyetcd.peer.calls import CallFailed
+from pyetcd.peer.answers import CallFailed
 from pyetcd.peer.seams import PeerRefusal, SnapshotSource
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire

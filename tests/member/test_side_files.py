@@ -14,7 +14,7 @@ from pyetcd.cluster.datadir import DataDir, Forgotten
 from pyetcd.cluster.identity import Identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.cluster.side_files import condemn_database, why_barred
-from pyetcd.peer.calls import INCARNATION
+from pyetcd.peer.protocol import INCARNATION
 from pyetcd.storage.bolt import Database
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.virtual_time import run

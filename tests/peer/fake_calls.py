@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pyetcd.cluster.members import Member
 from pyetcd.net.urls import Url, parse_url
-from pyetcd.peer.calls import PeerHash, Versions
+from pyetcd.peer.answers import PeerHash, Versions
 from pyetcd.peer.endpoints import LeaseLife, PeerHandlers
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors

@@ -11,20 +11,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.cluster.members import Member, to_json
-from pyetcd.peer.calls import (
+from pyetcd.peer.answers import (
     BadClusterId,
     CallFailed,
-    Calls,
     ClusterInfo,
     LeaseBehind,
     OtherCluster,
     PeerHash,
     Survey,
     Versions,
-    parse_id,
 )
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import BATCH_MAX
+from pyetcd.peer.parsing import parse_id
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

@@ -7,7 +7,8 @@ import asyncio
 import pytest
 
 from pyetcd.cluster.members import Member
-from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.peer.answers import CallFailed
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.wire import Unreachable
 from tests.peer.fake_calls import URL, Answer, Wire
 from tests.support.log_lines import warnings

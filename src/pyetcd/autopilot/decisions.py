@@ -37,7 +37,7 @@ from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication._succession import Choose
-from pyetcd.peer.calls import ClusterInfo
+from pyetcd.peer.answers import ClusterInfo
 from pyetcd.proto._replicas import unmarked
 
 # Space. A level is a share of the quota.

@@ -98,7 +98,7 @@ class Autopilot:
             self.rejoining.damaged(error)
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
-        """Answer a peer's request below `peer.calls.AUTOPILOT`."""
+        """Answer a peer's request below `peer.protocol.AUTOPILOT`."""
         if self.rejoining is None:
             return pleas.text(pleas.OFF, "the autopilot does not run")
         if self._replacing is None:

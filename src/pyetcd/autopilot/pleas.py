@@ -21,8 +21,9 @@ from typing import Final, NamedTuple
 
 from pyetcd.cluster.claim import Claimant, claimant_of
 from pyetcd.net.urls import UrlError, parse_url
-from pyetcd.peer.calls import AUTOPILOT, Requests
+from pyetcd.peer.etcd_calls import Requests
 from pyetcd.peer.port import Response
+from pyetcd.peer.protocol import AUTOPILOT
 from pyetcd.peer.replies import TEXT
 from pyetcd.peer.wire import Unreachable
 

@@ -43,8 +43,10 @@ from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial, has_begun, join_listed
 from pyetcd.member.member import Member
 from pyetcd.net.listen import Entrance
-from pyetcd.peer.calls import AUTOPILOT, Calls, ClusterInfo
+from pyetcd.peer.answers import ClusterInfo
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.port import PeerPort, Response
+from pyetcd.peer.protocol import AUTOPILOT
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import AWAITS_HEALING
 from pyetcd.storage._free_space import measure, more_space

@@ -33,8 +33,10 @@ from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
 from pyetcd.member.member import Member
 from pyetcd.member.replication._succession import Candidate, choose_successor
-from pyetcd.peer.calls import AUTOPILOT, CallFailed, Requests
+from pyetcd.peer.answers import CallFailed
+from pyetcd.peer.etcd_calls import Requests
 from pyetcd.peer.port import Response
+from pyetcd.peer.protocol import AUTOPILOT
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 

@@ -11,20 +11,12 @@ from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.leasing.renewals import STALE_SECONDS
 from pyetcd.member.member import Member
-from pyetcd.peer.calls import (
-    DATABASE_BYTES,
-    DATABASE_STALL,
-    LOG_STALL,
-    TOKEN_HASH,
-    PeerHash,
-    Survey,
-    Versions,
-    token_hash,
-)
+from pyetcd.peer.answers import PeerHash, Survey, Versions, token_hash
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
 from pyetcd.peer.place_release import Release
+from pyetcd.peer.protocol import DATABASE_BYTES, DATABASE_STALL, LOG_STALL, TOKEN_HASH
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CORRUPT
 from pyetcd.runtime._outcome import Outcome

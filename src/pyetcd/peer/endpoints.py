@@ -23,7 +23,11 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster import gojson
 from pyetcd.cluster.members import Member, to_json
-from pyetcd.peer.calls import (
+from pyetcd.peer.answers import PeerHash, Survey, Versions
+from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
+from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
+from pyetcd.peer.place_release import PLACE_RELEASE, Release, decode_release
+from pyetcd.peer.protocol import (
     CLUSTER_ID,
     COMPACTION,
     COMPARE,
@@ -44,13 +48,7 @@ from pyetcd.peer.calls import (
     SURVEY,
     UNDECIDED,
     VERSION,
-    PeerHash,
-    Survey,
-    Versions,
 )
-from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
-from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
-from pyetcd.peer.place_release import PLACE_RELEASE, Release, decode_release
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse

@@ -41,9 +41,10 @@ from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.peer import replies
-from pyetcd.peer.calls import AUTOPILOT, Calls
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.port import PeerPort, Response
+from pyetcd.peer.protocol import AUTOPILOT
 from pyetcd.peer.wire import PeerWire
 from pyetcd.server.descriptors import ConnectionLimits
 from pyetcd.server.host import Host

@@ -15,7 +15,7 @@ from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import CallFailed, PeerHash
+from pyetcd.peer.answers import CallFailed, PeerHash
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest
 from pyetcd.storage import schema

@@ -14,7 +14,7 @@ from pyetcd.member.admin.corruption import Corruption, Inconsistent, Undecided
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import CallFailed, NotPyetcd, PeerHash
+from pyetcd.peer.answers import CallFailed, NotPyetcd, PeerHash
 from pyetcd.proto import errors
 from pyetcd.server import refusals
 from pyetcd.storage.bolt import DatabaseError

@@ -15,7 +15,7 @@ from pyetcd.member.admin.transfer import TOOK_TOO_LONG, Transfer
 from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import CallFailed
+from pyetcd.peer.answers import CallFailed
 from pyetcd.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from pyetcd.member.admin._round_trips import LOST_SECONDS, better_leaders, stalls
-from pyetcd.peer.calls import Survey
+from pyetcd.peer.answers import Survey
 
 LEADER = 1
 NEAR = 60 * [0.001]

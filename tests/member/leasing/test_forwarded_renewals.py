@@ -13,10 +13,10 @@ import pytest
 
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
-from pyetcd.peer.calls import LEASES, LEASES_INTERNAL
 from pyetcd.peer.endpoints import Response
 from pyetcd.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.port import PeerPort
+from pyetcd.peer.protocol import LEASES, LEASES_INTERNAL
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest
 from pyetcd.raft import Message, MessageType
 from tests.member.virtual_time import run, stand_still

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 
 from pyetcd.member.member import Member
-from pyetcd.peer.calls import LEASES
 from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers
+from pyetcd.peer.protocol import LEASES
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 from tests.simulator.world.wire import Request

@@ -70,7 +70,7 @@ ONCE_THERE = (
     ),
     defect(
         "a member that has lost its disk votes",
-        ("peer/calls.py", "if any(member.id == id and member.has_served for", "if any(False for"),
+        ("peer/answers.py", "if any(member.id == id and member.has_served for", "if any(False for"),
         schedule="member_without_its_disk",
     ),
     defect(

@@ -13,7 +13,7 @@ from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Need, Port
 from pyetcd.member.client_requests.holder import Holder
 from pyetcd.member.client_requests.identity import Identity
-from pyetcd.peer.calls import CLUSTER_ID
+from pyetcd.peer.protocol import CLUSTER_ID
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 

@@ -14,7 +14,8 @@ from pyetcd.member.jobs import Jobs
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.store import Store
 from pyetcd.net.urls import UrlError, parse_url
-from pyetcd.peer.calls import CallFailed, Calls, PeerHash
+from pyetcd.peer.answers import CallFailed, PeerHash
+from pyetcd.peer.calls import Calls
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from pyetcd.cluster.membership import Membership
 from pyetcd.peer.activity import PeerActivity
-from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.peer.answers import CallFailed
+from pyetcd.peer.calls import Calls
 
 
 class Links:

@@ -28,7 +28,8 @@ from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url, UrlError, parse_url
-from pyetcd.peer.calls import CallFailed, Calls, NotPyetcd, OtherCluster, PeerHash
+from pyetcd.peer.answers import CallFailed, NotPyetcd, OtherCluster, PeerHash
+from pyetcd.peer.calls import Calls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 

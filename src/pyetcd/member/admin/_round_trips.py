@@ -10,7 +10,8 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
 from pyetcd.cluster.members import Member
-from pyetcd.peer.calls import Calls, Survey
+from pyetcd.peer.answers import Survey
+from pyetcd.peer.calls import Calls
 
 SURVEY_SECONDS = 3.0
 PAUSE_SECONDS = 0.1  # after every second probe; the one that follows an answer finds a starved process awake

@@ -27,7 +27,8 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._round_trips import SURVEY_SECONDS, better_leaders, stalls, time_round_trips
 from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.replication._succession import Choose
-from pyetcd.peer.calls import CallFailed, Calls, Survey
+from pyetcd.peer.answers import CallFailed, Survey
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.transport import Transport
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Node

@@ -36,7 +36,8 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import duration
 from pyetcd.member.admin._peer_hashes import AGAIN_SECONDS, Fields, FromGo, Holding, Survey, text_of
 from pyetcd.mvcc.hash import KeyValueHash
-from pyetcd.peer.calls import Calls, PeerHash
+from pyetcd.peer.answers import PeerHash
+from pyetcd.peer.calls import Calls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed

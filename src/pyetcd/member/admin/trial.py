@@ -27,7 +27,8 @@ from pyetcd.member.admin._peer_hashes import FromGo, Survey
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
-from pyetcd.peer.calls import CallFailed, Calls, PeerHash
+from pyetcd.peer.answers import CallFailed, PeerHash
+from pyetcd.peer.calls import Calls
 from pyetcd.proto.errors import EtcdError
 
 REST_SECONDS_MIN = 1.0  # doubles with each comparison

@@ -18,7 +18,8 @@ from pyetcd.cluster.identity import Identity, write_identity
 from pyetcd.cluster.members import Member
 from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.net.urls import parse_url
-from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.peer.answers import CallFailed
+from pyetcd.peer.calls import Calls
 from pyetcd.storage.files import Files
 
 ASK_AGAIN_SECONDS: Final = 0.2

@@ -41,17 +41,10 @@ from pyetcd.member.bootstrap.initial import (
 from pyetcd.net import dns
 from pyetcd.net.same_urls import address_text, duplicate
 from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
-from pyetcd.peer.calls import (
-    MEMBERS,
-    BadAnswer,
-    BadClusterId,
-    CallFailed,
-    Calls,
-    ClusterInfo,
-    Requests,
-    Versions,
-    has_served,
-)
+from pyetcd.peer.answers import BadAnswer, BadClusterId, CallFailed, ClusterInfo, Versions, has_served
+from pyetcd.peer.calls import Calls
+from pyetcd.peer.etcd_calls import Requests
+from pyetcd.peer.protocol import MEMBERS
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry
 from pyetcd.storage import wal

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.net.urls import Url, UrlError, parse_urls
-from pyetcd.peer.calls import CallFailed
+from pyetcd.peer.answers import CallFailed
 from pyetcd.proto import errors
 from pyetcd.raft import Node
 

@@ -21,7 +21,8 @@ from pyetcd.member._load import Load
 from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import Calls, Unanswered
+from pyetcd.peer.answers import Unanswered
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse

@@ -16,7 +16,8 @@ from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member._stalls import Stalls
-from pyetcd.peer.calls import CallFailed, Calls, PeerStalls
+from pyetcd.peer.answers import CallFailed, PeerStalls
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.transport import Transport
 from pyetcd.raft import Node
 

@@ -36,9 +36,10 @@ from pyetcd.member.replication._incarnation.conflicts import (
 )
 from pyetcd.member.replication._incarnation.founding_hash import fits_log
 from pyetcd.member.replication._incarnation.member_lists import learned_from, unaware_of_member
-from pyetcd.peer.calls import CLUSTER_ID, EMPTY, INCARNATION, Calls
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.headers import Headers, header, parse_id
 from pyetcd.peer.port import Response
+from pyetcd.peer.protocol import CLUSTER_ID, EMPTY, INCARNATION
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import Message, MessageType
 

@@ -38,7 +38,8 @@ from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import RecentAppends, Thinning
 from pyetcd.net.urls import Url, UrlError, parse_url, parse_urls
-from pyetcd.peer.calls import CallFailed, Calls, ClusterInfo, has_served
+from pyetcd.peer.answers import CallFailed, ClusterInfo, has_served
+from pyetcd.peer.calls import Calls
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType

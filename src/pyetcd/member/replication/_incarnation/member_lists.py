@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from pyetcd.cluster.incarnation import ADOPTED, UNKNOWN, Incarnation
 from pyetcd.cluster.membership import Membership
-from pyetcd.peer.calls import ClusterInfo, has_served
+from pyetcd.peer.answers import ClusterInfo, has_served
 
 
 def learned_from(
