@@ -173,8 +173,8 @@ class PeerService:
 
     async def survey(self) -> Survey:
         log_hangs = self._member.stalls.log.makes_unfit
-        # A read barrier would measure the sick leader.
-        return await self._member.sick_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)
+        # A read barrier would measure the slow leader.
+        return await self._member.slow_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)
 
 
 class _Renewal:

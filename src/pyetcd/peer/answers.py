@@ -134,7 +134,7 @@ class PeerStalls(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """What a follower tells a leader that may be sick."""
+    """What a follower tells a leader that may be slow."""
 
     why_unfit: str  # to lead; empty if it is fit
     round_trips: Mapping[int, Sequence[float]]  # in seconds, by the other voters' IDs

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from pyetcd.member.admin._round_trips import LOST_SECONDS, better_leaders, stalls
+from pyetcd.member.admin._round_trips import LOST_SECONDS, better_leaders, is_often_late
 from pyetcd.peer.answers import Survey
 
 LEADER = 1
@@ -26,13 +26,13 @@ def better(surveys: dict[int, Survey]) -> list[int]:
 
 
 @pytest.mark.parametrize("times", [STARVED, LOSSY, SILENT])
-def test_a_leader_that_stalls_has_successors(times: list[float]) -> None:
+def test_a_leader_that_is_often_late_has_successors(times: list[float]) -> None:
     assert better(of_three(times, NEAR)) == [2, 3]
 
 
 @pytest.mark.parametrize("times", [[], NEAR, FAR, [*NEAR, LOST_SECONDS, 0.9], [*NEAR, 0.1, 0.1, 0.1]])
-def test_distance_one_pause_and_small_delays_are_no_stall(times: list[float]) -> None:
-    assert not stalls(times)
+def test_distance_one_pause_and_small_delays_do_not_count(times: list[float]) -> None:
+    assert not is_often_late(times)
 
 
 @pytest.mark.parametrize("between", [[], FAR, SILENT, 20 * [0.001, 0.08]])

@@ -20,7 +20,7 @@ ARBITER, PREFERRED = 2, 3
         pytest.param([Candidate(2), Candidate(3, 1)], 3, id="priority before the order"),
         pytest.param([Candidate(3, 1), Candidate(2, 1), Candidate(4, 1)], 3, id="among equals the order"),
         pytest.param([Candidate(2, 9, is_healthy=False), Candidate(3)], 3, id="health before priority"),
-        pytest.param([Candidate(2, 9, is_healthy=False)], 2, id="a sick one before nobody"),
+        pytest.param([Candidate(2, 9, is_healthy=False)], 2, id="an unhealthy one before nobody"),
     ],
 )
 def test_the_successor_is_chosen(candidates: list[Candidate], successor: int) -> None:

@@ -13,7 +13,7 @@ from tests.simulator.world.machine import Machine
 
 LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
 SURVEYED_SECONDS = 10.0  # a leader that is well again may still hand over for this long
-SICK = b"reach each other much sooner than this leader"
+SLOW_LEADER = b"reach each other much sooner than this leader"
 EARLY_ELECTION = b"the leader refuses connections"
 REMOVED = b"data-dir used by this member must be removed"
 REFUSED_CHANGE = "Validation on configuration change failed"
@@ -84,7 +84,7 @@ class Journal:
             self.doubtful_changes += 1
         if all(text in line for text in FAILED_SELF_PROMOTION):  # the leader's promotion came just before
             self.doubtful_changes += 1
-        if SICK in line and self._world.now > machine.led_harmed_at + SURVEYED_SECONDS:
+        if SLOW_LEADER in line and self._world.now > machine.led_harmed_at + SURVEYED_SECONDS:
             self._unexplained.append(f"{machine.name} hands over at {self._world.now:.3f}, though it is well")
         if level < logs.ERROR and OUR_FAULT not in line:
             return

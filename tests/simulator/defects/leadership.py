@@ -26,32 +26,32 @@ IMAGINED = (
         schedule="a_preferred_member_that_a_voter_cannot_reach_is_passed_over",
     ),
     defect(
-        "a sick leader stays if its handover is lost",
+        "a slow leader stays if its handover is lost",
         ("member/admin/_sick_leader.py", "self._transfer.step_down()", "pass"),
-        schedule="a_sick_leader_steps_down_if_its_handover_is_lost",
+        schedule="a_slow_leader_steps_down_if_its_handover_is_lost",
     ),
     defect(
-        "a sick leader that has stepped down campaigns as soon as the others",
+        "a slow leader that has stepped down campaigns as soon as the others",
         ("member/admin/transfer.py", "HEAD_START_TIMEOUTS = 3", "HEAD_START_TIMEOUTS = 0"),
-        schedule="a_sick_leader_steps_down_if_its_handover_is_lost",
+        schedule="a_slow_leader_steps_down_if_its_handover_is_lost",
     ),
     defect(
-        "a sick leader steps down although its successor has died",
+        "a slow leader steps down although its successor has died",
         ("member/admin/_sick_leader.py", "if has_timed_out and ", "if "),
-        schedule="a_sick_leader_stays_if_its_successor_dies",
+        schedule="a_slow_leader_stays_if_its_successor_dies",
     ),
     defect(
-        "a sick leader counts on a follower whose disk hangs",
+        "a slow leader counts on a follower whose disk hangs",
         ("member/admin/_round_trips.py", "reached - hanging", "reached"),
-        schedule="a_sick_leader_stays_while_a_quorum_needs_its_disk",
+        schedule="a_slow_leader_stays_while_a_quorum_needs_its_disk",
     ),
     defect(
-        "a distant leader counts as sick",
+        "a distant leader counts as slow",
         ("member/admin/_round_trips.py", "2 * min(times, default=0.0) + JITTER_SECONDS", "JITTER_SECONDS"),
         schedule="a_distant_leader_stays",
     ),
     defect(
-        "a busy leader counts as sick",
+        "a busy leader counts as slow",
         ("member/admin/_sick_leader.py", "if not candidates or is_busy:", "if not candidates:"),
         schedule="a_busy_leader_stays",
     ),
@@ -62,7 +62,7 @@ IMAGINED = (
     ),
     defect(
         "priority brings the leadership back to a starved member",
-        ("member/admin/_sick_leader.py", "if voter.id in self._stalled and", "if False and"),
+        ("member/admin/_sick_leader.py", "if voter.id in self._seen_late and", "if False and"),
         schedule="a_preferred_leader_that_was_starved_returns_only_when_it_is_well",
     ),
     defect(

@@ -122,11 +122,11 @@ async def a_failed_handover_leaves_a_leader(stage: Stage) -> None:
     await stage.put(leader, b"key")
 
 
-async def a_stopping_leader_prefers_a_voter_on_probation_to_a_sick_one(stage: Stage) -> None:
-    leader, on_probation, sick = await with_priorities(stage, 1, 1, 2)
+async def a_stopping_leader_prefers_a_voter_on_probation_to_an_unhealthy_one(stage: Stage) -> None:
+    leader, on_probation, unhealthy = await with_priorities(stage, 1, 1, 2)
     for _ in range(2):
         leader.member.succession.note_setback(on_probation.member.id)
-    sick.disk.hangs = True
+    unhealthy.disk.hangs = True
     await leaders_during(stage, 3.0)
     leader.stop()
     await stage.until(lambda: on_probation.member.consensus.node.is_leader, "it is passed over", 0.5)
@@ -191,7 +191,7 @@ SCHEDULES = (
     Schedule(a_preferred_member_that_a_voter_cannot_reach_is_passed_over),
     Schedule(a_slow_disk_hands_over_only_to_a_member_that_reaches_all, size=5, settings={"autopilot": True}),
     Schedule(a_failed_handover_leaves_a_leader),
-    Schedule(a_stopping_leader_prefers_a_voter_on_probation_to_a_sick_one),
+    Schedule(a_stopping_leader_prefers_a_voter_on_probation_to_an_unhealthy_one),
     Schedule(a_stopping_leader_chooses_by_health_and_then_by_priority, size=5),
     Schedule(a_leader_whose_disk_hangs_chooses_by_priority),
     Schedule(a_slow_disk_outranks_priority, settings={"autopilot": True}),

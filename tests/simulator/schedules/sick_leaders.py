@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from itertools import permutations
 
 from pyetcd.member.replication._succession import PROBATION_SECONDS
-from tests.simulator.checks.journal import SICK
+from tests.simulator.checks.journal import SLOW_LEADER
 from tests.simulator.schedules.failover import AS_ETCD
 from tests.simulator.schedules.leader_priority import (
     HANDOVER_SECONDS,
@@ -38,8 +38,8 @@ def links_of(stage: Stage, machine: Machine) -> list[Link]:
 
 
 def handovers(stage: Stage) -> int:
-    """Count the times that a leader has found itself sick."""
-    return sum(SICK in line for *_, line in stage.cluster.journal.lines)
+    """Count the times that a leader has found itself slow."""
+    return sum(SLOW_LEADER in line for *_, line in stage.cluster.journal.lines)
 
 
 async def serve_quickly(stage: Stage, machines: Sequence[Machine]) -> None:
@@ -49,69 +49,69 @@ async def serve_quickly(stage: Stage, machines: Sequence[Machine]) -> None:
 
 
 async def a_starved_leader_hands_over(stage: Stage) -> None:
-    sick = await stage.leader()
-    stutter(stage, lambda: sick)
+    slow = await stage.leader()
+    stutter(stage, lambda: slow)
     assert len(await leaders_during(stage, SETTLE_SECONDS)) == 2
-    await serve_quickly(stage, stage.others(sick))
+    await serve_quickly(stage, stage.others(slow))
 
 
 async def a_leader_that_loses_packets_hands_over(stage: Stage) -> None:
-    sick = await stage.leader()
-    for link in links_of(stage, sick):
+    slow = await stage.leader()
+    for link in links_of(stage, slow):
         link.loss = 0.2
     await asyncio.sleep(SETTLE_SECONDS)
     assert handovers(stage) == 1, "an election came first"
-    await serve_quickly(stage, stage.others(sick))
+    await serve_quickly(stage, stage.others(slow))
 
 
-async def a_sick_leader_steps_down_if_its_handover_is_lost(stage: Stage) -> None:
+async def a_slow_leader_steps_down_if_its_handover_is_lost(stage: Stage) -> None:
     """The others elect one of themselves, although the former leader has the longest log."""
     for _ in range(4):
-        sick, high, _ = await with_priorities(stage, 0, 1, 0)
-        starved, before = [sick], handovers(stage)
+        slow, high, _ = await with_priorities(stage, 0, 1, 0)
+        starved, before = [slow], handovers(stage)
         stutter(stage, lambda starved=starved: starved[0], pause=0.3)
         await stage.until(lambda before=before: handovers(stage) > before, "no handover", step=0.0001)
-        links = [(sick.name, high.name), (high.name, sick.name)]
+        links = [(slow.name, high.name), (high.name, slow.name)]
         stage.cluster.network.cut(links)
         starved[0] = None
         await leaders_during(stage, 4.0)
-        assert await stage.leader() is not sick
-        stage.heal(sick, links)
+        assert await stage.leader() is not slow
+        stage.heal(slow, links)
 
 
-async def a_sick_leader_stays_if_its_successor_dies(stage: Stage) -> None:
-    sick, high, _ = await with_priorities(stage, 0, 1, 0)
-    stutter(stage, lambda: sick, pause=0.3)
+async def a_slow_leader_stays_if_its_successor_dies(stage: Stage) -> None:
+    slow, high, _ = await with_priorities(stage, 0, 1, 0)
+    stutter(stage, lambda: slow, pause=0.3)
     await stage.until(lambda: handovers(stage) > 0, "no handover", step=0.0001)
     high.kill()
-    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+    assert await leaders_during(stage, SETTLE_SECONDS) == [slow]
 
 
-async def a_sick_leader_stays_while_a_quorum_needs_its_disk(stage: Stage) -> None:
-    sick = await stage.leader()
-    hung, _ = stage.others(sick)
+async def a_slow_leader_stays_while_a_quorum_needs_its_disk(stage: Stage) -> None:
+    slow = await stage.leader()
+    hung, _ = stage.others(slow)
     hung.disk.hangs = True
-    stutter(stage, lambda: sick, pause=0.3)
-    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+    stutter(stage, lambda: slow, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [slow]
     assert handovers(stage) == 0
     hung.disk.hangs = False
-    assert (await leaders_during(stage, 3 * SETTLE_SECONDS))[-1] is not sick
+    assert (await leaders_during(stage, 3 * SETTLE_SECONDS))[-1] is not slow
 
 
-async def a_sick_leader_chooses_by_priority_among_those_that_reach_all(stage: Stage) -> None:
-    sick, voter, high, middle, _ = await with_priorities(stage, 3, 0, 2, 1, 0)
+async def a_slow_leader_chooses_by_priority_among_those_that_reach_all(stage: Stage) -> None:
+    slow, voter, high, middle, _ = await with_priorities(stage, 3, 0, 2, 1, 0)
     cut_between(stage, voter, high)
-    stutter(stage, lambda: sick, pause=0.3)
-    assert await leaders_during(stage, SETTLE_SECONDS) == [sick, middle]
+    stutter(stage, lambda: slow, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [slow, middle]
 
 
-async def a_sick_leader_passes_over_a_member_that_applies_nothing(stage: Stage) -> None:
-    sick, middle, high = await with_priorities(stage, 3, 1, 2)
+async def a_slow_leader_passes_over_a_member_that_applies_nothing(stage: Stage) -> None:
+    slow, middle, high = await with_priorities(stage, 3, 1, 2)
     high.stall_applying()
     for _ in range(2):  # the second waits for the first
-        await stage.put(sick, b"key")
-    stutter(stage, lambda: sick, pause=0.3)
-    assert await leaders_during(stage, SETTLE_SECONDS) == [sick, middle]
+        await stage.put(slow, b"key")
+    stutter(stage, lambda: slow, pause=0.3)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [slow, middle]
 
 
 async def a_preferred_leader_that_was_starved_returns_only_when_it_is_well(stage: Stage) -> None:
@@ -164,24 +164,24 @@ async def a_distant_leader_stays(stage: Stage) -> None:
         assert await leaders_during(stage, 1.5) == [leader]
 
 
-async def a_sick_leader_stays_without_the_gate(stage: Stage) -> None:
-    sick = await stage.leader()
-    stutter(stage, lambda: sick)
-    assert await leaders_during(stage, SETTLE_SECONDS) == [sick]
+async def a_slow_leader_stays_without_the_gate(stage: Stage) -> None:
+    slow = await stage.leader()
+    stutter(stage, lambda: slow)
+    assert await leaders_during(stage, SETTLE_SECONDS) == [slow]
 
 
 SCHEDULES = (
     Schedule(a_starved_leader_hands_over),
     Schedule(a_leader_that_loses_packets_hands_over),
-    Schedule(a_sick_leader_steps_down_if_its_handover_is_lost),
-    Schedule(a_sick_leader_stays_if_its_successor_dies),
-    Schedule(a_sick_leader_stays_while_a_quorum_needs_its_disk),
-    Schedule(a_sick_leader_chooses_by_priority_among_those_that_reach_all, size=5),
-    Schedule(a_sick_leader_passes_over_a_member_that_applies_nothing),
+    Schedule(a_slow_leader_steps_down_if_its_handover_is_lost),
+    Schedule(a_slow_leader_stays_if_its_successor_dies),
+    Schedule(a_slow_leader_stays_while_a_quorum_needs_its_disk),
+    Schedule(a_slow_leader_chooses_by_priority_among_those_that_reach_all, size=5),
+    Schedule(a_slow_leader_passes_over_a_member_that_applies_nothing),
     Schedule(a_preferred_leader_that_was_starved_returns_only_when_it_is_well),
     Schedule(a_load_that_stalls_each_leader_moves_the_leadership_once),
     Schedule(a_busy_leader_stays),
     Schedule(a_leader_stays_if_all_members_are_starved),
     Schedule(a_distant_leader_stays),
-    Schedule(a_sick_leader_stays_without_the_gate, settings=AS_ETCD),
+    Schedule(a_slow_leader_stays_without_the_gate, settings=AS_ETCD),
 )

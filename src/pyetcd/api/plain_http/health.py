@@ -125,7 +125,7 @@ class HealthChecks:
     async def _health(self, parameters: Sequence[tuple[str, str]], may_see_archive: Permission) -> Reply:
         excluded = {value for key, value in parameters if key == "exclude"}
         flags = [value for key, value in parameters if key == "serializable"]
-        reason = await self._sickness(excluded, flags[:1] == ["true"])
+        reason = await self._why_unhealthy(excluded, flags[:1] == ["true"])
         health: dict[str, object] = {"health": "false" if reason else "true", "reason": reason}
         if self._archive is not None and any(key == "verbose" for key, _ in parameters):
             try:
@@ -142,7 +142,7 @@ class HealthChecks:
         self._passed.value += 1
         return Reply(200, (("Content-Type", "text/plain; charset=utf-8"),), text.encode())
 
-    async def _sickness(self, excluded: set[str], serializable: bool) -> str:
+    async def _why_unhealthy(self, excluded: set[str], serializable: bool) -> str:
         for alarm in self._member.alarm_names():
             if alarm not in excluded:
                 _log.warn("serving /health false due to an alarm", {"alarm": alarm})

@@ -19,7 +19,7 @@ from pyetcd.member._stranding import Stranding
 from pyetcd.member.admin._key_pages import KeyPages
 from pyetcd.member.admin._leader_priority import LeaderPriority
 from pyetcd.member.admin._links import Links
-from pyetcd.member.admin._sick_leader import SickLeader
+from pyetcd.member.admin._sick_leader import SlowLeader
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.self_check import SelfCheck
@@ -445,7 +445,7 @@ class Parts:
             self.succession.choose,
         )
         self.links = Links(self.cluster, self.transport, self.calls, config.peer_answer_seconds)
-        self.sick_leader = SickLeader(
+        self.slow_leader = SlowLeader(
             node=opened.node,
             cluster=self.cluster,
             transport=self.transport,
@@ -464,7 +464,7 @@ class Parts:
             transfer=self.transfer,
             calls=self.calls,
             links=self.links,
-            sick_leader=self.sick_leader,
+            slow_leader=self.slow_leader,
             spawn=self.background.spawn,
             ask_seconds=config.peer_answer_seconds,
         )

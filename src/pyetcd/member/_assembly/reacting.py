@@ -52,7 +52,7 @@ class ReactingParts(Parts):
         self._tick_client_port()
         self.transfer.wake()
         self._leader_priority.tick()
-        self.sick_leader.tick()
+        self.slow_leader.tick()
         self.auth.tokens.sweep()
         self.token_waits.expire(now)
         self.incarnation_guard.update_headers()

@@ -12,7 +12,7 @@ from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._links import Links
-from pyetcd.member.admin._sick_leader import SickLeader
+from pyetcd.member.admin._sick_leader import SlowLeader
 from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.replication._succession import Succession
 from pyetcd.peer.calls import Calls
@@ -33,7 +33,7 @@ class LeaderPriority:
         transfer: Transfer,
         calls: Calls,
         links: Links,
-        sick_leader: SickLeader,
+        slow_leader: SlowLeader,
         spawn: Callable[[Coroutine[None, None, None]], None],
         ask_seconds: float,
     ) -> None:
@@ -43,7 +43,7 @@ class LeaderPriority:
         self._transfer = transfer
         self._calls = calls
         self._links = links
-        self._sick_leader = sick_leader
+        self._slow_leader = slow_leader
         self._spawn = spawn
         self._ask_seconds = ask_seconds
         self._is_busy = False
@@ -63,7 +63,7 @@ class LeaderPriority:
     async def _hand_over(self, voter: Member) -> None:
         fields = {"local-member-id": f"{self._node.id:x}", "transferee-member-id": voter.hex_id}
         try:
-            reason = await self._sick_leader.why_still_sick(voter)
+            reason = await self._slow_leader.why_still_slow(voter)
             reason = reason or await self._calls.why_unfit_to_lead(voter, self._ask_seconds)
             reason = reason or await self._links.why_worse_connected(voter.id)
             if reason:

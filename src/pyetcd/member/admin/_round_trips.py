@@ -1,7 +1,7 @@
 """Times round trips between members, and decides from them whether a leader should be replaced.
 
-A link *stalls* if its round trips often take much longer than its quickest one, as when packets are lost or
-the other end gets no CPU. Distance makes all of them slow alike, so it is no stall.
+A link is *often late* if many round trips take much longer than its quickest one, as when packets are lost or
+the other end gets no CPU. Distance makes all of them slow alike, so it does not count.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LOST_SECONDS = 1.0  # a probe without an answer counts as this long
 JITTER_SECONDS = 0.05  # a round trip is late beyond twice the quickest and this,
 DISTANCE_SECONDS_MAX = 0.3  # or beyond this
 LATE_PROBES = 3  # fewer may be a single pause
-STALLING_SHARE = 0.25  # of the time
+LATE_SHARE = 0.25  # of the time
 SMOOTH_SHARE = 0.1
 SOONER_FACTOR = 4
 
@@ -37,10 +37,10 @@ async def time_round_trips(calls: Calls, member: Member) -> list[float]:
     return times
 
 
-def stalls(times: Sequence[float]) -> bool:
-    """Return whether a link with these round trips stalls again and again."""
+def is_often_late(times: Sequence[float]) -> bool:
+    """Return whether a link with these round trips is late again and again."""
     delays = _delays(times)
-    return len(delays) >= LATE_PROBES and sum(delays) >= STALLING_SHARE * SURVEY_SECONDS
+    return len(delays) >= LATE_PROBES and sum(delays) >= LATE_SHARE * SURVEY_SECONDS
 
 
 def better_leaders(
@@ -48,11 +48,11 @@ def better_leaders(
 ) -> list[int]:
     """Return the followers that would serve the cluster much better than `leader`, the quickest first.
 
-    `surveys` are by follower, and `connected` are the voters that the leader reaches. The leader must stall
-    for a quorum. Its successor must be fit, reach those voters too, and reach a quorum of working logs
-    smoothly and much sooner than it reaches the leader.
+    `surveys` are by follower, and `connected` are the voters that the leader reaches. A quorum must often get
+    late answers from the leader. Its successor must be fit, reach those voters too, and reach a quorum of
+    working logs smoothly and much sooner than it reaches the leader.
     """
-    witnesses = {id: each for id, each in surveys.items() if stalls(each.round_trips.get(leader, ()))}
+    witnesses = {id: each for id, each in surveys.items() if is_often_late(each.round_trips.get(leader, ()))}
     if len(witnesses) < quorum:
         return []
     hanging = {id for id, each in surveys.items() if each.log_hangs}

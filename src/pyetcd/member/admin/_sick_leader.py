@@ -6,9 +6,9 @@ A healthy cluster sends nothing.
 
 Load follows the leadership, so moving it would help nobody. Three rules keep it in place:
 
-* A leader whose loop works for half of the time is busy, not sick.
-* A member that has seen one leader stall, or has handed over, stays if it stalls as leader soon afterwards.
-* Priority does not bring the leadership back to a member that still stalls.
+* A leader whose loop works for half of the time is busy, not slow.
+* A member that has seen one slow leader, or has handed over, stays if it is a slow leader soon afterwards.
+* Priority does not bring the leadership back to a member that still answers late.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.member.admin._round_trips import SURVEY_SECONDS, better_leaders, stalls, time_round_trips
+from pyetcd.member.admin._round_trips import SURVEY_SECONDS, better_leaders, is_often_late, time_round_trips
 from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.answers import CallFailed, Survey
@@ -40,12 +40,12 @@ WINDOW_HEARTBEATS = 50  # if they come within this time
 ASK_SECONDS = 2 * SURVEY_SECONDS
 PAUSES_SECONDS = (0.0, 0.0, 0.0, 5.0, 15.0, 30.0)  # after each survey, while the lapses go on
 BUSY_SHARE = 0.5
-REST_SECONDS = 300.0  # "soon afterwards"; it begins again with each stall
+REST_SECONDS = 300.0  # "soon afterwards"; it begins again with each slow leader
 
 _log = logs.get("member")
 
 
-class SickLeader:
+class SlowLeader:
     """Plays both parts: `tick` is the leader's, and `survey` a follower's."""
 
     def __init__(
@@ -78,7 +78,7 @@ class SickLeader:
         self._surveys = 0  # since the lapses began
         self._next_survey_at = -math.inf
         self._rests_until = -math.inf
-        self._stalled: set[int] = set()  # the leaders that this member has seen stall
+        self._seen_late: set[int] = set()  # the leaders that this member has seen answer late
 
     def tick(self) -> None:
         """On the leader, count lapses, and begin a survey if one is due."""
@@ -112,14 +112,14 @@ class SickLeader:
         timing = asyncio.gather(*(time_round_trips(self._calls, voter) for voter in voters))
         reason, times = await asyncio.gather(in_time(), timing)
         round_trips = {voter.id: each for voter, each in zip(voters, times, strict=True)}
-        if stalls(round_trips.get(leader, ())):
-            self._stalled.add(leader)
+        if is_often_late(round_trips.get(leader, ())):
+            self._seen_late.add(leader)
             self._rests_until = self._clock() + REST_SECONDS
         return Survey(reason, round_trips, log_hangs)
 
-    async def why_still_sick(self, voter: Member) -> str:
-        """Probe a voter that has stalled as leader. Return an empty string if it is well, or never did."""
-        if voter.id in self._stalled and stalls(await time_round_trips(self._calls, voter)):
+    async def why_still_slow(self, voter: Member) -> str:
+        """Probe a voter that was a slow leader. Return an empty string if it is well, or never was."""
+        if voter.id in self._seen_late and is_often_late(await time_round_trips(self._calls, voter)):
             return "it still answers late"
         return ""
 
