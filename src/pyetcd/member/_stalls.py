@@ -104,7 +104,7 @@ class Stall:
 
 
 class Stalls:
-    """All stalls of one member. `SlowDisks` ticks `log` and `proposals`, and `StallGuard` the others."""
+    """All stalls of one member. `StalledLeader` ticks `log` and `proposals`, and `StallGuard` the others."""
 
     def __init__(self, node: Node, tick_ms: int, limit_seconds: float) -> None:
         stall = partial(Stall, node, tick_ms, limit_seconds)

@@ -58,7 +58,7 @@ from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pause_guard import PauseGuard
 from pyetcd.member.replication.peers import Peers, PeersListener
 from pyetcd.member.replication.retention import Retention
-from pyetcd.member.replication.slow_disks import SlowDisks
+from pyetcd.member.replication.slow_disks import StalledLeader
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.requests import RequestIds, Waiters
@@ -284,7 +284,7 @@ class Parts:
         )
         shares = MemoryShares(config.effective_memory_budget_bytes)
         self._build_view_of_disks(config, opened, shares)
-        slow_disks = SlowDisks(opened.node, self.succession.choose, self.stalls, self._peer_disks)
+        stalled_leader = StalledLeader(opened.node, self.succession.choose, self.stalls, self._peer_disks)
         predecessor = Predecessor(opened.node, loop.time, self._longest_election_seconds)
         self.consensus = Consensus(
             ConsensusConfig(
@@ -303,7 +303,7 @@ class Parts:
                 look_ahead=self._applier.look_ahead,
                 on_applied=self._applied,
                 send=self.peers.send,
-                on_tick=slow_disks.tick,
+                on_tick=stalled_leader.tick,
                 on_leadership=self._leadership_changed,
                 on_leader_found=self._leader_found,
                 on_read_state=self._read_index_answered,

@@ -35,7 +35,7 @@ class _Rivals(Protocol):
     def leave_no_quorum(self) -> bool: ...
 
 
-class SlowDisks:
+class StalledLeader:
     """Decides at each tick whether to hand over."""
 
     def __init__(self, node: Node, choose: Choose, stalls: Stalls, rivals: _Rivals) -> None:
