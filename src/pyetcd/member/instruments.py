@@ -70,7 +70,7 @@ class Instruments:
         self._bind_leases()
         self._add_rows()
         if config.shadow:
-            self._add_trial()
+            self._add_shadow()
         times = member.times
         for family in (times.apply_duration, times.request_duration, times.range_duration):
             metrics.registry.add(family)
@@ -111,13 +111,13 @@ class Instruments:
             }
         )
 
-    def _add_trial(self) -> None:
-        trial, registry = self._member.trial, self._metrics.registry
+    def _add_shadow(self) -> None:
+        shadow, registry = self._member.shadow, self._metrics.registry
         families: dict[str, tuple[str, Callable[[], int]]] = {
-            "comparisons_total": ("Hashes compared with a voter's.", lambda: trial.comparisons),
-            "differences_total": ("Comparisons in which no voter agreed.", lambda: trial.differences),
-            "revisions_total": ("Revisions that comparisons have covered.", lambda: trial.revisions),
-            "lag_revisions_max": ("The largest lag at a comparison.", lambda: trial.lag_revisions_max),
+            "comparisons_total": ("Hashes compared with a voter's.", lambda: shadow.comparisons),
+            "differences_total": ("Comparisons in which no voter agreed.", lambda: shadow.differences),
+            "revisions_total": ("Revisions that comparisons have covered.", lambda: shadow.revisions),
+            "lag_revisions_max": ("The largest lag at a comparison.", lambda: shadow.lag_revisions_max),
         }
         for name, (text, read) in families.items():
             (registry.counter if name.endswith("_total") else registry.gauge)(f"pyetcd_shadow_{name}", text)

@@ -209,7 +209,7 @@ class Member(ReactingParts):
             *auto_compaction(config, self.state, self.consensus.node, self.writes, self.upkeep),
         ]
         if config.shadow:
-            loops.append(self.trial.run())
+            loops.append(self.shadow.run())
         elif config.replica:
             loops.append(watch_replica(lambda: self.is_replica, self.quota, self.backend))
         elif is_meant_to_vote(self.id):

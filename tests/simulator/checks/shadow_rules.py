@@ -42,7 +42,7 @@ class Shadowing:
     async def spoil(self, *, restarts: bool) -> None:
         """Damage its data once it has been found equal. The cluster must have keys, and no fault."""
         shadow = self._shadow
-        await self._expect("compare", lambda member: member.trial.comparisons >= 2)
+        await self._expect("compare", lambda member: member.shadow.comparisons >= 2)
         assert shadow.member is not None, "it compares"
         assert shadow.around is not None, "it compares"
         self._cluster.journal.is_damaged = True
@@ -54,7 +54,7 @@ class Shadowing:
             self._cluster.start(shadow)
 
         def is_settled(member: Member) -> bool:  # a snapshot from the leader mends it
-            return member.trial.differences > 0 or (
+            return member.shadow.differences > 0 or (
                 not member.installer.in_progress and oldest_record(member) == sound
             )
 

@@ -436,7 +436,7 @@ async def a_shadow_that_differs_says_so_without_an_alarm(stage: Stage) -> None:
     for _ in range(100):
         await asyncio.sleep(0.1)
         assert not is_alarmed(stage), "a shadow has caused an alarm"
-    assert shadow.member.trial.differences, "it notices no difference"
+    assert shadow.member.shadow.differences, "it notices no difference"
 
 
 async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:

@@ -24,7 +24,7 @@ from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.self_check import SelfCheck
 from pyetcd.member.admin.transfer import Transfer
-from pyetcd.member.admin.trial import Trial
+from pyetcd.member.admin.trial import Shadow
 from pyetcd.member.admin.upkeep import Upkeep
 from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying import configuration
@@ -512,7 +512,7 @@ class Parts:
             leave=self._abort,
             raise_alarm=self.writes.raise_corrupt,
         )
-        self.trial = Trial(
+        self.shadow = Shadow(
             cluster=self.cluster,
             calls=self.calls,
             hash_kv=self.upkeep.hash_kv,

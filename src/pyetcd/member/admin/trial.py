@@ -40,7 +40,7 @@ _PAGES_MAX = 64  # in one comparison
 _log = logs.get("member")
 
 
-class Trial:
+class Shadow:
     """`revisions` counts those that a comparison has covered. The first one covers none, because the shadow
     may have received that history as a copy."""
 
