@@ -16,9 +16,9 @@ from pyetcd.peer.answers import (
     CallFailed,
     ClusterInfo,
     LeaseBehind,
+    LinkReport,
     OtherCluster,
     PeerHash,
-    Survey,
     Versions,
 )
 from pyetcd.peer.calls import Calls
@@ -351,10 +351,10 @@ def test_versions_of_members_that_do_not_answer_are_none() -> None:
 
 
 def test_a_survey_arrives_as_it_was_made() -> None:
-    made = Survey("it is slow", {0xAB: [0.0, 0.25, 1.0], 7: []}, log_hangs=True)
+    made = LinkReport("it is slow", {0xAB: [0.0, 0.25, 1.0], 7: []}, log_hangs=True)
 
     class Surveying(FakeMember):
-        async def survey(self) -> Survey:
+        async def survey(self) -> LinkReport:
             return made
 
     assert run(straight(Surveying()).survey(Member(1, (URL.text,)), 1)) == made

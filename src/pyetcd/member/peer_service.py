@@ -11,7 +11,7 @@ from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.leasing.renewals import STALE_SECONDS
 from pyetcd.member.member import Member
-from pyetcd.peer.answers import PeerHash, Survey, Versions, token_hash
+from pyetcd.peer.answers import LinkReport, PeerHash, Versions, token_hash
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
@@ -171,7 +171,7 @@ class PeerService:
         member = self._member
         return [id for id in member.cluster.members if member.transport.active_since(id) is not None]
 
-    async def survey(self) -> Survey:
+    async def survey(self) -> LinkReport:
         log_hangs = self._member.stalls.log.makes_unfit
         # A read barrier would measure the slow leader.
         return await self._member.slow_leader.survey(lambda: self._why_unfit(self.catch_up), log_hangs)

@@ -133,7 +133,7 @@ class PeerStalls(NamedTuple):
         return max(self.log_seconds, self.database_seconds)
 
 
-class Survey(NamedTuple):
+class LinkReport(NamedTuple):
     """What a follower tells a leader that may be slow."""
 
     why_unfit: str  # to lead; empty if it is fit

@@ -9,10 +9,10 @@ from pyetcd.cluster.members import Member
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.answers import (
     CallFailed,
+    LinkReport,
     PeerHash,
     PeerStalls,
     Response,
-    Survey,
 )
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.etcd_calls import EtcdCalls
@@ -109,7 +109,7 @@ class Calls(EtcdCalls):
                 return [parse_id(text) for text in response.body.decode().split()]
         raise CallFailed(f"it does not list its links: {shown(response.body).strip()}")
 
-    async def survey(self, member: Member, timeout_seconds: float) -> Survey:
+    async def survey(self, member: Member, timeout_seconds: float) -> LinkReport:
         """Have a member time its round trips to the other voters. Raises CallFailed."""
 
         async def ask(url: Url) -> Response:
@@ -122,7 +122,7 @@ class Calls(EtcdCalls):
         log_hangs = found.get("log_hangs", False)
         if not isinstance(log_hangs, bool):
             raise CallFailed(f"log_hangs is a {type(log_hangs).__name__}")
-        return Survey(text_field(found, "unfit"), parse_round_trips(found.get("seconds")), log_hangs)
+        return LinkReport(text_field(found, "unfit"), parse_round_trips(found.get("seconds")), log_hangs)
 
     async def stalls(self, member: Member, timeout_seconds: float) -> PeerStalls:
         """Ask a member for the stalls of its disks. Raises CallFailed."""

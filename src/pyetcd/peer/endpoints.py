@@ -23,7 +23,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster import gojson
 from pyetcd.cluster.members import Member, to_json
-from pyetcd.peer.answers import PeerHash, Survey, Versions
+from pyetcd.peer.answers import LinkReport, PeerHash, Versions
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, decode_release
@@ -157,7 +157,7 @@ class Serving(Protocol):
     def linked_ids(self) -> Sequence[int]:
         """Return the members to which this one is connected."""
 
-    async def survey(self) -> Survey:
+    async def survey(self) -> LinkReport:
         """Time the round trips to the other voters, which takes some seconds."""
 
 

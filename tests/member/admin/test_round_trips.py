@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from pyetcd.member.admin._round_trips import LOST_SECONDS, better_leaders, is_often_late
-from pyetcd.peer.answers import Survey
+from pyetcd.peer.answers import LinkReport
 
 LEADER = 1
 NEAR = 60 * [0.001]
@@ -17,11 +17,14 @@ LOSSY = [0.001, 0.21, 0.001, 0.001, 0.62, 0.21, 0.001, LOST_SECONDS]
 SILENT = 3 * [LOST_SECONDS]
 
 
-def of_three(to_leader: Sequence[float], between: Sequence[float]) -> dict[int, Survey]:
-    return {2: Survey("", {LEADER: to_leader, 3: between}), 3: Survey("", {LEADER: to_leader, 2: between})}
+def of_three(to_leader: Sequence[float], between: Sequence[float]) -> dict[int, LinkReport]:
+    return {
+        2: LinkReport("", {LEADER: to_leader, 3: between}),
+        3: LinkReport("", {LEADER: to_leader, 2: between}),
+    }
 
 
-def better(surveys: dict[int, Survey]) -> list[int]:
+def better(surveys: dict[int, LinkReport]) -> list[int]:
     return better_leaders(LEADER, surveys, connected=[2, 3], quorum=2)
 
 
@@ -59,9 +62,9 @@ def test_a_follower_that_reports_a_hanging_log_in_the_words_of_0_5_0_makes_no_qu
 
 def test_a_successor_must_reach_each_voter_that_the_leader_reaches() -> None:
     surveys = {
-        2: Survey("", {LEADER: STARVED, 3: NEAR, 4: NEAR, 5: SILENT}),
-        3: Survey("", {LEADER: STARVED, 2: NEAR, 4: 30 * [0.02], 5: FAR}),
-        4: Survey("", {LEADER: STARVED, 2: NEAR, 3: 30 * [0.02], 5: NEAR}),
+        2: LinkReport("", {LEADER: STARVED, 3: NEAR, 4: NEAR, 5: SILENT}),
+        3: LinkReport("", {LEADER: STARVED, 2: NEAR, 4: 30 * [0.02], 5: FAR}),
+        4: LinkReport("", {LEADER: STARVED, 2: NEAR, 3: 30 * [0.02], 5: NEAR}),
     }
     assert better_leaders(LEADER, surveys, connected=[2, 3, 4, 5], quorum=3) == [4, 3]
     assert better_leaders(LEADER, surveys, connected=[2, 3, 4], quorum=3) == [2, 4, 3]

@@ -1,4 +1,4 @@
-"""The survey: collects the members' hashes for the corruption checks, the autopilot and a shadow.
+"""Collects the members' hashes for the corruption checks, the autopilot and a shadow.
 
 Hashes are comparable only at one revision and one compact revision. So a result leaves out the members that
 are elsewhere, or do not answer. Collecting may raise EtcdError, or one of `corruption.UNREADABLE`.
@@ -78,7 +78,7 @@ class Holding(NamedTuple):
         return self.revision, self.compact_revision
 
 
-class Survey:
+class HashPoll:
     """One member's view of the hashes. Use it only on the loop."""
 
     def __init__(

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
 from pyetcd.cluster.members import Member
-from pyetcd.peer.answers import Survey
+from pyetcd.peer.answers import LinkReport
 from pyetcd.peer.calls import Calls
 
 SURVEY_SECONDS = 3.0
@@ -44,7 +44,7 @@ def is_often_late(times: Sequence[float]) -> bool:
 
 
 def better_leaders(
-    leader: int, surveys: Mapping[int, Survey], connected: Collection[int], quorum: int
+    leader: int, surveys: Mapping[int, LinkReport], connected: Collection[int], quorum: int
 ) -> list[int]:
     """Return the followers that would serve the cluster much better than `leader`, the quickest first.
 

@@ -27,7 +27,7 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._round_trips import SURVEY_SECONDS, better_leaders, is_often_late, time_round_trips
 from pyetcd.member.admin.transfer import Transfer
 from pyetcd.member.replication._succession import Choose
-from pyetcd.peer.answers import CallFailed, Survey
+from pyetcd.peer.answers import CallFailed, LinkReport
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.transport import Transport
 from pyetcd.proto.errors import EtcdError
@@ -99,7 +99,7 @@ class SlowLeader:
             self._next_survey_at = math.inf
             self._spawn(self._examine())
 
-    async def survey(self, why_unfit: Callable[[], Awaitable[str]], log_hangs: bool) -> Survey:
+    async def survey(self, why_unfit: Callable[[], Awaitable[str]], log_hangs: bool) -> LinkReport:
         """Time the round trips to the other voters. Meanwhile, `why_unfit` says whether this one may lead."""
 
         async def in_time() -> str:
@@ -115,7 +115,7 @@ class SlowLeader:
         if is_often_late(round_trips.get(leader, ())):
             self._seen_late.add(leader)
             self._rests_until = self._clock() + REST_SECONDS
-        return Survey(reason, round_trips, log_hangs)
+        return LinkReport(reason, round_trips, log_hangs)
 
     async def why_still_slow(self, voter: Member) -> str:
         """Probe a voter that was a slow leader. Return an empty string if it is well, or never was."""
@@ -149,7 +149,7 @@ class SlowLeader:
         connected = [voter for voter in voters if transport.active_since(voter.id) is not None]
         # Go etcd does not announce this, nor does a member without the gate SeamlessFailover.
         asked = [voter for voter in connected if transport.announcement(voter.id).takes_bound_proposals]
-        surveys: dict[int, Survey] = {}
+        surveys: dict[int, LinkReport] = {}
 
         async def ask(voter: Member) -> None:
             with suppress(CallFailed):

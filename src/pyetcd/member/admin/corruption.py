@@ -34,7 +34,7 @@ from pyetcd.cluster._standing.table import Standing
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs.gotext import duration
-from pyetcd.member.admin._peer_hashes import AGAIN_SECONDS, Fields, FromGo, Holding, Survey, text_of
+from pyetcd.member.admin._peer_hashes import AGAIN_SECONDS, Fields, FromGo, HashPoll, Holding, text_of
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.peer.answers import PeerHash
 from pyetcd.peer.calls import Calls
@@ -75,8 +75,8 @@ class Undecided(Inconsistent):
         self.lacks_voters = lacks_voters
 
 
-class Corruption(Survey):
-    """One member's survey, with etcd's three checks on top of it."""
+class Corruption(HashPoll):
+    """One member's poll, with etcd's three checks on top of it."""
 
     def __init__(
         self,

@@ -54,7 +54,7 @@ class SelfCheck:
         self._cluster = cluster
         self._store = store
         self._calls = calls
-        self._survey = comparisons
+        self._poll = comparisons
         self._leave = leave
         self._raise_alarm = raise_alarm
         self._is_due = asyncio.Event()
@@ -72,12 +72,12 @@ class SelfCheck:
 
     async def check_late(self) -> None:
         """Make up for an initial check that did not pass, and follow up the hints of peers."""
-        if self._survey.is_late:
+        if self._poll.is_late:
             await asyncio.sleep(corruption.LATE_SECONDS)
             self._is_due.set()
         while True:
             await self._is_due.wait()
-            verdict = await self._check(self._survey.present_hashes)
+            verdict = await self._check(self._poll.present_hashes)
             if len(verdict.hashes) > 1:
                 self._is_due.clear()
             await asyncio.sleep(corruption.LATE_SECONDS)
@@ -85,21 +85,21 @@ class SelfCheck:
     async def check_for_ever(self, every_seconds: float) -> None:
         while True:
             await asyncio.sleep(every_seconds)
-            await self._check(self._survey.present_hashes)
+            await self._check(self._poll.present_hashes)
 
     async def check_compactions_for_ever(self, every_seconds: float) -> None:
-        survey = self._survey
+        poll = self._poll
         checked = checked_with_go = 0
         while True:
             await asyncio.sleep(every_seconds)
             latest = max((kept.revision for kept in self._store.hashes), default=0)
             if latest > checked:
-                verdict = await self._check(partial(survey.compaction_hashes, FromGo.NOTHING))
-                reached = survey.voters & (verdict.hashes.keys() | survey.go_voters)
-                if len(reached) >= quorum_of(len(survey.voters)):
+                verdict = await self._check(partial(poll.compaction_hashes, FromGo.NOTHING))
+                reached = poll.voters & (verdict.hashes.keys() | poll.go_voters)
+                if len(reached) >= quorum_of(len(poll.voters)):
                     checked = latest
-            if latest > checked_with_go and survey.go_voters:
-                await self._check(survey.previous_compaction_hashes)
+            if latest > checked_with_go and poll.go_voters:
+                await self._check(poll.previous_compaction_hashes)
                 checked_with_go = latest
 
     async def _check(self, collect: Collect) -> Verdict:
@@ -115,24 +115,24 @@ class SelfCheck:
             if not verdict.missing:
                 self._raise_alarm(0)
                 return verdict
-            if verdict.missing & self._survey.go_voters:
+            if verdict.missing & self._poll.go_voters:
                 _log.warn("Go members were not compared; run etcdctl doctor --full to see who differs")
                 return verdict
             undecided = await self._ask_to_compare(verdict.hashes.keys() - own, is_outvoted=False)
             await asyncio.sleep(corruption.LATE_SECONDS)
-            collect = self._survey.present_hashes  # a voter that has restarted remembers no compaction
-        compared = self._survey.voters & verdict.hashes.keys()
+            collect = self._poll.present_hashes  # a voter that has restarted remembers no compaction
+        compared = self._poll.voters & verdict.hashes.keys()
         if compared - own <= undecided and differ({id: verdict.hashes[id] for id in compared}):
             self._raise_alarm(0)
         return verdict
 
     async def _verdict(self, collect: Collect) -> Verdict:
-        """Return the survey's verdict. A peer's word that this member is outvoted decides a split."""
+        """Return the poll's verdict. A peer's word that this member is outvoted decides a split."""
         try:
-            verdict = await self._survey.verdict(collect)
+            verdict = await self._poll.verdict(collect)
         except (EtcdError, *UNREADABLE) as error:  # a snapshot aborts a running hash
             _log.warn("failed to check hash KV", {"error": str(error)})
-            verdict = judge({}, self._survey.voters)
+            verdict = judge({}, self._poll.voters)
         if verdict.outcome is Outcome.SPLIT and self._is_outvoted:
             return verdict._replace(outcome=Outcome.MINORITY, minority=[self._cluster.local_id])
         if verdict.outcome is not Outcome.UNKNOWN:

@@ -23,7 +23,7 @@ from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.member.admin._key_pages import ANSWER_SECONDS, FIRST_KEY, NO_END, KeyPages, Page
-from pyetcd.member.admin._peer_hashes import FromGo, Survey
+from pyetcd.member.admin._peer_hashes import FromGo, HashPoll
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
@@ -62,7 +62,7 @@ class Shadow:
         self.lag_revisions_max = 0
         self._cluster = cluster
         self._calls = calls
-        self._survey = Survey(cluster, calls, hash_kv, revision, hashes, HASH_SECONDS)
+        self._poll = HashPoll(cluster, calls, hash_kv, revision, hashes, HASH_SECONDS)
         self._hash_kv = hash_kv
         self._revision = revision
         self._clock = clock
@@ -102,7 +102,7 @@ class Shadow:
         if not lists:
             return
         # This only saves the shadow a useless hash of its own. The request is harmless in any case.
-        if any(info.token_hash for info in lists) and voter.id not in self._survey.go_ids:
+        if any(info.token_hash for info in lists) and voter.id not in self._poll.go_ids:
             await self._compare_hash(voter, voters, await self._hash_kv(0), FromGo.NOTHING)
         else:
             await self._compare_compaction(voter, voters)
@@ -119,7 +119,7 @@ class Shadow:
         return True
 
     async def _compare_compaction(self, voter: Member, voters: list[Member]) -> None:
-        own = self._survey.previous_compaction()
+        own = self._poll.previous_compaction()
         if own is None or own.revision == self._compared_compaction:
             return
         if await self._compare_hash(voter, voters, own, FromGo.CACHED):
@@ -178,11 +178,9 @@ class Shadow:
         """Return a voter's hash of the same history, or None if it has none now."""
         for url in self._calls.urls_of(voter):
             with suppress(UrlError, CallFailed, EtcdError):
-                theirs = await self._survey.fetch(
-                    voter.id, parse_url(url), own.revision, HASH_SECONDS, from_go
-                )
+                theirs = await self._poll.fetch(voter.id, parse_url(url), own.revision, HASH_SECONDS, from_go)
                 return theirs if theirs.compact_revision == own.compact_revision else None
-            if voter.id in self._survey.go_ids:  # it was reached
+            if voter.id in self._poll.go_ids:  # it was reached
                 break
         return None
 
