@@ -34,7 +34,7 @@ def connection_of(sender: int) -> int:
     return sender & ~_LARGE
 
 
-class Turns(Generic[Item]):
+class FairQueue(Generic[Item]):
     """Senders are numbers, and costs are in bytes."""
 
     def __init__(self) -> None:

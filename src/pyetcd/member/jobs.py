@@ -26,7 +26,7 @@ from typing import Any, TypeVar
 
 from pyetcd._native import FAILURES, Meta
 from pyetcd.config.server_config import DEFAULT_MEMORY_BUDGET_BYTES
-from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, Turns, sender_of
+from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, FairQueue, sender_of
 from pyetcd.member.response_budget import TURN_BYTES, ResponseBudget
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto import errors
@@ -94,7 +94,7 @@ class Jobs:
         self._waits = waits or Reasons()
         self._all: dict[_Running, None] = {}  # the queues below may still hold jobs that have ended
         self._next: list[_Running] = []  # for the next turn
-        self._turns: Turns[_Running] = Turns()
+        self._turns: FairQueue[_Running] = FairQueue()
         self._parked: dict[int, OrderedDict[_Running, None]] = {}  # by sender, the longest waiting first
         self._by_call: dict[object, _Running] = {}
         self._alone: _Running | None = None  # may exceed the budget

@@ -22,7 +22,7 @@ def cost_of(batch: list[bytes]) -> int:
     return cost
 
 
-class FairQueue:
+class ProposalQueue:
     """A queue of proposals whose senders, which are numbers, get equal shares.
 
     `size_bytes` is the size of all queued data.
@@ -32,7 +32,7 @@ class FairQueue:
         self.size_bytes = 0
         self._arrived: list[bytes] = []  # not in `_scheduled` yet
         self._senders: list[int] = []  # of `_arrived`
-        self._scheduled: turns.Turns[bytes] = turns.Turns()
+        self._scheduled: turns.FairQueue[bytes] = turns.FairQueue()
 
     def __len__(self) -> int:
         return len(self._arrived) + len(self._scheduled)
@@ -46,7 +46,7 @@ class FairQueue:
         """Queue proposals, each given after its sender, as if they had arrived before all others."""
         self._schedule()
         later = self._scheduled.in_order_of_arrival()
-        self._scheduled = turns.Turns()
+        self._scheduled = turns.FairQueue()
         self.size_bytes = 0
         for sender, data in earlier + later:
             self.add(sender, data)

@@ -29,7 +29,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-from pyetcd.member.replication.fair_queue import ENTRY_BYTES, FairQueue, cost_of
+from pyetcd.member.replication.fair_queue import ENTRY_BYTES, ProposalQueue, cost_of
 from pyetcd.raft import Node
 
 WINDOW_BYTES = 2 << 20
@@ -134,7 +134,7 @@ class Window:
             return self._forwarded_bytes
         return node.unapplied_bytes + ENTRY_BYTES * (node.last_index - node.applied_index)
 
-    def take(self, queue: FairQueue, is_behind: bool) -> list[bytes]:
+    def take(self, queue: ProposalQueue, is_behind: bool) -> list[bytes]:
         """Remove the next batch from the queue. It may be empty."""
         used = self.used_bytes
         size = self._size.current_bytes

@@ -29,7 +29,7 @@ from collections.abc import Callable
 from itertools import islice
 from operator import attrgetter
 
-from pyetcd.containers.turns import LIGHT_BYTES, Turns
+from pyetcd.containers.turns import LIGHT_BYTES, FairQueue
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.watch.group import Audience, Group, Watcher
 from pyetcd.mvcc.watch.places import CATCHING_UP, QUEUED
@@ -108,7 +108,7 @@ class CatchUp:
         self._stall = stall
         self._queue: dict[Watcher, bool] = {}  # whether each has its stream's turn
         self._rounds: list[Round] = []
-        self._turns: Turns[Round] = Turns()
+        self._turns: FairQueue[Round] = FairQueue()
         self._scheduled = False
         self._is_stopped = False
 
@@ -149,7 +149,7 @@ class CatchUp:
 
     def restart(self) -> None:
         """Queue every watcher again at its first unsent revision, after the history was replaced."""
-        rounds, self._rounds, self._turns = self._rounds, [], Turns()
+        rounds, self._rounds, self._turns = self._rounds, [], FairQueue()
         for each in rounds:
             for group in list(each.audience):
                 for watcher in list(group.watchers()):
