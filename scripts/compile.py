@@ -44,7 +44,7 @@ HOT = (
     "member/bootstrap/amnesia.py",
     "member/replication/{_ahead,_contact,consensus,fair_queue,pacing,pause_guard,peers,proposals}.py",
     "member/replication/{retention,slow_disks,thinning,window}.py",
-    "member/client_requests/{_lost_writes,holder,identity,reads,token_waits,writes}.py",
+    "member/client_requests/{_lost_writes,holder,identity,reads,rights,token_waits,writes}.py",
     "member/leasing/{_unapplied,leases,renewals}.py",
     "member/{_load,_stranding,member,requests,response_budget,ticker,turn}.py",
     "member/telemetry/{flow_reasons,phases,request_samples,request_times}.py",

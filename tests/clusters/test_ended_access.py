@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import grpc
@@ -89,3 +90,25 @@ def test_a_follower_tells_no_name_of_a_key_that_it_has_not_seen_attached(start: 
             root.put("secret", "", lease=lease)
             assert not [call for call in calls if not call.exception() and b"secret" in call.result()]
             root.delete("secret")
+
+
+@pytest.mark.parametrize("kind", [GO, OURS])
+def test_a_follower_passes_many_commands_of_root_at_once(start: Start, kind: str) -> None:
+    cluster = start([OURS, kind, OURS], 3, **QUICK)
+    names = [f"user {number}" for number in range(100)]
+    with ExitStack() as stack, ThreadPoolExecutor(len(names)) as pool:
+        cluster.move_leader(cluster.members[0])
+        follower = cluster.members[1]
+        root = connect(stack, follower, user="root:root")
+        enable(root)
+        before = root.auth.users()
+        auth = connect(stack, follower, token=root.auth.token()).auth  # so that it cannot log in again
+
+        def come_and_go(name: str) -> None:
+            auth.add_user(name, "old")
+            auth.grant_role(name, "root")
+            auth.change_password(name, "new")
+            auth.delete_user(name)
+
+        list(pool.map(come_and_go, names))
+        assert root.auth.users() == before

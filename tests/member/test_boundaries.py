@@ -34,6 +34,7 @@ from pyetcd.raft import (
 )
 from tests.member.small_cluster import Buckets, member
 from tests.support.member.reconfiguration import LEARNER, World
+from tests.support.member.rights import AllRights
 
 
 @pytest.mark.parametrize("setting", ["listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"])
@@ -66,7 +67,7 @@ def test_a_leader_takes_proposals_for_its_successor_for_so_many_ticks() -> None:
     for voter in (2, 3):
         node.step(Message(MessageType.MsgVoteResp, to=1, from_=voter, term=node.term))
     node.transfer_leader(2)
-    proposals = Proposals(node)
+    proposals = Proposals(node, AllRights.judge, lambda: False)
     proposals.settle()
     node.step_down()
     for _ in range(SUCCESSION_TICKS):

@@ -24,4 +24,7 @@ class Caller:
 
 
 NOBODY: Final = Caller("", 0)
-"""Neither token nor certificate came with the request."""
+"""Neither token nor certificate came with the request, or it is a member's own."""
+
+ANONYMOUS: Final = Caller("", 1)
+"""A client while authentication is off, where the leader must tell its command from a member's own."""

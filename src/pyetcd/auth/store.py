@@ -74,13 +74,14 @@ class AuthStore:
         self._hash_now = hash_now
         self._access: dict[str, Access] = {}
         self._passwords: dict[str, tuple[bytes, int]] = {}  # each user's hash, and the revision that set it
+        self._loaded_revision = 0  # up to which those revisions are only upper bounds
         self._subscribers: list[Callable[[], None]] = []
         self._with_permission = with_permission
         self.load()
 
     def load(self) -> None:
         """Read the state from the database, at start-up or after a snapshot has replaced it."""
-        self.revision = self._accounts.revision
+        self.revision = self._loaded_revision = self._accounts.revision
         self.enabled = self._accounts.enabled
         self._access.clear()
         if self.enabled:
@@ -119,6 +120,12 @@ class AuthStore:
             return False
         known = self._passwords.get(caller.name)
         return known is None or known[1] > caller.revision
+
+    def has_seen_password_set(self, caller: Caller) -> bool:
+        """Return whether this member has applied an entry that gave the user a password after the caller's
+        revision. Unlike `has_ended`, it is never true merely because of a start or a snapshot."""
+        known = self._passwords.get(caller.name)
+        return known is not None and known[1] > max(caller.revision, self._loaded_revision)
 
     def lacks(self, caller: Caller) -> bool:
         """Return whether there is no such user. A caller of a later revision may name one that is to come."""

@@ -74,6 +74,9 @@ class Turns(Generic[Item]):
     def is_next_light(self) -> bool:
         return self._heap[0][0] <= self._clock + LIGHT_BYTES
 
+    def peek(self) -> Item:
+        return self._heap[0][3]
+
     def pop(self, moves_clock: bool = True) -> Item:
         end, _, _, item = heappop(self._heap)
         if moves_clock:

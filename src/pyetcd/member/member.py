@@ -19,6 +19,7 @@ from pyetcd.member._assembly.reacting import ReactingParts
 from pyetcd.member.admin._peer_hashes import FromGo
 from pyetcd.member.admin._replica import watch_replica
 from pyetcd.member.admin.auto_promote import check_fits_quota, finish_healing
+from pyetcd.member.admin.reconfigure import Asker
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.chores import auto_compaction, hash_checks
 from pyetcd.member.client_requests._health_read import health_read
@@ -136,13 +137,13 @@ class Member(ReactingParts):
 
     # Members
 
-    async def promote(self, id: int, token: str | None) -> Sequence[ClusterMember]:
+    async def promote(self, id: int, token: str | None, asker: Asker) -> Sequence[ClusterMember]:
         """Promote a learner and return the member list. Only the leader knows the learner's progress, so a
         follower forwards the request with the client's token."""
         seconds = self.config.request_timeout_seconds
         while True:
             try:
-                return await self.reconfiguration.promote_here(id)
+                return await self.reconfiguration.promote_here(id, asker)
             except errors.NOT_LEADER:
                 pass
             try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member._stalls import UNFIT_SYNC_SECONDS
@@ -67,7 +68,8 @@ class PeerService:
         return Versions(SERVER_VERSION, cluster or "not_decided", storage or "unknown")
 
     async def promote(self, member_id: int, token: str | None) -> Sequence[ClusterMember]:
-        return await self._member.promote(member_id, token)
+        asker = partial(self._member.identity.require_admin_token, token or None)
+        return await self._member.promote(member_id, token, asker)
 
     @property
     def is_caught_up(self) -> bool:

@@ -36,6 +36,9 @@ UNBOUND: Final = -1  # as a waiter's term: it is proposed, and must not be repea
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
 _ID_TAG: Final = b"\x08"  # field 1 of RequestHeader, varint
+_PUT_TAG: Final = 0x22
+_DELETE_RANGE_TAG: Final = 0x2A
+_TXN_TAG: Final = 0x32
 
 
 class RequestIds:
@@ -239,6 +242,11 @@ def first_tag(data: bytes) -> int:
     if data.startswith(_HEADER_TAG) and (behind := varint_end(data, 2, len(data))):
         at = behind + varint_of(data, 2, behind)
     return data[at] if at < len(data) else 0
+
+
+def is_of_keys(data: bytes) -> bool:
+    """Return whether an entry is a put, a deletion or a transaction, without parsing it."""
+    return first_tag(data) in (_PUT_TAG, _DELETE_RANGE_TAG, _TXN_TAG)
 
 
 def _header_of(data: bytes) -> bytes:

@@ -161,8 +161,9 @@ def handle_read_index(raft: Raft, message: Message) -> None:
 
 
 def _forward(raft: Raft, message: Message) -> None:
-    """Forward a message to the leader, keeping its original sender."""
-    raft.send(Message(message.type, to=raft.lead, from_=message.from_, entries=message.entries))
+    """Forward a message to the leader, keeping its original sender and context."""
+    entries, context = message.entries, message.context
+    raft.send(Message(message.type, to=raft.lead, from_=message.from_, entries=entries, context=context))
 
 
 def handle_read_index_response(raft: Raft, message: Message) -> None:

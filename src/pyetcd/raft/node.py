@@ -118,13 +118,14 @@ class Node:
         if payloads and raft.role is not Role.StateLeader:
             raft.messages[-1].term = raft.term
 
-    def propose_conf_change(self, change: AnyConfChange | None) -> None:
+    def propose_conf_change(self, change: AnyConfChange | None, context: bytes = b"") -> None:
         """Propose a membership change; None leaves a joint configuration. Raises ProposalDropped.
 
-        Only one change may be pending. The leader replaces a second one with an empty entry.
+        Only one change may be pending. The leader replaces a second one with an empty entry. `context` goes
+        to the leader in a follower's message, and does not enter the log.
         """
         type, data = codec.encode_conf_change(change)
-        step(self._raft, Message(MessageType.MsgProp, entries=[Entry(0, 0, type, data)]))
+        step(self._raft, Message(MessageType.MsgProp, entries=[Entry(0, 0, type, data)], context=context))
 
     def apply_conf_change(self, change: AnyConfChange) -> ConfState:
         """Apply a committed membership change, and return the new configuration.

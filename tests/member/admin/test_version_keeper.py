@@ -64,7 +64,7 @@ class Kept:
     async def entries_at_once(self) -> Sequence[Entry] | None:
         return self.entries
 
-    async def request(self, kind: int, payload: bytes, request: object) -> None:
+    async def request(self, kind: int, payload: bytes, request: object, cost: int, meta: object) -> None:
         self.asked.append((kind, request))
         if isinstance(request, DowngradeInfoSetRequest):
             self.cluster.set_downgrade(Downgrade(request.enabled, request.ver))

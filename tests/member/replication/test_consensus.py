@@ -37,6 +37,7 @@ from pyetcd.raft.codec import conf_change_of, encode_conf_change
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
 from tests.support.log_lines import warnings
+from tests.support.member.rights import AllRights
 from tests.support.waiting import until
 
 MEMBER = 0x8E9E05C52164694D
@@ -185,6 +186,7 @@ class Member:
             phases=self.phases,
             pacing=Pacing(time.monotonic),
             loop=self.turns,
+            rights=AllRights(),
         )
 
     def apply(self, entry: Entry) -> bool:

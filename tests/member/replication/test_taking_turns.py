@@ -17,6 +17,7 @@ from pyetcd.proto.rpc_pb2 import PutRequest
 from pyetcd.raft import Config, ConfState, MemoryStorage, Node, Snapshot, SnapshotMetadata
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, serving
+from tests.support.member.rights import AllRights
 
 LARGE = 100_000
 
@@ -27,7 +28,7 @@ def named(sender, number, size):
 
 def queue_of(backlogs):
     """`backlogs` has the count and the size of each sender's proposals."""
-    queue = FairQueue()
+    queue = FairQueue(AllRights.judge)
     for sender, (count, size) in backlogs.items():
         for number in range(count):
             queue.add(sender, named(sender, number, size))
@@ -35,7 +36,7 @@ def queue_of(backlogs):
 
 
 def test_proposals_that_fit_into_a_batch_leave_in_order_of_arrival():
-    queue = FairQueue()
+    queue = FairQueue(AllRights.judge)
     arrived = [(2, b"long, but first"), (2, b"b"), (1, b"c")]
     for sender, data in arrived:
         queue.add(sender, data)
@@ -92,7 +93,7 @@ def test_a_full_window_admits_only_light_senders_up_to_their_allowance():
 
 @given(st.lists(st.tuples(st.integers(1, 4), st.sampled_from((10, 3000, LARGE)), st.integers(0, 5))))
 def test_each_proposal_leaves_once_and_in_its_senders_order(steps):
-    queue, added, left, removed = FairQueue(), [], [], []
+    queue, added, left, removed = FairQueue(AllRights.judge), [], [], []
     for number, (sender, size, then) in enumerate(steps):
         added.append(named(sender, number, size))
         queue.add(sender, added[-1])

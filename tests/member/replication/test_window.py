@@ -11,6 +11,7 @@ import pytest
 from pyetcd.member.replication.fair_queue import FairQueue, cost_of
 from pyetcd.member.replication.window import FULL_SECONDS_BETWEEN_PROBES, LOST_TICKS, WINDOW_BYTES, Window
 from pyetcd.raft import Config, ConfState, MemoryStorage, Node, Snapshot, SnapshotMetadata
+from tests.support.member.rights import AllRights
 
 MIB = 1 << 20
 WIDEST_BYTES = 8 * MIB
@@ -32,7 +33,7 @@ class Pipeline:
         self._chance = Random(1)
         self.now = 0.0
         self.window = Window(node, lambda: self.now, widest_bytes)
-        self.queue = FairQueue()
+        self.queue = FairQueue(AllRights.judge)
         self.most_used = 0
         self._free_at = 0.0  # the bottleneck
         self._under_way: deque[tuple[float, list[bytes]]] = deque()

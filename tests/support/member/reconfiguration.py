@@ -71,7 +71,7 @@ class World:
         self._ids += 1
         return self._ids
 
-    def _propose(self, change: AnyConfChange) -> None:
+    def _propose(self, change: AnyConfChange, caller: object) -> None:
         if self.dropping:
             raise ProposalDropped
         assert isinstance(change, ConfChange)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import AsyncUnary, Body
 from pyetcd.cluster.members import Member as ClusterMember
+from pyetcd.member.admin.reconfigure import Asker
 from pyetcd.member.member import Member
 from pyetcd.proto import strict
 from pyetcd.proto.rpc_pb2 import Member as MemberMessage
@@ -42,19 +44,21 @@ class Cluster:
     async def member_add(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(MemberAddRequest, payload)
         added, members = await self._member.reconfiguration.add(
-            request.peerURLs, request.isLearner, int(self._unix())
+            request.peerURLs, request.isLearner, int(self._unix()), self._asker(meta)
         )
         shown = MemberMessage(ID=added.id, peerURLs=added.peer_urls, isLearner=added.is_learner)
         return self._answer(MemberAddResponse(member=shown, members=_messages(members)).SerializeToString())
 
     async def member_remove(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(MemberRemoveRequest, payload)
-        members = await self._member.reconfiguration.remove(request.ID)
+        members = await self._member.reconfiguration.remove(request.ID, self._asker(meta))
         return self._answer(MemberRemoveResponse(members=_messages(members)).SerializeToString())
 
     async def member_update(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(MemberUpdateRequest, payload)
-        members = await self._member.reconfiguration.update(request.ID, list(request.peerURLs))
+        members = await self._member.reconfiguration.update(
+            request.ID, list(request.peerURLs), self._asker(meta)
+        )
         return self._answer(MemberUpdateResponse(members=_messages(members)).SerializeToString())
 
     async def member_list(self, call: int, payload: bytes, meta: Meta) -> Body:
@@ -67,8 +71,11 @@ class Cluster:
 
     async def member_promote(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(MemberPromoteRequest, payload)
-        members = await self._member.promote(request.ID, meta.token)
+        members = await self._member.promote(request.ID, meta.token, self._asker(meta))
         return self._answer(MemberPromoteResponse(members=_messages(members)).SerializeToString())
+
+    def _asker(self, meta: Meta) -> Asker:
+        return partial(self._member.identity.require_admin, meta)
 
     def _answer(self, body: bytes) -> Body:
         return [self._member.header(0), body]

@@ -134,9 +134,9 @@ class Maintenance:
         if request.action == DowngradeRequest.VALIDATE:
             version = await versions.validate_downgrade(request.version)
         elif request.action == DowngradeRequest.ENABLE:
-            version = await versions.enable_downgrade(request.version)
+            version = await versions.enable_downgrade(request.version, meta)
         elif request.action == DowngradeRequest.CANCEL:
-            version = await versions.cancel_downgrade()
+            version = await versions.cancel_downgrade(meta)
         else:
             raise EtcdError(UNKNOWN, "etcdserver: unknown method")
         response = DowngradeResponse(version=version.short)

@@ -11,6 +11,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 
 from pyetcd._native import Meta
+from pyetcd.auth.caller import Caller
 from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
@@ -41,6 +42,7 @@ from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
+from pyetcd.member.client_requests.rights import Rights
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.jobs import Jobs
@@ -258,6 +260,7 @@ class Parts:
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
         self.lost_writes = LostWrites(opened.node, self._waiters, self.transport.announcement)
+        self._rights = Rights(self.state, opened.node, self.identity, self._waiters)
         self._applier = Applier(
             state=self.state,
             waiters=self._waiters,
@@ -307,6 +310,7 @@ class Parts:
             phases=self.phases,
             pacing=Pacing(loop.time),
             loop=loop,
+            rights=self._rights,
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
             lost_writes=self.lost_writes,
@@ -409,6 +413,7 @@ class Parts:
             config=config,
             state=self.state,
             identity=self.identity,
+            rights=self._rights,
             quota=self.quota,
             waiters=self._waiters,
             consensus=self.consensus,
@@ -647,7 +652,7 @@ class Parts:
     @abstractmethod
     def _log_failed(self, error: Exception) -> None: ...
     @abstractmethod
-    def _propose_change(self, change: AnyConfChange) -> None: ...
+    def _propose_change(self, change: AnyConfChange, caller: Caller) -> None: ...
     @abstractmethod
     def _read_index_answered(self, state: ReadState) -> None: ...
     @abstractmethod

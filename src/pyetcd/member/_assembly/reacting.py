@@ -5,6 +5,7 @@ The calls are direct, and their order matters. The parts decide what to do; this
 
 from __future__ import annotations
 
+from pyetcd.auth.caller import Caller
 from pyetcd.cluster._standing.errors import row_of
 from pyetcd.cluster.membership import Applied
 from pyetcd.cluster.side_files import text_to_store
@@ -31,6 +32,7 @@ class ReactingParts(Parts):
         now = self._loop.time()
         self.pause_guard.ticked()
         self.writes.expire()
+        self.writes.retry_change()
         is_leader = self.consensus.node.is_leader
         is_cut_off = self.ticker.is_cut_off(now) if is_leader else self.stranding.is_cut_off
         if is_cut_off:
@@ -85,8 +87,8 @@ class ReactingParts(Parts):
         """
         self._loop.call_soon_threadsafe(self.turn.run)
 
-    def _propose_change(self, change: AnyConfChange) -> None:
-        self.writes.propose_change(change)
+    def _propose_change(self, change: AnyConfChange, caller: Caller) -> None:
+        self.writes.propose_change(change, caller)
         self._immediate_reads.decide()
 
     def _read_index_answered(self, state: ReadState) -> None:

@@ -18,6 +18,7 @@ from typing import Protocol
 
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
+from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
@@ -38,7 +39,14 @@ _OWN_WORDS = {
     errors.MEMBER_NOT_LEARNER.message: "membership: can only promote a learner member",
 }
 
+Asker = Callable[[], Caller]
+"""Returns who asks for a change, or raises EtcdError if that client no longer has the right."""
+
 _log = logs.get("member")
+
+
+def _this_member() -> Caller:
+    return NOBODY
 
 
 class PeerActivity(Protocol):
@@ -59,7 +67,7 @@ class Reconfiguration:
         connections: PeerActivity,
         clock: Callable[[], float],
         next_id: Callable[[], int],
-        propose: Callable[[AnyConfChange], None],
+        propose: Callable[[AnyConfChange, Caller], None],
         when_applied: Callable[[], Awaitable[None]],
         timed_out: Callable[[float], Exception],
         hung_voters: Callable[[], Awaitable[Set[int]]] | None = None,
@@ -83,7 +91,7 @@ class Reconfiguration:
     # Client requests
 
     async def add(
-        self, peer_urls: Sequence[str], is_learner: bool, unix_seconds: int
+        self, peer_urls: Sequence[str], is_learner: bool, unix_seconds: int, asker: Asker = _this_member
     ) -> tuple[Member, Sequence[Member]]:
         """Add a member, and return it and the member list. Its ID is derived from its URLs and the time."""
         try:
@@ -92,29 +100,31 @@ class Reconfiguration:
             raise errors.MEMBER_BAD_URLS from None
         while (member := new_member("", urls, "", unix_seconds, is_learner)).id in self._cluster.removed:
             unix_seconds += 1  # the same URLs were added and removed within this second
-        return member, await self.add_member(member)
+        return member, await self.add_member(member, asker)
 
-    async def add_member(self, member: Member) -> Sequence[Member]:
+    async def add_member(self, member: Member, asker: Asker = _this_member) -> Sequence[Member]:
         self._check_add(member)
-        return await self._change(changes.add(self._next_id(), member, self._config.max_learners))
+        return await self._change(changes.add(self._next_id(), member, self._config.max_learners), asker)
 
-    async def remove(self, id: int) -> Sequence[Member]:
+    async def remove(self, id: int, asker: Asker = _this_member) -> Sequence[Member]:
         await self._check_remove(id)
-        return await self._change(changes.remove(self._next_id(), id))
+        return await self._change(changes.remove(self._next_id(), id), asker)
 
-    async def update(self, id: int, peer_urls: Sequence[str]) -> Sequence[Member]:
+    async def update(
+        self, id: int, peer_urls: Sequence[str], asker: Asker = _this_member
+    ) -> Sequence[Member]:
         try:
             parse_urls(peer_urls)  # etcd skips this check, and crashes when it applies a bad URL
         except UrlError:
             is_known = id in self._cluster.members
             raise (errors.MEMBER_BAD_URLS if is_known else errors.MEMBER_NOT_FOUND) from None
-        return await self._change(changes.update(self._next_id(), id, peer_urls))
+        return await self._change(changes.update(self._next_id(), id, peer_urls), asker)
 
-    async def promote_here(self, id: int) -> Sequence[Member]:
+    async def promote_here(self, id: int, asker: Asker = _this_member) -> Sequence[Member]:
         """Promote a learner. Raise NOT_LEADER if the request must go to the leader."""
         try:
             await self._check_promote(id)
-            members = await self._change(changes.promote(self._next_id(), id))
+            members = await self._change(changes.promote(self._next_id(), id), asker)
         except errors.NOT_LEADER:
             raise
         except EtcdError as error:
@@ -126,7 +136,7 @@ class Reconfiguration:
 
     async def promote_self(self) -> Sequence[Member]:
         """Promote this member by a proposal, which any leader takes. The caller checks that it is current."""
-        return await self._change(changes.promote(self._next_id(), self._cluster.local_id))
+        return await self._change(changes.promote(self._next_id(), self._cluster.local_id), _this_member)
 
     def ready_learners(self) -> Sequence[int]:
         """Return the learners that `promote_here` would accept now, apart from shadows and replicas."""
@@ -159,7 +169,7 @@ class Reconfiguration:
             if not waiter.done():
                 waiter.set_exception(errors.STOPPED())
 
-    async def _change(self, data: bytes) -> Sequence[Member]:
+    async def _change(self, data: bytes, asker: Asker) -> Sequence[Member]:
         change = conf_change_of(Entry(0, 0, EntryType.EntryConfChange, data))
         assert isinstance(change, ConfChange), "that is what was encoded"
         waiter: asyncio.Future[Sequence[Member]] = asyncio.get_running_loop().create_future()
@@ -168,7 +178,7 @@ class Reconfiguration:
         is_proposed = False
         try:
             async with asyncio.timeout(self._config.request_timeout_seconds):
-                while not (waiter.done() or self._proposed(change)):
+                while not (waiter.done() or self._proposed(change, asker())):
                     await asyncio.sleep(RETRY_SECONDS)
                 is_proposed = True
                 members = await waiter
@@ -190,13 +200,13 @@ class Reconfiguration:
         )
         return members
 
-    def _proposed(self, change: AnyConfChange) -> bool:
+    def _proposed(self, change: AnyConfChange, caller: Caller) -> bool:
         # A new member refuses to join a cluster without a version. If the quorum needed that member, the
         # version could never be set.
         if self._cluster.version is None:
             return False
         try:
-            self._propose(change)
+            self._propose(change, caller)
         except ProposalDropped:
             return False
         return True

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from google.protobuf.message import Message
 
 from pyetcd import logs
+from pyetcd._native import Meta
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.bootstrap import set_downgrade, set_version
 from pyetcd.cluster.membership import Buckets, Membership
@@ -59,7 +60,7 @@ class VersionKeeper:
         position: Position,
         node: Node,
         calls: Calls,
-        request: Callable[[int, bytes, Message], Awaitable[object]],
+        request: Callable[[int, bytes, Message, int, Meta | None], Awaitable[object]],
         current: Callable[[], Awaitable[object]],
         entries: Callable[[], Awaitable[Sequence[Entry] | None]],
         timeout_seconds: float,
@@ -154,7 +155,7 @@ class VersionKeeper:
             if is_downgraded(await self._servers(), Version.parse(downgrade.target)):
                 _log.info("the cluster has been downgraded", {"cluster-version": downgrade.target})
                 try:
-                    await self._set_downgrade(None)
+                    await self._set_downgrade(None, None)
                 except EtcdError as error:  # tried again after the interval
                     _log.warn("failed to cancel downgrade", {"error": error.message})
 
@@ -167,23 +168,23 @@ class VersionKeeper:
         await self._check_downgrade(version)
         return before
 
-    async def enable_downgrade(self, target: str) -> Version:
+    async def enable_downgrade(self, target: str, meta: Meta) -> Version:
         try:
             version = parse_target(target)
             await self._check_downgrade(version)
-            await self._set_downgrade(version)
+            await self._set_downgrade(version, meta)
         except EtcdError as error:
             _log.warn("reject downgrade request", {"error": error.message})
             raise
         return self._known_version()
 
-    async def cancel_downgrade(self) -> Version:
+    async def cancel_downgrade(self, meta: Meta) -> Version:
         """Cancel the downgrade. As in etcd, a failure is only logged."""
         try:
             await self._read_barrier()
             if not self._cluster.downgrade.enabled:
                 raise errors.NO_INFLIGHT_DOWNGRADE
-            await self._set_downgrade(None)
+            await self._set_downgrade(None, meta)
         except EtcdError as error:
             _log.warn("failed to cancel downgrade", {"error": error.message})
         return self._known_version()
@@ -199,9 +200,9 @@ class VersionKeeper:
         await self._read_barrier()
         check_downgrade(self._known_version(), target, self._cluster.downgrade)
 
-    async def _set_downgrade(self, target: Version | None) -> None:
+    async def _set_downgrade(self, target: Version | None, meta: Meta | None) -> None:
         request = set_downgrade(target)
-        await self._request(DOWNGRADE_INFO_SET, request.SerializeToString(), request)
+        await self._request(DOWNGRADE_INFO_SET, request.SerializeToString(), request, 0, meta)
 
     async def _migrate(self, storage: Version | None, cluster: Version) -> None:
         """Migrate the storage. If entries in the log prevent that, `follow` retries after the interval."""
@@ -248,7 +249,7 @@ class VersionKeeper:
             _log.info("updating cluster version using v3 API", fields)
         request = set_version(version)
         try:
-            await self._request(CLUSTER_VERSION_SET, request.SerializeToString(), request)
+            await self._request(CLUSTER_VERSION_SET, request.SerializeToString(), request, 0, None)
         except EtcdError as error:  # tried again after the interval
             _log.warn("failed to update cluster version", {"error": error.message})
         else:

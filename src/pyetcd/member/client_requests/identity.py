@@ -11,7 +11,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.auth.caller import ANONYMOUS, NOBODY, Caller
 from pyetcd.auth.store import AuthStore
 from pyetcd.auth.tokens import fingerprint
 from pyetcd.proto import errors
@@ -57,15 +57,21 @@ class Identity:
                 raise errors.USER_EMPTY
             self.auth.check_exists(caller)
 
-    def require_admin(self, meta: Meta) -> None:
-        """Require the root role. Raises USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
-        if self.auth.enabled:
-            self.auth.check_admin(self.caller(meta) or NOBODY)
+    def require_admin(self, meta: Meta) -> Caller:
+        """Return a caller with the root role, or raise USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
+        if not self.auth.enabled:
+            return ANONYMOUS
+        caller = self.caller(meta) or NOBODY
+        self.auth.check_admin(caller)
+        return caller
 
-    def require_admin_token(self, token: str | None) -> None:
+    def require_admin_token(self, token: str | None) -> Caller:
         """Like `require_admin`, for a client's token that another member has forwarded."""
-        if self.auth.enabled:
-            self.auth.check_admin(NOBODY if token is None else self._named_by_token(token))
+        if not self.auth.enabled:
+            return ANONYMOUS
+        caller = NOBODY if token is None else self._named_by_token(token)
+        self.auth.check_admin(caller)
+        return caller
 
     def awaited_index(self, meta: Meta) -> int:
         """Return the index that must be applied before the token can be checked, or 0."""

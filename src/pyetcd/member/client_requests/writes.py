@@ -15,13 +15,16 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Collection, Set
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Protocol
+
+from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd._quorum import quorum_of
-from pyetcd.auth.caller import Caller
+from pyetcd.auth.caller import ANONYMOUS, Caller
 from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
@@ -32,6 +35,7 @@ from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
 from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
@@ -45,7 +49,7 @@ from pyetcd.peer.transport import Transport
 from pyetcd.proto import _replicas, errors, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
-from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
@@ -93,6 +97,7 @@ class Writes:
         config: ServerConfig,
         state: ReplicatedState,
         identity: Identity,
+        rights: Rights,
         quota: Quota,
         waiters: Waiters,
         consensus: Consensus,
@@ -119,6 +124,8 @@ class Writes:
         self._alarms = state.alarms
         self._cluster = state.cluster
         self._identity = identity
+        self._rights = rights
+        self._waiting_change: Message | None = None  # a follower's, whose sender cannot be judged yet
         self._quota = quota
         self._waiters = waiters
         self._consensus = consensus
@@ -168,6 +175,8 @@ class Writes:
                 size += 2 + len(caller.encoded)
         if meta is not None:
             self._samples.write(meta, caller, request, size)
+            if caller is None and kind in APPLIED_FOR_ANYONE:
+                caller = ANONYMOUS
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
@@ -260,10 +269,33 @@ class Writes:
             except errors.EtcdError:
                 raise ProposalDropped from None
         try:
-            self._consensus.forward(message)
+            if not message.context or self._admits_change(message):
+                self._consensus.forward(message)
         except ProposalDropped:
             self._reasons.refusals.note("a follower's proposal was dropped", None)
             raise
+
+    def _admits_change(self, message: Message) -> bool:
+        """Judge the caller in the context of a change of members. Return False if the change has to wait,
+        and raise ProposalDropped if the caller is no longer root."""
+        try:
+            header = RequestHeader.FromString(message.context)
+        except DecodeError:
+            raise ProposalDropped from None
+        caller = Caller(header.username, header.auth_revision)
+        if self._node.is_leader and self._rights.must_wait(caller):
+            self._waiting_change = message  # raft takes only one change at a time
+            return False
+        if self._rights.has_lost(caller, needs_root=True):
+            raise ProposalDropped
+        return True
+
+    def retry_change(self) -> None:
+        """Judge a follower's waiting change of members again. Drop it if this member no longer leads."""
+        message, self._waiting_change = self._waiting_change, None
+        if message is not None and self._node.is_leader:
+            with suppress(ProposalDropped):
+                self.forward(message)
 
     def _wait_for_backend(self, meta: Meta | None) -> None:
         """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if that may take long."""
@@ -301,10 +333,14 @@ class Writes:
         data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
         self._consensus.propose_as_leader(term, data)
 
-    def propose_change(self, change: AnyConfChange) -> None:
-        if self._follows_removed_leader():
+    def propose_change(self, change: AnyConfChange, caller: Caller) -> None:
+        """Propose a change of members for a caller who has just been checked, or raise ProposalDropped.
+
+        The entry has no room for the caller, so a follower sends it along as the context of its message.
+        """
+        if self._follows_removed_leader() or self._rights.must_wait(caller):
             raise ProposalDropped
-        self._consensus.propose_change(change)
+        self._consensus.propose_change(change, caller.encoded)
         self._turn.run()
 
     def _check_size(self, kind: int, payload: bytes, caller: Caller | None) -> None:

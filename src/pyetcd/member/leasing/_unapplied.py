@@ -8,18 +8,16 @@ those entries, and waits only for a lease that they revoke.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Protocol
 
 from google.protobuf.message import DecodeError
 
 from pyetcd.lease.lease import MAX_TTL_SECONDS, NO_LEASE
 from pyetcd.member.applying.state import NoRequest, decode
-from pyetcd.member.requests import first_tag
+from pyetcd.member.requests import is_of_keys
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest
 from pyetcd.raft import Compacted, Entry
-
-_OF_KEYS: Final = b"\x22\x2a\x32"  # the tags of a put, a deletion and a transaction, which need no parsing
 
 
 class LogIndexes(Protocol):
@@ -118,7 +116,7 @@ class Unapplied:
         for entry in self._entries_after(max(self._seen_index, applied)):
             if entry.index > committed:
                 break
-            if not entry.type and first_tag(entry.data) not in _OF_KEYS:
+            if not entry.type and not is_of_keys(entry.data):
                 self._note(entry)
         self._seen_index = committed
 

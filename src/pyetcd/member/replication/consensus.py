@@ -35,6 +35,7 @@ from pyetcd.containers.turns import connection_of
 from pyetcd.member.replication._ahead import Ahead
 from pyetcd.member.replication._contact import Contact
 from pyetcd.member.replication._succession import Choose, without_priorities
+from pyetcd.member.replication.fair_queue import Verdict
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.slow_disks import SlowDisks
@@ -92,6 +93,13 @@ class _BoundWrites(Protocol):
 
     def bind(self, batch: list[bytes]) -> bool: ...
     def are_undecided(self) -> bool: ...
+
+
+class _Rights(Protocol):
+    """The part of `Rights` that keeps a command out of a batch if its sender has lost the right to it."""
+
+    def judge(self, data: bytes) -> Verdict: ...
+    def end_batch(self) -> None: ...
 
 
 def is_sole_voter(node: Node) -> bool:
@@ -152,6 +160,7 @@ class Consensus:
         phases: Phases,
         pacing: Pacing,
         loop: Loop,
+        rights: _Rights,
         is_behind: Callable[[], bool] = lambda: False,
         look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
         lost_writes: _BoundWrites | None = None,
@@ -184,7 +193,8 @@ class Consensus:
         self._loop = loop
         self.contact = Contact(node)
         self._disks = disks or SlowDisks(node, choose_successor)
-        self._proposals = Proposals(node, holds_revocations)
+        self._rights = rights
+        self._proposals = Proposals(node, rights.judge, holds_revocations)
         self._queue = self._proposals.queue
         self._window = Window(node, loop.time, window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
@@ -302,9 +312,9 @@ class Consensus:
         """Drop those of `proposals` that are still queued."""
         self._proposals.withdraw(proposals)
 
-    def propose_change(self, change: AnyConfChange) -> None:
+    def propose_change(self, change: AnyConfChange, context: bytes) -> None:
         """Propose a change of the configuration. Raises ProposalDropped."""
-        self.node.propose_conf_change(change)
+        self.node.propose_conf_change(change, context)
 
     def flush(self) -> None:
         """Acknowledge durable appends, propose the queued entries if pacing allows, and carry out raft's
@@ -379,6 +389,7 @@ class Consensus:
         if batch:
             self._phases.proposed()
             self._propose(batch, self._lost_writes is not None and self._lost_writes.bind(batch))
+        self._rights.end_batch()
         return bool(batch)
 
     def _propose(self, proposals: list[bytes], is_bound: bool) -> None:

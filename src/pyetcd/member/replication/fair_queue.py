@@ -7,11 +7,20 @@ While everything fits into the next batch, the order is that of arrival. Otherwi
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from pyetcd.containers import turns
 
 ENTRY_BYTES: Final = 512  # what a proposal costs besides its data, so that small ones are bounded too
+
+
+class Verdict(Enum):
+    """What becomes of a proposal whose turn it is."""
+
+    GO = auto()
+    WAIT = auto()  # the batch ends before it
+    DROP = auto()
 
 
 def cost_of(batch: list[bytes]) -> int:
@@ -25,10 +34,11 @@ def cost_of(batch: list[bytes]) -> int:
 class FairQueue:
     """A queue of proposals whose senders, which are numbers, get equal shares.
 
-    `size_bytes` is the size of all queued data.
+    `size_bytes` is the size of all queued data. `judge` is asked about each proposal before it leaves.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, judge: Callable[[bytes], Verdict]) -> None:
+        self._judge = judge
         self.size_bytes = 0
         self._arrived: list[bytes] = []  # not in `_scheduled` yet
         self._senders: list[int] = []  # of `_arrived`
@@ -76,24 +86,40 @@ class FairQueue:
         """Remove proposals until their cost reaches `room`, and those of light senders until it reaches
         `light_room`."""
         if not len(self._scheduled) and self.size_bytes + ENTRY_BYTES * len(self._arrived) <= room:
-            batch = self._arrived
-            self._arrived = []
-            self._senders = []
-            self.size_bytes = 0
-            return batch
+            return self._take_arrived()
         self._schedule()
         queued = self._scheduled
-        batch = []
+        batch: list[bytes] = []
         taken = 0
         while len(queued):
             fits = taken < room
             if not fits and (taken >= light_room or not queued.is_next_light()):
                 break
-            data = queued.pop(moves_clock=fits)
-            batch.append(data)
-            taken += len(data) + ENTRY_BYTES
-            self.size_bytes -= len(data)
+            if not self._leaves(queued.peek(), batch):
+                break
+            taken += len(queued.pop(moves_clock=fits)) + ENTRY_BYTES
         return batch
+
+    def _take_arrived(self) -> list[bytes]:
+        batch: list[bytes] = []
+        count = 0
+        for data in self._arrived:
+            if not self._leaves(data, batch):
+                break
+            count += 1
+        self._arrived = self._arrived[count:]
+        self._senders = self._senders[count:]
+        return batch
+
+    def _leaves(self, data: bytes, batch: list[bytes]) -> bool:
+        """Add a proposal to the batch if it may go. Return False if it stays in the queue."""
+        verdict = self._judge(data)
+        if verdict is Verdict.GO:
+            batch.append(data)
+        elif verdict is Verdict.WAIT:
+            return False
+        self.size_bytes -= len(data)
+        return True
 
     def remove(self, goes: Callable[[int, bytes], bool]) -> list[bytes]:
         """Remove the proposals for whose sender and data `goes` is true. Return them in order of arrival."""

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-from pyetcd.member.replication.fair_queue import FairQueue
+from pyetcd.member.replication.fair_queue import FairQueue, Verdict
 from pyetcd.member.requests import first_tag
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import NONE, Node
@@ -39,10 +39,12 @@ def follower(member_id: int) -> int:
 class Proposals:
     """One member's queue of proposals."""
 
-    def __init__(self, node: Node, holds_revocations: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, node: Node, judge: Callable[[bytes], Verdict], holds_revocations: Callable[[], bool]
+    ) -> None:
         self._node = node
         self._holds_revocations = holds_revocations
-        self.queue = FairQueue()
+        self.queue = FairQueue(judge)
         self._held: dict[bytes, int] = {}  # proposals that are set aside, each with its sender
         self._withdrawn: set[bytes] = set()  # still to be removed from the queue
         self._has_forwarded = False  # the queue may hold forwarded proposals
