@@ -189,7 +189,7 @@ class ClientServer:
             member.jobs.waits_for_room,
             readers,
         )
-        leases = Leases(member, outbox, leadership)
+        leases = Leases(member, outbox, leadership, loop)
         self._open_calls = OpenCalls(member, self._server, watches, leases, places.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [

@@ -111,11 +111,11 @@ class Line:
         self.member = member
         member.renewals = Renewals(self.leases, member, lambda *callbacks: member.when_current(*callbacks))
         self.leadership = Leadership(member)
-        self.shared = KeepAlives(self, self.loop, self.loop.time)
+        self.shared = KeepAlives(self, self.loop, self.loop.time, self.loop.call_later)
         self.stream = self.open(CALL, self)
 
-    def open(self, call: int, outbox: Any) -> KeepAlive:
-        meta = Meta(peer="", authority="", headers=())
+    def open(self, call: int, outbox: Any, headers: Sequence[tuple[str, str]] = ()) -> KeepAlive:
+        meta = Meta(peer="", authority="", headers=headers)
         self.shared.open[call] = KeepAlive(self.member, outbox, self.shared, self.leadership, call, meta)
         return self.shared.open[call]
 
@@ -192,6 +192,55 @@ def test_each_lease_is_renewed_and_answered_with_its_ttl_and_a_header() -> None:
     assert not line.proposals, "a renewal is no entry in the log"
     line.loop.advance(TTL - 1)
     assert not line.proposals
+
+
+GO_CLIENT = [("user-agent", "grpc-go/1.80.0"), ("client-api-version", "3.7")]
+
+
+def behind_an_expired_lease(headers: Sequence[tuple[str, str]]) -> Line:
+    """Renew lease 2 behind lease 1, whose revocation the leader does not get applied."""
+    line = primary()
+    line.stream = line.open(CALL, line, headers)
+    line.grant(1, ttl=2)
+    line.grant(2)
+    line.loop.advance(2.5)
+    line.ask(1, 2)
+    return line
+
+
+@pytest.mark.parametrize("headers", [GO_CLIENT, [("user-agent", "grpc-java-netty/1.76.0")]])
+def test_a_renewal_that_waits_long_holds_up_no_answer_to_a_client_that_matches_by_id(
+    headers: Sequence[tuple[str, str]],
+) -> None:
+    line = behind_an_expired_lease(headers)
+    assert line.answers == []
+    for count in (1, 2, 3):
+        line.loop.advance(0.5)
+        assert line.answers == [(2, TTL)] * count
+        line.ask(2)
+    line.apply()
+    assert line.answers[3:] == [(1, 0), (2, TTL)]
+    line.loop.advance(1)
+    assert (len(line.answers), line.shared.unanswered, line.shared.under_way) == (5, 0, 0)
+
+
+def test_other_clients_get_their_answers_in_order_however_long_one_waits() -> None:
+    line = behind_an_expired_lease(GO_CLIENT[:1])
+    line.loop.advance(3)
+    assert line.answers == []
+    line.apply()
+    assert line.answers == [(1, 0), (2, TTL)]
+
+
+def test_an_answer_that_is_late_to_overtake_has_a_whole_ttl() -> None:
+    line = behind_an_expired_lease(GO_CLIENT)
+    line.stream.is_full = True
+    line.loop.advance(3)
+    line.stream.on_writable()
+    line.loop.advance(0.75)
+    assert line.answers == [(2, TTL)]
+    lessor = line.leases.lessor
+    assert lessor.remaining_seconds(lessor.lookup(2)) >= TTL - 0.75
 
 
 def test_an_unknown_lease_has_a_ttl_of_0() -> None:

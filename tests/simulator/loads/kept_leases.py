@@ -42,7 +42,8 @@ async def revoke(around: Surroundings, machine: Machine, lease: int) -> None:
 class Keeper:
     """Renews leases on one stream after each pause, as Go's client does, however late the answers are.
 
-    They must come in order, and confirm its own leases but none that was gone when it asked.
+    They must confirm its own leases but none that was gone when it asked. They must come in order, unless the
+    client says that it is one which matches them by ID.
     """
 
     def __init__(self, around: Surroundings, machine: Machine, leases: Sequence[int], pause: float) -> None:
@@ -85,7 +86,9 @@ class Keeper:
         try:
             while True:
                 answer = LeaseKeepAliveResponse.FromString(await self._stream.receive(0.0))
-                lease, exists = self._asked.popleft()
+                at = [lease for lease, _ in self._asked].index(answer.ID) if self._around.agent else 0
+                lease, exists = self._asked[at]
+                del self._asked[at]
                 assert lease == answer.ID, f"a stream answers for lease {answer.ID} in place of {lease}"
                 assert exists in (None, answer.TTL > 0), f"lease {lease} is told a TTL of {answer.TTL}"
         except CallFailed as error:

@@ -5,6 +5,8 @@
 * A renewal begins when it arrives, whatever the earlier ones wait for. In etcd it waits for their answers, so
   a stream at a follower renews only one lease in each round trip.
 * The answers keep the order of the requests, and so does an error, which ends the stream.
+* Some clients match answers by ID, and give a lease up that gets none for a whole TTL. For them alone,
+  a renewal that waits long holds up no other answer.
 * A client counts a TTL from its answer. So a renewal whose answer was held up is repeated first.
 * When the client closes its side, the stream answers all its requests and then ends.
 * A stream whose client does not read renews nothing.
@@ -17,6 +19,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 from google.protobuf.message import DecodeError
@@ -26,6 +29,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.services.watch import MALFORMED
+from pyetcd.member.client_requests._clients import MATCHING_LEASES, classify
 from pyetcd.member.leasing.renewals import STALE_SECONDS, Renewals
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
@@ -37,10 +41,13 @@ BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing m
 # Go's client repeats each unanswered renewal twice a second. This lets 20,000 leases wait for 6 s, in 32 MiB.
 UNANSWERED_MAX = 1 << 18
 SLICE = 1024  # renewals that a stream begins and answers in one step: a few milliseconds
+OVERTAKE_SECONDS: Final = STALE_SECONDS / 2  # between two looks at whether the oldest renewal still waits
 OVERRUN = "etcdserver: too many unanswered requests on a keep-alive stream"
 
 _UNDECIDED: Final = -1  # in place of a TTL
 _DONE: Final = EtcdError(OK, "")  # only read, never raised
+
+Later = Callable[[float, Callable[[], None]], object]
 
 _log = logs.get("api")
 
@@ -60,8 +67,9 @@ class Finisher(Protocol):
 class KeepAlives:
     """What a member's streams share. It sends their responses of a turn in one call to the wire."""
 
-    def __init__(self, server: Wire, loop: Scheduler, clock: Callable[[], float]) -> None:
+    def __init__(self, server: Wire, loop: Scheduler, clock: Callable[[], float], call_later: Later) -> None:
         self.loop = loop
+        self.call_later = call_later
         self.clock = clock
         self.open: dict[int, KeepAlive] = {}  # by call
         self.unanswered = 0  # requests of the open streams
@@ -143,6 +151,7 @@ class KeepAlive:
         "_held_until",
         "_is_going",
         "_is_open",
+        "_is_watching",
         "_leadership",
         "_outbox",
         "_renewals",
@@ -181,6 +190,7 @@ class KeepAlive:
         self._held_until = 0.0  # the loop time before which the next answer could not have left
         self._is_going = False
         self._is_open = True
+        self._is_watching = False  # for an oldest renewal that holds up others
         self._end: EtcdError | None = None  # the final status, sent once all renewals are answered
 
     @property
@@ -297,6 +307,9 @@ class KeepAlive:
         self._is_going = False
         if self._end is not None and not self._unanswered:
             self.end(self._end)
+        elif len(self._unanswered) > 1 and not self._is_watching and not self.is_full:
+            self._is_watching = True
+            self._shared.call_later(OVERTAKE_SECONDS, partial(self._overtake, self._unanswered[0]))
 
     def _next_slice(self) -> None:
         self._is_going = False
@@ -332,6 +345,30 @@ class KeepAlive:
             self._held_until = max(self._held_until, renewal.decided_at)
             self._answer(renewal.lease_id, renewal.ttl_seconds)
         return True
+
+    def _overtake(self, oldest: _Renewal) -> None:
+        """Send the answers behind `oldest` if that still waits, and the client can take them."""
+        if classify(self.meta, self.call) not in MATCHING_LEASES:
+            return  # it still counts as watching, so that no further timer is set
+        self._is_watching = False
+        if self._unanswered and self._unanswered[0] is oldest and not self.is_full:
+            self._answer_decided()
+        self.go_on()
+
+    def _answer_decided(self) -> None:
+        """Answer the renewals that have a TTL, or repeat them if that is too old. Errors stay in order."""
+        now = self._shared.clock()
+        waiting: deque[_Renewal] = deque()
+        for renewal in self._unanswered:
+            if renewal.ttl_seconds > 0 and renewal.decided_at + STALE_SECONDS < now:
+                renewal.ttl_seconds = _UNDECIDED
+                self._unbegun.append(renewal)
+            if renewal.ttl_seconds == _UNDECIDED or renewal.error is not None:
+                waiting.append(renewal)
+            else:
+                self._shared.unanswered -= 1
+                self._answer(renewal.lease_id, renewal.ttl_seconds)
+        self._unanswered = waiting
 
     def _repeat_held(self) -> None:
         """Begin all renewals again that have succeeded and are not answered."""

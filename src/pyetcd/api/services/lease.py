@@ -4,6 +4,7 @@ Keep-alive streams are in `keep_alive`, and the lists of keys and leases in `lea
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
@@ -37,11 +38,13 @@ REVOKE: Final = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 class Leases:
     """etcdserverpb.Lease."""
 
-    def __init__(self, member: Member, outbox: Outbox, leadership: Leadership) -> None:
+    def __init__(
+        self, member: Member, outbox: Outbox, leadership: Leadership, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self._member = member
         self._leases = member.leases
         self._outbox = outbox
-        self._streams = KeepAlives(outbox.server, outbox, member.leases.clock)
+        self._streams = KeepAlives(outbox.server, outbox, loop.time, loop.call_later)
         member.leader_leases.whenever_capacity_grows(self._streams.use_room)
         self._leadership = leadership
         self._done: Done[int] = self._finish

@@ -23,6 +23,7 @@ class Client(Flag):
 
 
 REPEATING: Final = Client.GO | Client.OURS  # they repeat even a write that is turned away
+MATCHING_LEASES: Final = Client.GO | Client.OURS | Client.JETCD  # by the ID in a renewal's answer
 
 
 def turned_away() -> EtcdError:
