@@ -14,15 +14,15 @@ from pyetcd.proto.errors import EtcdError
 LOGIN, RANGE = "/etcdserverpb.Auth/Authenticate", "/etcdserverpb.KV/Range"
 
 
-def test_a_login_counts_only_for_its_connection() -> None:
+def test_no_limit_refuses_a_login() -> None:
     """Go's client logs in before it opens a keep-alive stream, and sends its former token along."""
     limits = RequestLimits(1, 2, Mock(caller=lambda meta: Caller("user", 1)), Mock(), lambda: 0.0, Mock())
     admit = limits.admission(lambda: None)()
-    job, holder = (Meta(peer=peer, authority="", headers=()) for peer in ("job", "holder"))
+    job = Meta(peer="job", authority="", headers=())
     admit(RANGE, b"", job)
     with pytest.raises(EtcdError, match="of this user"):
         admit(RANGE, b"", job)
-    admit(LOGIN, b"", holder)
-    admit(LOGIN, b"", holder)
     with pytest.raises(EtcdError, match="of this connection"):
-        admit(LOGIN, b"", holder)
+        admit(RANGE, b"", job)
+    for _ in range(3):
+        admit(LOGIN, b"", job)

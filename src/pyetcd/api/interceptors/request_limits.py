@@ -5,7 +5,7 @@ Each user or connection has a token bucket that holds one second's worth of requ
 request that finds it empty is refused with ResourceExhausted (429 over JSON) before any work is done. Each
 message on a stream counts as a request, and a stream that exceeds the limit is ended. Health checks and the
 renewals of leases are exempt, because their refusal would restart a member or take a lock from its holder.
-A login counts only for its connection, because Go's client needs one for each keep-alive stream.
+So are logins, because Go's client needs one for each keep-alive stream.
 
 A valid token or certificate identifies the user, so the per-user limit applies only while authentication is
 on. Unix socket connections have no address and share one bucket. A bucket that has been idle for a second is
@@ -86,8 +86,8 @@ class RequestLimits:
         """Return an admission check for unary calls that applies the limits and then runs `others`."""
 
         def limited(method: str, payload: bytes, meta: Meta) -> None:
-            if not method.startswith(HEALTH):
-                self.take(meta, is_login=method == AUTHENTICATE)
+            if not method.startswith((HEALTH, AUTHENTICATE)):
+                self.take(meta)
             admit = others()
             if admit is not None:
                 admit(method, payload, meta)
@@ -108,12 +108,12 @@ class RequestLimits:
 
         return opened
 
-    def take(self, meta: Meta, is_login: bool = False) -> None:
+    def take(self, meta: Meta) -> None:
         """Count one request. Raise EtcdError if it exceeds a limit."""
         try:
             if self._connections is not None:
                 self._connections.take(meta.peer)
-            if self._users is not None and not is_login and (name := self._user(meta)):
+            if self._users is not None and (name := self._user(meta)):
                 self._users.take(name)
         except EtcdError:
             self._refusals.note("a limit on the request rate", meta)
