@@ -350,6 +350,7 @@ class Clients:
                 InPlace(),
             )
         [self._port] = process.servers
+        self.services = services
         self.turn = services._on_wake
         services.serve()
 

@@ -198,6 +198,9 @@ class Outbox:
     def fail(self, call: int, error: BaseException) -> None:
         """Finish a call with the status its error stands for."""
         if isinstance(error, EtcdError):
+            cause = error.__cause__
+            if isinstance(cause, DatabaseError):
+                self.on_damage(cause)
             self.finish(call, error.code, error.message)
             return
         if isinstance(error, DatabaseError):

@@ -81,3 +81,23 @@ def test_a_write_whose_answer_meets_a_damaged_page_is_not_called_refused() -> No
         outbox.on_damage.assert_called_once_with(damage)
 
     run(scenario())
+
+
+def test_damage_that_the_answer_of_an_applied_write_meets_is_reported(tmp_path: Path) -> None:
+    damage = DatabaseError("db", "a damaged page")
+
+    async def scenario() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            clients, reported = Clients(member), Mock()
+            clients.services.report_to_autopilot(list, reported)
+            await put(member, b"k", VALUE)
+            member.responses.wire = Unread()
+            call = clients.begin("/etcdserverpb.KV/Put", PutRequest(key=b"k", prev_kv=True))
+            clients.turn()
+            await asyncio.sleep(0.05)
+            member.jobs.abort(damage)  # as if the job that builds the answer had raised it
+            with pytest.raises(errors.EtcdError, match=errors.TIMEOUT.message):
+                await clients.answer(call, PutResponse)
+            reported.assert_called_once_with(damage)
+
+    run(scenario())

@@ -214,7 +214,8 @@ class Applier:
         """Tell the client of an applied entry that the outcome is unknown, because its answer has failed."""
         if not isinstance(error, errors.CANCELED):
             _log.error("failed to answer an applied request", {"index": running.index, "error": error})
-            error = errors.TIMEOUT()
+            cause, error = error, errors.TIMEOUT()
+            error.__cause__ = cause  # the client port reports it if it is damage
         self._done(running, None, error)
 
     def _finished(self, running: Running, outcome: Applied | Exception) -> None:
