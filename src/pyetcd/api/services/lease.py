@@ -35,6 +35,85 @@ GRANT: Final = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 REVOKE: Final = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 
 
+class _TimeToLive:
+    """One call for a lease's time to live. The leader knows that time, and this member lists the keys."""
+
+    def __init__(
+        self, member: Member, outbox: Outbox, call: int, meta: Meta, request: LeaseTimeToLiveRequest
+    ) -> None:
+        self._member = member
+        self._outbox = outbox
+        self._call = call
+        self._meta = meta
+        self._request = request
+        self._holder = Holder(member.identity, meta)
+        self._auth_revision = member.auth.revision
+
+    def begin(self) -> None:
+        """Check the caller and ask the leader, or raise EtcdError."""
+        member = self._member
+        self._holder.check_login()
+        if member.auth.enabled and self._request.keys:
+            member.checks.read_lease(member.identity.caller(self._meta) or NOBODY, self._request.ID)
+        self._ask_primary()
+
+    def _ask_primary(self) -> None:
+        member = self._member
+        local = partial(member.leases.when_applied, self._look_up, self._fail)
+        if not member.leases.lessor.is_primary:
+            member.leader_leases.time_to_live(self._request.ID, local, self._relay, self._relay_error)
+        else:  # a leader that is cut off lacks its successor's grants and renewals
+            member.when_current(local, self._fail)
+
+    def _look_up(self) -> None:
+        lessor = self._member.leases.lessor
+        lease = lessor.lookup(self._request.ID)
+        if not lessor.is_primary and self._member.config.feature("SeamlessFailover"):
+            self._ask_primary()  # it was demoted during the wait
+        elif lease is None:
+            self._answer(LeaseTimeToLiveResponse(ID=self._request.ID, TTL=-1))
+        elif not lessor.is_primary:  # the remaining TTL is no longer known here
+            self._fail(errors.LEADER_CHANGED())
+        else:
+            seconds = int(lessor.remaining_seconds(lease))
+            self._answer(LeaseTimeToLiveResponse(ID=lease.id, TTL=seconds, grantedTTL=lease.ttl_seconds))
+
+    def _relay(self, response: LeaseTimeToLiveResponse) -> None:
+        """Answer with the leader's response. It could send the keys only whole, so they come from here."""
+        if self._request.keys:
+            self._member.when_current(partial(self._answer, response), self._fail)
+        else:
+            self._answer(response)
+
+    def _relay_error(self, error: Exception) -> None:
+        if isinstance(error, errors.LEASE_NOT_FOUND):
+            self._reply(LeaseTimeToLiveResponse(ID=self._request.ID, TTL=-1))
+        else:
+            self._fail(error)
+
+    def _answer(self, response: LeaseTimeToLiveResponse) -> None:
+        """Check the caller again, and send the response with the keys that it has asked for."""
+        member = self._member
+        try:
+            caller = self._holder.caller()
+            if not self._request.keys:
+                self._reply(response)
+                return
+            if member.auth.enabled and self._auth_revision != member.auth.revision:
+                raise errors.AUTH_OLD_REVISION
+            member.checks.read_lease(caller, self._request.ID)  # more keys may have been attached since
+            LeaseList(member, self._outbox, self._call, self._meta).send_keys(response, self._holder)
+        except FAILURES as error:
+            self._fail(error)
+
+    def _reply(self, response: LeaseTimeToLiveResponse) -> None:
+        answer = Answer(self._member.store.revision, (response.SerializeToString(),))
+        self._outbox.reply(self._call, self._member.encode(answer))
+
+    def _fail(self, error: Exception) -> None:
+        self._outbox.fail(self._call, error)
+
+
 class Leases:
     """etcdserverpb.Lease."""
 
@@ -85,103 +164,8 @@ class Leases:
 
     def time_to_live(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request = strict.parse(LeaseTimeToLiveRequest, payload)
-        auth = self._member.auth
-        revision = auth.revision
-        holder = Holder(self._member.identity, meta)
-        holder.check_login()
-        if auth.enabled and request.keys:
-            self._member.checks.read_lease(self._member.identity.caller(meta) or NOBODY, request.ID)
-        self._ask_primary(call, meta, request, holder, revision)
+        _TimeToLive(self._member, self._outbox, call, meta, request).begin()
         return None
-
-    def _ask_primary(
-        self, call: int, meta: Meta, request: LeaseTimeToLiveRequest, holder: Holder, revision: int
-    ) -> None:
-        """Get a time to live from the leader, which may be this member. `revision` is the auth store's."""
-        leases = self._leases
-        fail = partial(self._outbox.fail, call)
-        look = partial(self._look_up, call, meta, request, holder, revision)
-        local = partial(leases.when_applied, look, fail)
-        if not leases.lessor.is_primary:
-            on_answer = partial(self._relay, call, meta, request, holder, revision)
-            on_error = partial(self._relay_error, call, request)
-            self._member.leader_leases.time_to_live(request.ID, False, local, on_answer, on_error)
-        else:  # a leader that is cut off lacks its successor's grants and renewals
-            self._member.when_current(local, fail)
-
-    def _look_up(
-        self,
-        call: int,
-        meta: Meta,
-        request: LeaseTimeToLiveRequest,
-        holder: Holder,
-        auth_revision: int,
-    ) -> None:
-        if not self._leases.lessor.is_primary and self._member.config.feature("SeamlessFailover"):
-            self._ask_primary(call, meta, request, holder, auth_revision)  # it was demoted during the wait
-            return
-        try:
-            response = self._time_to_live(request.ID)
-        except FAILURES as error:
-            self._outbox.fail(call, error)
-        else:
-            self._answer(call, meta, request, holder, auth_revision, response)
-
-    def _relay(
-        self,
-        call: int,
-        meta: Meta,
-        request: LeaseTimeToLiveRequest,
-        holder: Holder,
-        auth_revision: int,
-        response: LeaseTimeToLiveResponse,
-    ) -> None:
-        """Answer with the leader's response. It could send the keys only whole, so they come from here."""
-        answer = partial(self._answer, call, meta, request, holder, auth_revision, response)
-        if request.keys:
-            self._member.when_current(answer, partial(self._outbox.fail, call))
-        else:
-            answer()
-
-    def _answer(
-        self,
-        call: int,
-        meta: Meta,
-        request: LeaseTimeToLiveRequest,
-        holder: Holder,
-        auth_revision: int,
-        response: LeaseTimeToLiveResponse,
-    ) -> None:
-        auth = self._member.auth
-        try:
-            caller = holder.caller()
-            if not request.keys:
-                self._finish(call, self._with_revision(response), None)
-                return
-            if auth.enabled and auth_revision != auth.revision:
-                raise errors.AUTH_OLD_REVISION
-            self._member.checks.read_lease(caller, request.ID)  # more keys may have been attached since
-            LeaseList(self._member, self._outbox, call, meta).send_keys(response, holder)
-        except FAILURES as error:
-            self._outbox.fail(call, error)
-
-    def _relay_error(self, call: int, request: LeaseTimeToLiveRequest, error: Exception) -> None:
-        if isinstance(error, errors.LEASE_NOT_FOUND):
-            response = LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
-            self._finish(call, self._with_revision(response), None)
-        else:
-            self._outbox.fail(call, error)
-
-    def _time_to_live(self, lease_id: int) -> LeaseTimeToLiveResponse:
-        lessor = self._leases.lessor
-        lease = lessor.lookup(lease_id)
-        if lease is None:
-            return LeaseTimeToLiveResponse(ID=lease_id, TTL=-1)
-        if not lessor.is_primary:  # just demoted, so the remaining TTL is no longer known here
-            raise errors.LEADER_CHANGED
-        return LeaseTimeToLiveResponse(
-            ID=lease.id, TTL=int(lessor.remaining_seconds(lease)), grantedTTL=lease.ttl_seconds
-        )
 
     def leases(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         strict.parse(LeaseLeasesRequest, payload)
@@ -189,9 +173,6 @@ class Leases:
         identity.require(meta)
         LeaseList(self._member, self._outbox, call, meta).send_leases(identity.caller(meta))
         return None
-
-    def _with_revision(self, response: LeaseTimeToLiveResponse) -> Answer:
-        return Answer(self._member.store.revision, (response.SerializeToString(),))
 
     # Streams
 

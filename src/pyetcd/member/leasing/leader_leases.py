@@ -103,20 +103,15 @@ class LeaderLeases:
             self._send([renewal])
 
     def time_to_live(
-        self,
-        lease_id: int,
-        keys: bool,
-        again: Run,
-        answered: Callable[[LeaseTimeToLiveResponse], object],
-        fail: Fail,
+        self, lease_id: int, again: Run, answered: Callable[[LeaseTimeToLiveResponse], object], fail: Fail
     ) -> None:
-        """Fetch a lease's time to live. The response has no header."""
+        """Fetch a lease's time to live. The response has no header and no keys."""
         if self._is_leading():
             self._leases.when_primary(again, fail)
             return
 
         def question(url: Url, seconds: float) -> Awaitable[LeaseTimeToLiveResponse]:
-            return self._calls.time_to_live(url, lease_id, keys, seconds)
+            return self._calls.time_to_live(url, lease_id, False, seconds)
 
         self._spawn(self._ask_leader(question, again, answered, fail, is_urgent=False))
 
