@@ -59,7 +59,6 @@ DISCOVERY = "discovery uses the system's resolver or the native gRPC client, whi
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
 RELEASED = "kept for programs that call it; no member does"
-EMBEDDED = "only tests and embedding programs pass such arguments; `server/run.py` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
     *_broken_invariants(),
@@ -182,14 +181,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/bootstrap/opening.py", GO, "if invariants.shortfall(replay, applied):"),
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
-    *_never_true("member/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
-    *_never_true(
-        "member/client_requests/writes.py",
-        EMBEDDED,
-        "elif unheard is not None:",
-        "if unheard is not None:",
-        "if unheard is not None and outcome.results:",
-    ),
 )
 
 # The modules of `member` that only configure, log or count. All others decide something.

@@ -8,8 +8,7 @@ Rules that hold here:
 
 * An ID is never reused. As in etcd's idutil, it has two bytes of member ID, five of start-up time in ms, and
   a one-byte counter that overflows into the time.
-* Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
-  `keep_after_failure`, which is called again if this member applies its entry after it has failed.
+* Every waiter is called exactly once: with the answer, an error or a timeout.
 * No waiter outlives its client's deadline.
 """
 
@@ -29,7 +28,6 @@ Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]
 
 MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
-LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 QUEUED: Final = 0  # as a waiter's term: it waits in the queue, and no other copy of it can commit
 UNBOUND: Final = -1  # as a waiter's term: it is proposed, and must not be repeated
@@ -80,7 +78,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "lasts", "meta", "moved", "sender", "since", "term", "token")
+    __slots__ = ("done", "meta", "moved", "sender", "since", "term", "token")
 
     def __init__(
         self,
@@ -104,7 +102,6 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.meta = meta  # of the client's call
         self.sender = sender  # in the queue of proposals
         self.term = QUEUED  # or UNBOUND, or the only term in which it can enter the log
-        self.lasts = False
 
     def is_too_late(self, waited_seconds: float) -> bool:
         """Whether the timeout that the client sent has passed."""
@@ -123,7 +120,6 @@ class Waiters:
         self.header_bytes = len(_HEADER_TAG) + 1 + len(_ID_TAG) + len(ids.next_varint())
         self._timeout_seconds = timeout_seconds
         self._by_header: dict[bytes, Waiter[Any]] = {}
-        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `keep_after_failure`
         self.bytes = 0
         self.failed = 0
         self.on_failed: Callable[[Waiter[Any]], object] = lambda waiter: None
@@ -177,10 +173,6 @@ class Waiters:
         """Return the waiters that have this term, the oldest first. This scans all waiters."""
         return [waiter for waiter in self._by_header.values() if waiter.term == term]
 
-    def keep_after_failure(self, data: bytes) -> None:
-        """Deliver this entry's answer even after its waiter has failed, for embedding programs."""
-        self._by_header[_header_of(data)].lasts = True
-
     def take(self, data: bytes) -> Waiter[Any] | None:
         """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)
@@ -188,8 +180,6 @@ class Waiters:
         if waiter is not None:
             del self._by_header[header]
             self.bytes -= len(waiter.data)
-        elif self._lasting:
-            waiter = self._lasting.pop(header, None)
         return waiter
 
     def drop(self, data: bytes, error: Exception) -> None:
@@ -199,10 +189,6 @@ class Waiters:
         if waiter is None:
             return
         self.bytes -= len(waiter.data)
-        if waiter.lasts:
-            self._lasting[header] = waiter
-            if len(self._lasting) > LASTING_MAX:
-                del self._lasting[next(iter(self._lasting))]
         self.failed += 1
         self.on_failed(waiter)
         waiter.done(waiter.token, None, error)

@@ -82,17 +82,13 @@ class LocalClient:
         """See `member/applying/inquiries.py`."""
         return self._member.inquiries.counts
 
-    async def txn(
-        self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
-    ) -> TxnResponse:
-        """Run a transaction. The response header holds only the revision. If the response arrives after the
-        caller was cancelled or timed out, it is passed to `unheard`, which only other programs use."""
+    async def txn(self, request: TxnRequest) -> TxnResponse:
+        """Run a transaction. The response header holds only the revision."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
-        late = None if unheard is None else lambda answer: unheard(_txn_response(answer))
         payload = request.SerializeToString()
-        return _txn_response(await member.writes.request(TXN, payload, request, cost, self.meta, late))
+        return _txn_response(await member.writes.request(TXN, payload, request, cost, self.meta))
 
     async def release(self, key: bytes, created: int, written: int) -> None:
         """Release a place for which no applied entry shows a retry. See `abandoned_places`."""

@@ -72,21 +72,13 @@ class _Turns(Protocol):
     def soon(self) -> None: ...
 
 
-def _settle(
-    outcome: Outcome[Answer],
-    unheard: Callable[[Answer], None] | None,
-    token: None,
-    answer: Answer | None,
-    error: Exception | None,
-) -> None:
+def _settle(outcome: Outcome[Answer], token: None, answer: Answer | None, error: Exception | None) -> None:
     """Pass the end of a proposal to the coroutine that waits in `Writes.request`."""
     if answer is None:
         assert error is not None, "a request ends with an answer or an error"
         outcome.fail(error)
     elif not outcome.has_ended:
         outcome.succeed(answer)
-    elif unheard is not None:
-        unheard(answer)
 
 
 class Writes:
@@ -353,27 +345,16 @@ class Writes:
             raise errors.REQUEST_TOO_LARGE
 
     async def request(
-        self,
-        kind: int,
-        payload: bytes,
-        request: Request,
-        cost: int = 0,
-        meta: Meta | None = None,
-        unheard: Callable[[Answer], None] | None = None,
+        self, kind: int, payload: bytes, request: Request, cost: int = 0, meta: Meta | None = None
     ) -> Answer:
-        """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
-        passed to `unheard`, which only other programs use."""
+        """`propose` for coroutines."""
         outcome: Outcome[Answer] = Outcome(self._loop)
-        data = self.propose(kind, payload, request, partial(_settle, outcome, unheard), None, cost, meta)
-        if unheard is not None:
-            self._waiters.keep_after_failure(data)
+        data = self.propose(kind, payload, request, partial(_settle, outcome), None, cost, meta)
         self._turn.soon()
         try:
             return await outcome.wait()
         except asyncio.CancelledError:
             self._give_up({data})
-            if unheard is not None and outcome.results:
-                unheard(outcome.results[0])  # the answer and the cancellation came in one turn
             raise
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:
