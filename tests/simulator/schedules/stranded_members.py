@@ -386,7 +386,6 @@ async def clients_that_would_not_move_on_get_the_answers_of_etcd(stage: Stage) -
     for stage.around.agent in (
         [agent],
         [("user-agent", "grpc-java-netty/1.60.0"), version],
-        [("user-agent", "grpc-pyetcd/0.3.0"), version],
     ):
         assert await failure_of(stage.put(follower, KEY)) == TOO_LATE
 

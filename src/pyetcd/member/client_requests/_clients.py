@@ -9,8 +9,6 @@ from pyetcd._native import Meta
 from pyetcd.proto.errors import UNAVAILABLE, EtcdError
 from pyetcd.proto.retries import TURNED_AWAY
 
-OWN_AGENTS_WITHOUT_FAILOVER: Final = ("grpc-pyetcd/0.1.", "grpc-pyetcd/0.2.", "grpc-pyetcd/0.3.")
-
 
 class Client(Flag):
     GO = auto()  # etcd's clientv3
@@ -34,7 +32,7 @@ def classify(meta: Meta, call: int = 0) -> Client:
     """Return the client of a call. Calls of the JSON gateway have negative numbers."""
     agent = meta.header("user-agent") or ""
     is_etcd_client = meta.header("client-api-version") is not None
-    if call < 0 or agent.startswith(OWN_AGENTS_WITHOUT_FAILOVER):
+    if call < 0:
         return Client.UNKNOWN
     if "grpc-go/" in agent:
         return Client.GO if is_etcd_client else Client.GO_STUB
