@@ -16,7 +16,7 @@ from pyetcd.api.services.watch import Watch
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.store import AuthStore
 from pyetcd.member.client_requests.holder import Holder
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.mvcc.watch.hub import CLOSE_PER_TURN
 from pyetcd.proto import errors
 from pyetcd.proto import rpc_pb2 as rpc
@@ -43,7 +43,7 @@ class Scene(World):
         self.ended: dict[int, tuple[int, str]] = {}
         self.failures = Failures()
         reviews = Reviews(auth, self.hub, self.loop, self.failures)
-        holder_of = partial(Holder, Identity(auth, False))
+        holder_of = partial(Holder, Callers(auth, False))
         leadership = Leadership(Mock(leader=1, is_learner=False))
         self._service = Watch(self.hub, leadership, self._finish, lambda *_: None, holder_of, reviews)
 

@@ -17,7 +17,7 @@ from pyetcd.auth.store import AuthStore
 from pyetcd.config.checks import ConfigError, check_start
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.reconfigure import connected_since
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.replication.proposals import SUCCESSION_TICKS, Proposals
 from pyetcd.net.urls import parse_urls
@@ -83,7 +83,7 @@ def test_a_call_with_a_new_token_goes_on_once_that_is_applied_unless_its_time_is
     now, outcomes = SimpleNamespace(index=4, time=0.0), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    identity = Identity(auth, False)
+    identity = Callers(auth, False)
     meta = Meta(peer="", authority="", headers=[("token", "issued-after.4")], timeout_seconds=2.0)
     waits = TokenWaits(identity, lambda: now.index, lambda: now.time, 7.0, lambda run: run(), Mock(), Mock())
     assert waits.defer(meta, lambda: outcomes.append("run"), lambda error: outcomes.append(type(error)))
@@ -98,9 +98,7 @@ def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied()
     now, resumed = SimpleNamespace(index=4), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    waits = TokenWaits(
-        Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock()
-    )
+    waits = TokenWaits(Callers(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock())
     for after in (4, 5):
         meta = Meta(peer="", authority="", headers=[("token", f"issued-after.{after}")], timeout_seconds=None)
         assert waits.defer(meta, partial(resumed.append, after), resumed.append)
@@ -115,7 +113,7 @@ def test_a_read_index_ends_the_wait_only_for_the_tokens_that_came_before_it() ->
     resumed, reads = [], []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    identity, meta = Identity(auth, False), Meta(peer="", authority="", headers=[("token", "issued-after.9")])
+    identity, meta = Callers(auth, False), Meta(peer="", authority="", headers=[("token", "issued-after.9")])
     waits = TokenWaits(identity, int, float, 7.0, lambda run: run(), Mock(), lambda *read: reads.append(read))
     for name in ("first", "second", "third"):
         assert waits.defer(meta, partial(resumed.append, name), resumed.append)

@@ -13,7 +13,7 @@ from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
 from pyetcd.member.client_requests.holder import Holder
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.peer.calls import CLUSTER_ID
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -48,13 +48,13 @@ def need_of(paths: Mapping[str, Need], path: str) -> Need | None:
     return paths.get(max(rows, key=len, default=""))
 
 
-def require(need: Need, identity: Identity, meta: Meta) -> None:
+def require(need: Need, identity: Callers, meta: Meta) -> None:
     """Raise EtcdError unless the caller on a client or metrics port meets a path's need."""
     if need is not Need.NOBODY:
         identity.require_admin(meta)
 
 
-def client_refusal(paths: Mapping[str, Need], identity: Identity, path: str, meta: Meta) -> Reply | None:
+def client_refusal(paths: Mapping[str, Need], identity: Callers, path: str, meta: Meta) -> Reply | None:
     """Return the response that refuses a request on a client or metrics port, or None if it may be served."""
     need = need_of(paths, path)
     if need is None:
@@ -76,7 +76,7 @@ def refusal_for(error: EtcdError) -> Reply:
 
 
 def peer_refusal(
-    identity: Identity, cluster_id: int, path: str, request: HttpRequest, meta: Meta
+    identity: Callers, cluster_id: int, path: str, request: HttpRequest, meta: Meta
 ) -> Reply | None:
     """Return the response that refuses a request on the peer port, or None if it may be served.
 
@@ -106,7 +106,7 @@ class PermissionInterceptor:
     Such a stream ends with the change that takes its user's right away.
     """
 
-    def __init__(self, identity: Identity, outbox: Outbox) -> None:
+    def __init__(self, identity: Callers, outbox: Outbox) -> None:
         self._identity = identity
         self._outbox = outbox
         self._open: dict[int, Callable[[], None]] = {}  # the check of each stream; swept when one opens

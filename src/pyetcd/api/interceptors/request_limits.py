@@ -20,7 +20,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
 from pyetcd.api.stream_interceptor import StreamInterceptor
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
@@ -71,7 +71,7 @@ class RequestLimits:
         self,
         per_user: int,
         per_connection: int,
-        identity: Identity,
+        identity: Callers,
         outbox: Outbox,
         clock: Callable[[], float],
         refusals: Reasons | None = None,

@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl
 from pyetcd import logs
 from pyetcd.api.http_reply import TEXT, Reply
 from pyetcd.logs import quote
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import DAMAGED, EtcdError
 
@@ -28,7 +28,7 @@ class HealthSource(Protocol):
     """The parts of a member that the HTTP endpoints use."""
 
     @property
-    def identity(self) -> Identity: ...
+    def identity(self) -> Callers: ...
 
     @property
     def leader(self) -> int:

@@ -39,7 +39,7 @@ from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.client_requests._lost_writes import LostWrites
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.rights import Rights
@@ -181,7 +181,7 @@ class Parts:
         self.checks = state.checks
         self._position = state.position
         self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
-        self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
+        self.identity = Callers(self.auth, config.client_tls.client_cert_auth)
         self.upkeep = Upkeep(
             config=config,
             opened=opened,

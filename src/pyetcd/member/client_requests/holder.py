@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from pyetcd._native import Meta
 from pyetcd.auth.caller import NOBODY, Caller
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.proto import errors
 
 
@@ -17,7 +17,7 @@ class Holder:
     token's expiry nor a change of other users and roles ends the call.
     """
 
-    def __init__(self, identity: Identity, meta: Meta | None) -> None:
+    def __init__(self, identity: Callers, meta: Meta | None) -> None:
         self._auth = identity.auth
         self._identity = identity
         self._meta = meta

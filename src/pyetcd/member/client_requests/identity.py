@@ -22,7 +22,7 @@ GATEWAY: Final = "grpcgateway-accept"  # metadata that only the gateway's calls 
 _log = logs.get("auth")
 
 
-class Identity:
+class Callers:
     """Identifies callers. Its checks raise INVALID_AUTH_TOKEN for an invalid token."""
 
     def __init__(self, auth: AuthStore, trusts_certificates: bool) -> None:

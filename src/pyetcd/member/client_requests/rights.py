@@ -21,7 +21,7 @@ from pyetcd.auth.access import ROOT
 from pyetcd.auth.caller import Caller
 from pyetcd.auth.entries import ADMIN, EntryCallers
 from pyetcd.member.applying.state import ReplicatedState, decode
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.replication.fair_queue import Verdict
 from pyetcd.member.requests import QUEUED, LoggedRequest, Waiters, is_of_keys
 from pyetcd.proto import errors
@@ -53,7 +53,7 @@ _log = logs.get("auth")
 class Rights:
     """Judges the proposals of one batch after another."""
 
-    def __init__(self, state: ReplicatedState, node: Node, identity: Identity, waiters: Waiters) -> None:
+    def __init__(self, state: ReplicatedState, node: Node, identity: Callers, waiters: Waiters) -> None:
         self._auth = state.auth
         self._position = state.position
         self._node = node

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 
 from pyetcd._native import Meta
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.proto import errors
 
 WAITING_MAX = 1000
@@ -42,7 +42,7 @@ class TokenWaits:
 
     def __init__(
         self,
-        identity: Identity,
+        identity: Callers,
         applied_index: Callable[[], int],
         clock: Callable[[], float],
         timeout_seconds: float,

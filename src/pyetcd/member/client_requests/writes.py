@@ -34,7 +34,7 @@ from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
@@ -88,7 +88,7 @@ class Writes:
         self,
         config: ServerConfig,
         state: ReplicatedState,
-        identity: Identity,
+        identity: Callers,
         rights: Rights,
         quota: Quota,
         waiters: Waiters,
