@@ -84,7 +84,6 @@ def test_the_manual_shows_what_each_client_gets() -> None:
         ("grpc-go/1.79.0", True, Client.GO),
         ("program/1 grpc-go/1.79.0", False, Client.GO_STUB),
         ("grpc-pyetcd/0.4.0", True, Client.OURS),
-        ("grpc-pyetcd/0.3.0", True, Client.UNKNOWN),
         ("grpc-java-netty/1.76.0", False, Client.JETCD),
         ("grpc-node-js/1.14.0", False, Client.RECONNECTING),
         ("grpc-python/1.76.0 grpc-c/51.0.0 (linux; chttp2)", False, Client.RECONNECTING),

@@ -242,7 +242,7 @@ async def only_watches_that_would_be_resumed_are_moved(stage: Stage) -> None:
     stage.around.agent = GO_CLIENT[:1]
     of_the_proxy = await _created(stage, follower, prev_kv=True, progress_notify=True)
     staying = [await _created(stage, follower, REQUIRE_LEADER)]
-    for agent in ("grpc-java-netty/1.76.0", "grpc-pyetcd/0.3.0"):
+    for agent in ("grpc-java-netty/1.76.0", "an-unknown-library/1.0"):
         stage.around.agent = [("user-agent", agent), GO_CLIENT[1]]
         staying.append(await _created(stage, follower, REQUIRE_LEADER))
     await _mute(follower)
