@@ -30,6 +30,7 @@ SOURCE = ROOT / "src"
 
 HOT = (
     "containers/*.py",
+    "runtime/call_ids.py",
     "raft/*.py",
     "mvcc/*.py",
     "mvcc/watch/*.py",

@@ -56,6 +56,7 @@ from pyetcd.proto.errors import (
     UNIMPLEMENTED,
     EtcdError,
 )
+from pyetcd.runtime.call_ids import is_local
 from pyetcd.storage.bolt import DatabaseError
 
 MESSAGE_BYTES_MAX: Final = (1 << 31) - 1  # gRPC's limit
@@ -147,7 +148,7 @@ class Outbox:
 
     def reply(self, call: int, body: Body) -> None:
         """Finish a unary call with a response."""
-        if call < 0:
+        if is_local(call):
             self.local.reply(call, body)
             return
         self.replies.append((call, body))
@@ -162,7 +163,7 @@ class Outbox:
         size = 0
         for part in parts:
             size += len(part)
-        if call < 0 or not FIRST_WINDOW_BYTES < size <= MESSAGE_BYTES_MAX:
+        if is_local(call) or not FIRST_WINDOW_BYTES < size <= MESSAGE_BYTES_MAX:
             self.reply(call, parts)
             return
         self._server.reply_in_parts(call, size)
@@ -171,13 +172,13 @@ class Outbox:
 
     def reply_in_parts(self, call: int, size: int, sender: Stream, answers_write: bool) -> None:
         """Begin a unary response of `size` bytes. `sender` goes on as with a stream, up to `finish_parts`."""
-        if call >= 0:
+        if not is_local(call):
             self._server.reply_in_parts(call, size, answers_write)
         self.streams[call] = sender
 
     def finish_parts(self, call: int, told: Body) -> None:
         """Finish a response that was sent in parts. `on_slow` gets `told` in its place."""
-        if call < 0:
+        if is_local(call):
             self.streams.pop(call, None)
             self.local.reply(call, told)
             return
@@ -188,7 +189,7 @@ class Outbox:
         """Finish a call or stream with a gRPC status. It gets no more events."""
         if self.streams.pop(call, None) is not None and self.on_stream_end is not None:
             self.failures.contain(partial(self.on_stream_end, call, code, message))
-        if call < 0:
+        if is_local(call):
             self.local.finish(call, code, message)
             return
         self._ends.append((call, code, message))

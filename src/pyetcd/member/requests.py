@@ -78,7 +78,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "meta", "moved", "sender", "since", "term", "token")
+    __slots__ = ("call", "done", "meta", "moved", "sender", "since", "term", "token")
 
     def __init__(
         self,
@@ -89,8 +89,9 @@ class Waiter(LoggedRequest, Generic[Token]):
         token: Token,
         since: float,
         caller: Caller | None,
+        call: int | None,
         meta: Meta | None,
-        sender: int = 0,
+        sender: int,
     ) -> None:
         super().__init__(kind, request, data)
         self.is_awaited = True
@@ -99,6 +100,7 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.since = since  # loop time, seconds
         self.moved = since  # the request timeout counts from here
         self.caller = caller
+        self.call = call  # None unless `done` answers a client's call
         self.meta = meta  # of the client's call
         self.sender = sender  # in the queue of proposals
         self.term = QUEUED  # or UNBOUND, or the only term in which it can enter the log
@@ -136,7 +138,8 @@ class Waiters:
         done: Done[Token],
         token: Token,
         now: float,
-        caller: Caller | None = None,
+        caller: Caller | None,
+        call: int | None = None,
         meta: Meta | None = None,
         sender: int = 0,
         left_out: LeftOut | None = None,
@@ -153,7 +156,7 @@ class Waiters:
             varint(len(payload)),
             payload,
         )
-        waiter = Waiter(kind, request, data, done, token, now, caller, meta, sender)
+        waiter = Waiter(kind, request, data, done, token, now, caller, call, meta, sender)
         waiter.left_out = left_out
         self._by_header[header] = waiter
         self.bytes += len(data)
@@ -196,7 +199,7 @@ class Waiters:
     def entries_of(self, calls: Collection[int]) -> set[bytes]:
         """Return the data of the entries that these calls wait for. This scans all waiters."""
         waiting = self._by_header.values()
-        return {each.data for each in waiting if isinstance(each.token, int) and each.token in calls}
+        return {each.data for each in waiting if each.call in calls}
 
     def find(self, data: bytes) -> Waiter[Any] | None:
         return self._by_header.get(_header_of(data))

@@ -14,6 +14,7 @@ from typing import Protocol
 from pyetcd._native import HALF_CLOSE, OPEN, UNARY, HttpRequest, HttpResponse, Meta, Server
 from pyetcd.api.local.counts import LocalCounts
 from pyetcd.proto.errors import OK
+from pyetcd.runtime.call_ids import is_local
 
 Body = bytes | Sequence[bytes]
 Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | None]
@@ -187,7 +188,7 @@ class CallRouter:
 
     def stalled_seconds(self, call: int) -> float:
         """As `Server.stalled_seconds`."""
-        on_wire = call if call >= 0 else self._local.http_of(call)
+        on_wire = self._local.http_of(call) if is_local(call) else call
         return self._server.stalled_seconds(on_wire) if on_wire else math.inf
 
     def send_many(self, messages: Sequence[tuple[int, Body]]) -> list[int]:
@@ -200,7 +201,7 @@ class CallRouter:
         if len(remote) == len(messages):
             return self._server.send_many(remote)
         backlogs = iter(self._server.send_many(remote) if remote else ())
-        return [next(backlogs) if call >= 0 else local.send(call, body) for call, body in messages]
+        return [local.send(call, body) if is_local(call) else next(backlogs) for call, body in messages]
 
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """As `Server.send_fanout`."""
@@ -208,8 +209,8 @@ class CallRouter:
         local = self._local
         if not local:
             return self._server.send_fanout(calls, body)
-        remote = [call for call in calls if call >= 0]
+        remote = [call for call in calls if not is_local(call)]
         if len(remote) == len(calls):
             return self._server.send_fanout(remote, body)
         backlogs = iter(self._server.send_fanout(remote, body) if remote else ())
-        return [next(backlogs) if call >= 0 else local.send(call, body) for call in calls]
+        return [local.send(call, body) if is_local(call) else next(backlogs) for call in calls]

@@ -23,6 +23,7 @@ from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
+from pyetcd.runtime.call_ids import is_local
 from pyetcd.storage.bolt import DatabaseError
 
 POLL_SECONDS = 0.25  # between two looks for a compaction
@@ -147,7 +148,7 @@ class ReplyInPieces:
                 _log.error("failed to answer an applied request", {"error": error})
                 self._outbox.on_damage(error)
             error = errors.TIMEOUT()
-        if self._owed_bytes and self._error is None and self._call >= 0:
+        if self._owed_bytes and self._error is None and not is_local(self._call):
             self._error, self._pieces = error, self._left_out.pieces(self._body)
             self._resume(queues=False)
         else:

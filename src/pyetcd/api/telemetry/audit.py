@@ -30,6 +30,7 @@ from pyetcd.api.telemetry.audit_fields import Fields, fields_of, range_fields
 from pyetcd.member.client_requests.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
+from pyetcd.runtime.call_ids import is_local
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -102,7 +103,7 @@ class Audit:
             return
         assert not isinstance(payload, HttpRequest | HttpResponse | None)
         assert meta is not None
-        self._say(path, call < 0, meta, seconds, fields_of(path, payload), code, message)
+        self._say(path, is_local(call), meta, seconds, fields_of(path, payload), code, message)
 
     def outside(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         """Wrap streams to record their opening. Install it outside all interceptors that may refuse them."""
@@ -114,7 +115,7 @@ class Audit:
 
         def opened(call: int, meta: Meta) -> Stream:
             self._open[call] = _Open(path, meta, self._clock())
-            if call < 0:
+            if is_local(call):
                 self._gateway.add(id(meta))
             try:
                 return opener(call, meta)
@@ -160,7 +161,7 @@ class Audit:
         if stream.leases:
             fields["leases"] = sorted(stream.leases)
         seconds = self._clock() - stream.began
-        self._say(stream.path, call < 0, stream.meta, seconds, fields, code, message)
+        self._say(stream.path, is_local(call), stream.meta, seconds, fields, code, message)
 
     def watches(self, permit: Permit) -> Permit:
         """Wrap the watch permission check so that it logs each decision."""

@@ -205,7 +205,7 @@ class Applier:
                 result,
                 lambda answer: self._done(running, answer, None),
                 lambda error: self._lost_answer(running, error),
-                call=running.waiter.token,
+                call=running.waiter.call,
                 meta=running.waiter.meta,
             )
         return True

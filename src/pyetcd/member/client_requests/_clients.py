@@ -8,6 +8,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.proto.errors import UNAVAILABLE, EtcdError
 from pyetcd.proto.retries import TURNED_AWAY
+from pyetcd.runtime.call_ids import is_local
 
 
 class Client(Flag):
@@ -29,10 +30,10 @@ def turned_away() -> EtcdError:
 
 
 def classify(meta: Meta, call: int = 0) -> Client:
-    """Return the client of a call. Calls of the JSON gateway have negative numbers."""
+    """Return the client of a call. That of the JSON gateway is unknown."""
     agent = meta.header("user-agent") or ""
     is_etcd_client = meta.header("client-api-version") is not None
-    if call < 0:
+    if is_local(call):
         return Client.UNKNOWN
     if "grpc-go/" in agent:
         return Client.GO if is_etcd_client else Client.GO_STUB

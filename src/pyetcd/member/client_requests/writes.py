@@ -17,7 +17,7 @@ import math
 from collections.abc import Callable, Collection, Set
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -61,6 +61,8 @@ MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
 QUEUE_POLL_SECONDS: Final = 0.5
 
+Call = TypeVar("Call", bound=int | None)
+
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
 
@@ -72,7 +74,7 @@ class _Turns(Protocol):
     def soon(self) -> None: ...
 
 
-def _settle(outcome: Outcome[Answer], token: None, answer: Answer | None, error: Exception | None) -> None:
+def _settle(outcome: Outcome[Answer], call: None, answer: Answer | None, error: Exception | None) -> None:
     """Pass the end of a proposal to the coroutine that waits in `Writes.request`."""
     if answer is None:
         assert error is not None, "a request ends with an answer or an error"
@@ -142,14 +144,14 @@ class Writes:
         kind: int,
         payload: bytes,
         request: Request,
-        done: Done[Token],
-        token: Token,
+        done: Done[Call],
+        call: Call,
         cost: int = 0,
         meta: Meta | None = None,
         left_out: LeftOut | None = None,
     ) -> bytes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
-        called later with the answer or error. `meta` identifies the caller and has its deadline."""
+        called later with `call` and the answer or error. `meta` identifies the caller and has its deadline."""
         if cost and not self._quota.has_room(cost):
             self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)
@@ -185,18 +187,18 @@ class Writes:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
         data = self._waiters.add(
-            kind, tag, payload, request, done, token, now, caller, meta, sender, left_out
+            kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if self._consensus.contact.is_lost and self._can_go_elsewhere(token, meta):
+        if self._consensus.contact.is_lost and self._can_go_elsewhere(call, meta):
             self._held.append(data)
         else:
             self._consensus.propose(data, sender)
         return data
 
-    def _can_go_elsewhere(self, token: object, meta: Meta | None) -> bool:
+    def _can_go_elsewhere(self, call: int | None, meta: Meta | None) -> bool:
         if not self._may_hold or self._is_full():  # only the queue refuses a sender's surplus
             return False
-        return isinstance(token, int) and meta is not None and classify(meta, token) in REPEATING
+        return call is not None and meta is not None and classify(meta, call) in REPEATING
 
     def note_cut_off(self) -> None:
         """Note that a fault may be hiding the cancellations of the held writes."""
@@ -230,7 +232,7 @@ class Writes:
         return errors.TOO_MANY_REQUESTS()
 
     def ended(self, calls: Collection[int]) -> None:
-        """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
+        """Abandon the requests of calls whose clients have gone."""
         self._give_up(self._waiters.entries_of(calls))
 
     def refuse_queued(self, applies: Callable[[int, Meta], bool], error: EtcdError) -> None:
@@ -238,9 +240,7 @@ class Writes:
         entries = [
             waiter.data
             for waiter in self._waiters.with_term(QUEUED)
-            if isinstance(waiter.token, int)
-            and waiter.meta is not None
-            and applies(waiter.token, waiter.meta)
+            if waiter.call is not None and waiter.meta is not None and applies(waiter.call, waiter.meta)
         ]
         self._consensus.withdraw(entries)
         for data in entries:
@@ -452,7 +452,7 @@ class Writes:
             return  # a new member replays history that the voters have compacted, and will free it too
         alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)
 
-        def done(token: None, answer: Answer | None, error: Exception | None) -> None:
+        def done(call: None, answer: Answer | None, error: Exception | None) -> None:
             self._raising_alarm = False
 
         try:
