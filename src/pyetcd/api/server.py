@@ -30,7 +30,7 @@ from pyetcd.api.local.client import LocalClient
 from pyetcd.api.local.counts import CALLER_HEADER, HANDLING_BOUNDS, LocalCounts
 from pyetcd.api.locks.election import Election
 from pyetcd.api.locks.lock import Lock
-from pyetcd.api.locks.lock_places import Places
+from pyetcd.api.locks.lock_places import LockKeys
 from pyetcd.api.plain_http.health import HealthChecks
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
@@ -176,7 +176,7 @@ class ClientServer:
 
             remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
         reviews = Reviews(member.auth, self.hub, loop, outbox.failures)
-        client, places = LocalClient(member, self.hub, outbox.local, reviews), Places()
+        client, lock_keys = LocalClient(member, self.hub, outbox.local, reviews), LockKeys()
         holder_of = partial(Holder, member.identity)
         readers = SlowReaders(member, outbox)
         watches = Watch(
@@ -190,7 +190,7 @@ class ClientServer:
             readers,
         )
         leases = Leases(member, outbox, leadership, loop)
-        self._open_calls = OpenCalls(member, self._server, watches, leases, places.connections)
+        self._open_calls = OpenCalls(member, self._server, watches, leases, lock_keys.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [
             KV(member, outbox),
@@ -199,8 +199,8 @@ class ClientServer:
             Cluster(member, unix),
             Maintenance(member, outbox, self._health),
             Auth(member, passwords, remembered),
-            Lock(client, places),
-            Election(client, places, outbox, leadership),
+            Lock(client, lock_keys),
+            Election(client, lock_keys, outbox, leadership),
             self._health,
         ]
 

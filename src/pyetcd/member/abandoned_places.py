@@ -20,19 +20,19 @@ from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, RequestOp, TxnRequ
 from pyetcd.raft import Compacted, Node
 
 
-async def release(member: Member, place: Release) -> None:
-    """Have the leader release the place. Raises TIMEOUT or NO_LEADER if the caller should look again."""
+async def release(member: Member, lock_key: Release) -> None:
+    """Have the leader release the key. Raises TIMEOUT or NO_LEADER if the caller should look again."""
     seconds = member.config.request_timeout_seconds
     try:
-        await member.ask_leader.ask(lambda url: member.calls.release_place(url, place, seconds))
+        await member.ask_leader.ask(lambda url: member.calls.release_place(url, lock_key, seconds))
     except WeLead:
-        await release_here(member, place)
+        await release_here(member, lock_key)
 
 
-async def release_here(member: Member, place: Release) -> None:
+async def release_here(member: Member, lock_key: Release) -> None:
     """Raises TIMEOUT if a later entry may name the key, or this member does not lead."""
-    node, request = member.consensus.node, _unless_first_or_written(place)
-    if _may_mention(node, place.key, place.seen):
+    node, request = member.consensus.node, _unless_first_or_written(lock_key)
+    if _may_mention(node, lock_key.key, lock_key.seen):
         raise errors.TIMEOUT
 
     def propose(run: Callable[[], None], fail: Callable[[Exception], None]) -> None:
@@ -52,15 +52,15 @@ def _may_mention(node: Node, key: bytes, after: int) -> bool:
         return True
 
 
-def _unless_first_or_written(place: Release) -> TxnRequest:
-    key, name = place.key, place.key.rpartition(b"/")[0]
-    unchanged = Compare(key=key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=place.written)
+def _unless_first_or_written(lock_key: Release) -> TxnRequest:
+    key, name = lock_key.key, lock_key.key.rpartition(b"/")[0]
+    unchanged = Compare(key=key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=lock_key.written)
     is_first = Compare(
         key=name + b"/",
         range_end=name + b"0",
         target=Compare.CREATE,
         result=Compare.GREATER,
-        create_revision=place.created - 1,
+        create_revision=lock_key.created - 1,
     )
     delete = RequestOp(request_delete_range=DeleteRangeRequest(key=key))
     unless_first = TxnRequest(compare=[is_first], failure=[delete])

@@ -52,17 +52,17 @@ ONCE_THERE = (
         ),
         (
             "member/abandoned_places.py",
-            "if _may_mention(node, place.key, place.seen):",
+            "if _may_mention(node, lock_key.key, lock_key.seen):",
             "if False:",
         ),
-        ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
+        ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == lock_key.inquiries:", "if True:"),
         schedule="a_place_that_a_retry_has_won_stays",
     ),
     defect(
         "a place is released where a retry may be about to find it",
         (
             "member/abandoned_places.py",
-            "if _may_mention(node, place.key, place.seen):",
+            "if _may_mention(node, lock_key.key, lock_key.seen):",
             "if False:",
         ),
         schedule="a_place_stays_if_a_retry_overtakes_its_release",

@@ -10,7 +10,7 @@ from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.locks import lock_queue
-from pyetcd.api.locks.lock_places import Places
+from pyetcd.api.locks.lock_places import LockKeys
 from pyetcd.api.services.one_request import OneRequest
 from pyetcd.proto import errors, strict
 from pyetcd.proto.election_pb2 import (
@@ -35,9 +35,11 @@ BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which an observer waits for its c
 class Election:
     """v3electionpb.Election."""
 
-    def __init__(self, client: LocalClient, places: Places, outbox: Outbox, leadership: Leadership) -> None:
+    def __init__(
+        self, client: LocalClient, lock_keys: LockKeys, outbox: Outbox, leadership: Leadership
+    ) -> None:
         self._client = client
-        self._places = places
+        self._lock_keys = lock_keys
         self._outbox = outbox
         self._leadership = leadership
         self.coroutines: Mapping[str, AsyncUnary] = {
@@ -53,7 +55,7 @@ class Election:
         client = self._client.on_behalf_of(meta)
         try:
             lease = await lock_queue.session(client, request.lease)
-            turn = await self._places.turn(client, request.name, lease, request.value)
+            turn = await self._lock_keys.turn(client, request.name, lease, request.value)
         except EtcdError as error:
             raise lock_queue.as_told(error) from None
         if turn.came is None:  # etcd reports a victory even then, to this caller and to its successor

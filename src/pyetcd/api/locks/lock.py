@@ -12,7 +12,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import AsyncUnary, Body
 from pyetcd.api.local.client import LocalClient
 from pyetcd.api.locks import lock_queue
-from pyetcd.api.locks.lock_places import Places
+from pyetcd.api.locks.lock_places import LockKeys
 from pyetcd.proto import strict
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest
@@ -23,9 +23,9 @@ SESSION_EXPIRED = "mutex: session is expired"
 class Lock:
     """v3lockpb.Lock."""
 
-    def __init__(self, client: LocalClient, places: Places) -> None:
+    def __init__(self, client: LocalClient, lock_keys: LockKeys) -> None:
         self._client = client
-        self._places = places
+        self._lock_keys = lock_keys
         self.coroutines: Mapping[str, AsyncUnary] = {
             "/v3lockpb.Lock/Lock": self.lock,
             "/v3lockpb.Lock/Unlock": self.unlock,
@@ -36,7 +36,7 @@ class Lock:
         client = self._client.on_behalf_of(meta)
         try:
             lease = await lock_queue.session(client, request.lease)
-            turn = await self._places.turn(client, request.name, lease)
+            turn = await self._lock_keys.turn(client, request.name, lease)
         except EtcdError as error:
             raise lock_queue.as_told(error) from None
         if turn.came is None:

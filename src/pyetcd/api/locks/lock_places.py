@@ -1,15 +1,14 @@
-"""Takes a place in a lock queue (`lock_queue`) for a caller, waits there, and releases it if the caller
-leaves.
+"""Puts a caller's key into a lock queue (`lock_queue`), waits there, and releases it if the caller leaves.
 
-A place is a key named after its lease, so several calls may share one. After a timeout or a lost connection,
+A lock key is named after its lease, so several calls may share one. After a timeout or a lost connection,
 a client retries with the same lease: here, through another member, or with its own recipe. A retry that finds
 the key need not write anything, and may win before this member has noticed that the first call is over. To
-delete the key then would make two holders, whereas a place that stays only blocks others until its lease
+delete the key then would make two holders, whereas a key that stays only blocks others until its lease
 ends. So these rules hold:
 
-* A place that is first in its queue is never released. The releasing transaction checks that itself, because
-  it may be applied long after it was proposed. A place that is not first has never been.
-* A member releases a place that it has created when its last call there has left, unless the key has been
+* A key that is first in its queue is never released. The releasing transaction checks that itself, because
+  it may be applied long after it was proposed. A key that is not first has never been.
+* A member releases a key that it has created when its last call there has left, unless the key has been
   written since this member wrote it, or the log shows that somebody else has asked for it. etcd's Campaign,
   and the Mutex of older clients, do not look at their key again after waiting. The member's `inquiries`
   cover the applied entries, and its `abandoned_places` the rest.
@@ -44,7 +43,7 @@ class WaitResult(NamedTuple):
     """The result of waiting in the queue.
 
     `created` is the key's create revision, and `asked` the revision of the transaction that asked for the
-    place. `came` is the revision at which the key was seen to be first, or None if it had been deleted by
+    key. `came` is the revision at which the key was seen to be first, or None if it had been deleted by
     then.
     """
 
@@ -54,11 +53,11 @@ class WaitResult(NamedTuple):
     came: int | None
 
 
-class Places:
-    """The places at which this member has calls, or which it is releasing."""
+class LockKeys:
+    """The keys at which this member has calls, or which it is releasing."""
 
     def __init__(self) -> None:
-        self._places: dict[bytes, _Place] = {}  # by key
+        self._lock_keys: dict[bytes, _LockKey] = {}  # by key
         self._callers: set[_Wish] = set()
 
     def connections(self) -> set[int]:
@@ -71,50 +70,50 @@ class Places:
         """Queue up and wait for the caller's turn. `value` is stored in the key. With None, an existing key
         keeps its value and a new one is empty."""
         wish = _Wish(client, lock_queue.prefix_of(name), lease, value)
-        place = self._enter(wish)
+        lock_key = self._enter(wish)
         try:
-            asked, created, is_first = await _take(wish, place)
+            asked, created, is_first = await _take(wish, lock_key)
             client.require_write(wish.key)
             if is_first and value is not None:  # as in etcd, a candidate still looks for predecessors
                 await lock_queue.until_first(client, wish.prefix, created)
             came = asked if is_first else await _wait(wish, created)
-            if place.created == created:
-                place.written = 0  # it is first or gone, so there is nothing to release
+            if lock_key.created == created:
+                lock_key.written = 0  # it is first or gone, so there is nothing to release
             return WaitResult(wish.key, created, asked, came)
         finally:
-            self._leave(wish, place)
+            self._leave(wish, lock_key)
 
-    def _enter(self, wish: _Wish) -> _Place:
-        place = self._places.get(wish.key)
-        if place is None:
-            place = self._places[wish.key] = _Place()
+    def _enter(self, wish: _Wish) -> _LockKey:
+        lock_key = self._lock_keys.get(wish.key)
+        if lock_key is None:
+            lock_key = self._lock_keys[wish.key] = _LockKey()
             wish.client.inquiries[wish.key] = 0
-        elif place.release is not None:
-            place.release.cancel()
-            place.release = None
-        place.calls += 1
+        elif lock_key.release is not None:
+            lock_key.release.cancel()
+            lock_key.release = None
+        lock_key.calls += 1
         self._callers.add(wish)
-        return place
+        return lock_key
 
-    def _leave(self, wish: _Wish, place: _Place) -> None:
+    def _leave(self, wish: _Wish, lock_key: _LockKey) -> None:
         self._callers.remove(wish)
-        place.calls -= 1
-        if place.calls:
+        lock_key.calls -= 1
+        if lock_key.calls:
             return
-        if place.written and place.is_own:
-            place.release = asyncio.get_running_loop().create_task(self._release(wish, place))
+        if lock_key.written and lock_key.is_own:
+            lock_key.release = asyncio.get_running_loop().create_task(self._release(wish, lock_key))
         else:
             self._forget(wish)
 
-    async def _release(self, wish: _Wish, place: _Place) -> None:
-        """Try until the release is answered, or refused for good. The next call at this place cancels it."""
+    async def _release(self, wish: _Wish, lock_key: _LockKey) -> None:
+        """Try until the release is answered, or refused for good. The next call at this key cancels it."""
         judged = 0
         while judged < JUDGED_MAX:
             try:
                 await wish.client.get(RangeRequest(key=wish.key))  # to apply the retries that are in the log
-                if wish.client.inquiries[wish.key] == place.inquiries:
-                    place.is_doomed = True
-                    await wish.client.release(wish.key, place.created, place.written)
+                if wish.client.inquiries[wish.key] == lock_key.inquiries:
+                    lock_key.is_doomed = True
+                    await wish.client.release(wish.key, lock_key.created, lock_key.written)
                 break
             except errors.AUTH_OLD_REVISION:
                 judged += 1  # bounded, because a JWT keeps its revision and never becomes valid again
@@ -125,12 +124,12 @@ class Places:
         self._forget(wish)
 
     def _forget(self, wish: _Wish) -> None:
-        del self._places[wish.key]
+        del self._lock_keys[wish.key]
         del wish.client.inquiries[wish.key]
 
 
-class _Place:
-    """What this member knows of a key."""
+class _LockKey:
+    """What this member knows of a lock key."""
 
     def __init__(self) -> None:
         self.calls = 0
@@ -148,7 +147,7 @@ class _Place:
 
 
 class _Wish:
-    """A caller's request for a place. Builds the transactions for it."""
+    """A caller's request for a key. Builds the transactions for it."""
 
     def __init__(self, client: LocalClient, prefix: bytes, lease: int, value: bytes | None) -> None:
         self.client = client
@@ -178,24 +177,24 @@ def _key_in(response: ResponseOp) -> KeyValue:
     return response.response_range.kvs[0]
 
 
-async def _take(wish: _Wish, place: _Place) -> tuple[int, int, bool]:
+async def _take(wish: _Wish, lock_key: _LockKey) -> tuple[int, int, bool]:
     """Create or find the key. Return the request's revision, the key's create revision, and whether the key
     is first."""
     while True:
         taken = await wish.client.txn(wish.take())
-        place.inquiries += 1
+        lock_key.inquiries += 1
         asked, is_first = taken.header.revision, wish.is_first_in(taken)
         if taken.succeeded:
-            place.wrote(asked, asked)
+            lock_key.wrote(asked, asked)
             return asked, asked, is_first
         present = _key_in(taken.responses[0])
         created = present.create_revision
-        is_safe = is_first or (present.mod_revision == place.written and not place.is_doomed)
+        is_safe = is_first or (present.mod_revision == lock_key.written and not lock_key.is_doomed)
         if is_safe and wish.value in (None, present.value):
             return asked, created, is_first
         written = await wish.client.txn(wish.write_again(created))
         if written.succeeded:
-            place.wrote(created, written.header.revision)
+            lock_key.wrote(created, written.header.revision)
             return asked, created, wish.is_first_in(written)
 
 
