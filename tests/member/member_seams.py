@@ -351,6 +351,7 @@ class Clients:
                 recorders=Recorders(None, None, None),
             )
         [self._port] = process.servers
+        self.services = services
         self.turn = services._on_wake
         services.connect()
         services.serve()

@@ -16,7 +16,7 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.store import AuthStore
 from pyetcd.config.checks import ConfigError, check_start
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.replication.proposals import SUCCESSION_TICKS, Proposals
 from pyetcd.net.urls import parse_urls
@@ -34,6 +34,7 @@ from pyetcd.raft import (
 )
 from tests.member.small_cluster import Buckets, member
 from tests.support.member.reconfiguration import LEARNER, World
+from tests.support.member.rights import AllRights
 
 
 @pytest.mark.parametrize("setting", ["listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"])
@@ -66,7 +67,7 @@ def test_a_leader_takes_proposals_for_its_successor_for_so_many_ticks() -> None:
     for voter in (2, 3):
         node.step(Message(MessageType.MsgVoteResp, to=1, from_=voter, term=node.term))
     node.transfer_leader(2)
-    proposals = Proposals(node, lambda: False)
+    proposals = Proposals(node, AllRights.judge, lambda: False)
     proposals.settle()
     node.step_down()
     for _ in range(SUCCESSION_TICKS):
@@ -82,7 +83,7 @@ def test_a_call_with_a_new_token_goes_on_once_that_is_applied_unless_its_time_is
     now, outcomes = SimpleNamespace(index=4, time=0.0), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    identity = Identity(auth, False)
+    identity = Callers(auth, False)
     meta = Meta(peer="", authority="", headers=[("token", "issued-after.4")], timeout_seconds=2.0)
     waits = TokenWaits(identity, lambda: now.index, lambda: now.time, 7.0, lambda run: run(), Mock(), Mock())
     assert waits.defer(meta, lambda: outcomes.append("run"), lambda error: outcomes.append(type(error)))
@@ -97,9 +98,7 @@ def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied()
     now, resumed = SimpleNamespace(index=4), []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    waits = TokenWaits(
-        Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock()
-    )
+    waits = TokenWaits(Callers(auth, False), lambda: now.index, float, 7.0, lambda run: run(), Mock(), Mock())
     for after in (4, 5):
         meta = Meta(peer="", authority="", headers=[("token", f"issued-after.{after}")], timeout_seconds=None)
         assert waits.defer(meta, partial(resumed.append, after), resumed.append)
@@ -114,7 +113,7 @@ def test_a_read_index_ends_the_wait_only_for_the_tokens_that_came_before_it() ->
     resumed, reads = [], []
     auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
     auth.enabled = True
-    identity, meta = Identity(auth, False), Meta(peer="", authority="", headers=[("token", "issued-after.9")])
+    identity, meta = Callers(auth, False), Meta(peer="", authority="", headers=[("token", "issued-after.9")])
     waits = TokenWaits(identity, int, float, 7.0, lambda run: run(), Mock(), lambda *read: reads.append(read))
     for name in ("first", "second", "third"):
         assert waits.defer(meta, partial(resumed.append, name), resumed.append)

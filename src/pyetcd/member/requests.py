@@ -8,8 +8,7 @@ Rules that hold here:
 
 * An ID is never reused. As in etcd's idutil, it has two bytes of member ID, five of start-up time in ms, and
   a one-byte counter that overflows into the time.
-* Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
-  `keep_after_failure`, which is called again if this member applies its entry after it has failed.
+* Every waiter is called exactly once: with the answer, an error or a timeout.
 * No waiter outlives its client's deadline.
 """
 
@@ -29,13 +28,15 @@ Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]
 
 MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
-LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 QUEUED: Final = 0  # as a waiter's term: it waits in the queue, and no other copy of it can commit
 UNBOUND: Final = -1  # as a waiter's term: it is proposed, and must not be repeated
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
 _ID_TAG: Final = b"\x08"  # field 1 of RequestHeader, varint
+_PUT_TAG: Final = 0x22
+_DELETE_RANGE_TAG: Final = 0x2A
+_TXN_TAG: Final = 0x32
 
 
 class RequestIds:
@@ -77,7 +78,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "lasts", "meta", "moved", "sender", "since", "term", "token")
+    __slots__ = ("call", "done", "meta", "moved", "sender", "since", "term", "token")
 
     def __init__(
         self,
@@ -88,8 +89,9 @@ class Waiter(LoggedRequest, Generic[Token]):
         token: Token,
         since: float,
         caller: Caller | None,
+        call: int | None,
         meta: Meta | None,
-        sender: int = 0,
+        sender: int,
     ) -> None:
         super().__init__(kind, request, data)
         self.is_awaited = True
@@ -98,10 +100,10 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.since = since  # loop time, seconds
         self.moved = since  # the request timeout counts from here
         self.caller = caller
+        self.call = call  # None unless `done` answers a client's call
         self.meta = meta  # of the client's call
         self.sender = sender  # in the queue of proposals
         self.term = QUEUED  # or UNBOUND, or the only term in which it can enter the log
-        self.lasts = False
 
     def is_too_late(self, waited_seconds: float) -> bool:
         """Whether the timeout that the client sent has passed."""
@@ -120,7 +122,6 @@ class Waiters:
         self.header_bytes = len(_HEADER_TAG) + 1 + len(_ID_TAG) + len(ids.next_varint())
         self._timeout_seconds = timeout_seconds
         self._by_header: dict[bytes, Waiter[Any]] = {}
-        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `keep_after_failure`
         self.bytes = 0
         self.failed = 0
         self.on_failed: Callable[[Waiter[Any]], object] = lambda waiter: None
@@ -137,7 +138,8 @@ class Waiters:
         done: Done[Token],
         token: Token,
         now: float,
-        caller: Caller | None = None,
+        caller: Caller | None,
+        call: int | None = None,
         meta: Meta | None = None,
         sender: int = 0,
         left_out: LeftOut | None = None,
@@ -154,7 +156,7 @@ class Waiters:
             varint(len(payload)),
             payload,
         )
-        waiter = Waiter(kind, request, data, done, token, now, caller, meta, sender)
+        waiter = Waiter(kind, request, data, done, token, now, caller, call, meta, sender)
         waiter.left_out = left_out
         self._by_header[header] = waiter
         self.bytes += len(data)
@@ -174,10 +176,6 @@ class Waiters:
         """Return the waiters that have this term, the oldest first. This scans all waiters."""
         return [waiter for waiter in self._by_header.values() if waiter.term == term]
 
-    def keep_after_failure(self, data: bytes) -> None:
-        """Deliver this entry's answer even after its waiter has failed, for embedding programs."""
-        self._by_header[_header_of(data)].lasts = True
-
     def take(self, data: bytes) -> Waiter[Any] | None:
         """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)
@@ -185,8 +183,6 @@ class Waiters:
         if waiter is not None:
             del self._by_header[header]
             self.bytes -= len(waiter.data)
-        elif self._lasting:
-            waiter = self._lasting.pop(header, None)
         return waiter
 
     def drop(self, data: bytes, error: Exception) -> None:
@@ -196,10 +192,6 @@ class Waiters:
         if waiter is None:
             return
         self.bytes -= len(waiter.data)
-        if waiter.lasts:
-            self._lasting[header] = waiter
-            if len(self._lasting) > LASTING_MAX:
-                del self._lasting[next(iter(self._lasting))]
         self.failed += 1
         self.on_failed(waiter)
         waiter.done(waiter.token, None, error)
@@ -207,7 +199,7 @@ class Waiters:
     def entries_of(self, calls: Collection[int]) -> set[bytes]:
         """Return the data of the entries that these calls wait for. This scans all waiters."""
         waiting = self._by_header.values()
-        return {each.data for each in waiting if isinstance(each.token, int) and each.token in calls}
+        return {each.data for each in waiting if each.call in calls}
 
     def find(self, data: bytes) -> Waiter[Any] | None:
         return self._by_header.get(_header_of(data))
@@ -239,6 +231,11 @@ def first_tag(data: bytes) -> int:
     if data.startswith(_HEADER_TAG) and (behind := varint_end(data, 2, len(data))):
         at = behind + varint_of(data, 2, behind)
     return data[at] if at < len(data) else 0
+
+
+def is_of_keys(data: bytes) -> bool:
+    """Return whether an entry is a put, a deletion or a transaction, without parsing it."""
+    return first_tag(data) in (_PUT_TAG, _DELETE_RANGE_TAG, _TXN_TAG)
 
 
 def _header_of(data: bytes) -> bytes:

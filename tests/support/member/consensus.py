@@ -33,6 +33,7 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
+from tests.support.member.rights import AllRights
 from tests.support.direct_storage import close_now
 
 MEMBER = 0x8E9E05C52164694D
@@ -153,6 +154,7 @@ class SoleVoter:
                 wal=self.wal,
                 snapshots=NoSnapshots(),
                 lost_writes=LostWrites(node, Waiters(RequestIds(MEMBER, 0), math.inf), lambda id: NOTHING),
+                rights=AllRights(),
                 ahead=Ahead(node, self._backend, 0, lambda id: False),
                 phases=Phases(self.loop.time),
                 loop=self.loop,

@@ -10,6 +10,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 
 from pyetcd._native import Meta
+from pyetcd.auth.caller import Caller
 from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.tokens import Tokens
 from pyetcd.config.server_config import ServerConfig
@@ -36,9 +37,10 @@ from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.client_requests._lost_writes import LostWrites
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
+from pyetcd.member.client_requests.rights import Rights
 from pyetcd.member.client_requests.token_waits import TokenWaits
 from pyetcd.member.client_requests.writes import Meters, Pipeline, Writes
 from pyetcd.member.jobs import Jobs
@@ -175,7 +177,7 @@ class Parts:
         self.checks = state.checks
         self._position = state.position
         self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
-        self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
+        self.identity = Callers(self.auth, config.client_tls.client_cert_auth)
         self.upkeep = Upkeep(
             config=config,
             opened=opened,
@@ -256,6 +258,7 @@ class Parts:
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
         self.lost_writes = LostWrites(opened.node, self._waiters, self.transport.announcement)
+        self._rights = Rights(self.state, opened.node, self.identity, self._waiters)
         self._applier = Applier(
             state=self.state,
             waiters=self._waiters,
@@ -293,6 +296,7 @@ class Parts:
                 wal=opened.wal,
                 snapshots=self.installer,
                 lost_writes=self.lost_writes,
+                rights=self._rights,
                 ahead=self._ahead,
                 phases=self.phases,
                 loop=loop,
@@ -400,6 +404,7 @@ class Parts:
             config=config,
             state=self.state,
             identity=self.identity,
+            rights=self._rights,
             quota=self.quota,
             pipeline=Pipeline(self._waiters, self.consensus, self.transport),
             turn=turn,
@@ -637,7 +642,7 @@ class Parts:
     @abstractmethod
     def _log_failed(self, error: Exception) -> None: ...
     @abstractmethod
-    def _propose_change(self, change: AnyConfChange) -> None: ...
+    def _propose_change(self, change: AnyConfChange, caller: Caller) -> None: ...
     @abstractmethod
     def _read_index_answered(self, state: ReadState) -> None: ...
     @abstractmethod

@@ -8,8 +8,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.proto.errors import UNAVAILABLE, EtcdError
 from pyetcd.proto.retries import TURNED_AWAY
-
-OWN_AGENTS_WITHOUT_FAILOVER: Final = ("grpc-pyetcd/0.1.", "grpc-pyetcd/0.2.", "grpc-pyetcd/0.3.")
+from pyetcd.runtime.call_ids import is_local
 
 
 class Client(Flag):
@@ -23,6 +22,7 @@ class Client(Flag):
 
 
 REPEATING: Final = Client.GO | Client.OURS  # they repeat even a write that is turned away
+MATCHING_LEASES: Final = Client.GO | Client.OURS | Client.JETCD  # by the ID in a renewal's answer
 
 
 def turned_away() -> EtcdError:
@@ -30,10 +30,10 @@ def turned_away() -> EtcdError:
 
 
 def classify(meta: Meta, call: int = 0) -> Client:
-    """Return the client of a call. Calls of the JSON gateway have negative numbers."""
+    """Return the client of a call. That of the JSON gateway is unknown."""
     agent = meta.header("user-agent") or ""
     is_etcd_client = meta.header("client-api-version") is not None
-    if call < 0 or agent.startswith(OWN_AGENTS_WITHOUT_FAILOVER):
+    if is_local(call):
         return Client.UNKNOWN
     if "grpc-go/" in agent:
         return Client.GO if is_etcd_client else Client.GO_STUB

@@ -15,13 +15,16 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Collection, Set
+from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
+
+from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd._quorum import quorum_of
-from pyetcd.auth.caller import Caller
+from pyetcd.auth.caller import ANONYMOUS, Caller
 from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
@@ -30,7 +33,8 @@ from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
-from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.identity import Callers
+from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
@@ -45,7 +49,7 @@ from pyetcd.peer.transport import Transport
 from pyetcd.proto import _replicas, errors, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
-from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
@@ -56,6 +60,8 @@ MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are un
 MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
 QUEUE_POLL_SECONDS: Final = 0.5
+
+Call = TypeVar("Call", bound=int | None)
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
@@ -68,21 +74,13 @@ class _Turns(Protocol):
     def soon(self) -> None: ...
 
 
-def _settle(
-    outcome: Outcome[Answer],
-    unheard: Callable[[Answer], None] | None,
-    token: None,
-    answer: Answer | None,
-    error: Exception | None,
-) -> None:
+def _settle(outcome: Outcome[Answer], call: None, answer: Answer | None, error: Exception | None) -> None:
     """Pass the end of a proposal to the coroutine that waits in `Writes.request`."""
     if answer is None:
         assert error is not None, "a request ends with an answer or an error"
         outcome.fail(error)
     elif not outcome.has_ended:
         outcome.succeed(answer)
-    elif unheard is not None:
-        unheard(answer)
 
 
 class Pipeline(NamedTuple):
@@ -108,7 +106,8 @@ class Writes:
         self,
         config: ServerConfig,
         state: ReplicatedState,
-        identity: Identity,
+        identity: Callers,
+        rights: Rights,
         quota: Quota,
         pipeline: Pipeline,
         turn: _Turns,
@@ -132,6 +131,8 @@ class Writes:
         self._alarms = state.alarms
         self._cluster = state.cluster
         self._identity = identity
+        self._rights = rights
+        self._waiting_change: Message | None = None  # a follower's, whose sender cannot be judged yet
         self._quota = quota
         self._waiters = waiters
         self._consensus = consensus
@@ -156,14 +157,14 @@ class Writes:
         kind: int,
         payload: bytes,
         request: Request,
-        done: Done[Token],
-        token: Token,
+        done: Done[Call],
+        call: Call,
         cost: int = 0,
         meta: Meta | None = None,
         left_out: LeftOut | None = None,
     ) -> bytes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
-        called later with the answer or error. `meta` identifies the caller and has its deadline."""
+        called later with `call` and the answer or error. `meta` identifies the caller and has its deadline."""
         if cost and not self._quota.has_room(cost):
             self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)
@@ -181,6 +182,8 @@ class Writes:
                 size += 2 + len(caller.encoded)
         if meta is not None:
             self._samples.write(meta, caller, request, size)
+            if caller is None and kind in APPLIED_FOR_ANYONE:
+                caller = ANONYMOUS
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
@@ -197,18 +200,18 @@ class Writes:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
         data = self._waiters.add(
-            kind, tag, payload, request, done, token, now, caller, meta, sender, left_out
+            kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if self._consensus.contact.is_lost and self._can_go_elsewhere(token, meta):
+        if self._consensus.contact.is_lost and self._can_go_elsewhere(call, meta):
             self._held.append(data)
         else:
             self._consensus.propose(data, sender)
         return data
 
-    def _can_go_elsewhere(self, token: object, meta: Meta | None) -> bool:
+    def _can_go_elsewhere(self, call: int | None, meta: Meta | None) -> bool:
         if not self._may_hold or self._is_full():  # only the queue refuses a sender's surplus
             return False
-        return isinstance(token, int) and meta is not None and classify(meta, token) in REPEATING
+        return call is not None and meta is not None and classify(meta, call) in REPEATING
 
     def note_cut_off(self) -> None:
         """Note that a fault may be hiding the cancellations of the held writes."""
@@ -242,7 +245,7 @@ class Writes:
         return errors.TOO_MANY_REQUESTS()
 
     def ended(self, calls: Collection[int]) -> None:
-        """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
+        """Abandon the requests of calls whose clients have gone."""
         self._give_up(self._waiters.entries_of(calls))
 
     def refuse_queued(self, applies: Callable[[int, Meta], bool], error: EtcdError) -> None:
@@ -250,9 +253,7 @@ class Writes:
         entries = [
             waiter.data
             for waiter in self._waiters.with_term(QUEUED)
-            if isinstance(waiter.token, int)
-            and waiter.meta is not None
-            and applies(waiter.token, waiter.meta)
+            if waiter.call is not None and waiter.meta is not None and applies(waiter.call, waiter.meta)
         ]
         self._consensus.withdraw(entries)
         for data in entries:
@@ -273,10 +274,33 @@ class Writes:
             except errors.EtcdError:
                 raise ProposalDropped from None
         try:
-            self._consensus.forward(message)
+            if not message.context or self._admits_change(message):
+                self._consensus.forward(message)
         except ProposalDropped:
             self._reasons.refusals.note("a follower's proposal was dropped", None)
             raise
+
+    def _admits_change(self, message: Message) -> bool:
+        """Judge the caller in the context of a change of members. Return False if the change has to wait,
+        and raise ProposalDropped if the caller is no longer root."""
+        try:
+            header = RequestHeader.FromString(message.context)
+        except DecodeError:
+            raise ProposalDropped from None
+        caller = Caller(header.username, header.auth_revision)
+        if self._node.is_leader and self._rights.must_wait(caller):
+            self._waiting_change = message  # raft takes only one change at a time
+            return False
+        if self._rights.has_lost(caller, needs_root=True):
+            raise ProposalDropped
+        return True
+
+    def retry_change(self) -> None:
+        """Judge a follower's waiting change of members again. Drop it if this member no longer leads."""
+        message, self._waiting_change = self._waiting_change, None
+        if message is not None and self._node.is_leader:
+            with suppress(ProposalDropped):
+                self.forward(message)
 
     def _wait_for_backend(self, meta: Meta | None) -> None:
         """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if that may take long."""
@@ -314,10 +338,14 @@ class Writes:
         data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
         self._consensus.propose_as_leader(term, data)
 
-    def propose_change(self, change: AnyConfChange) -> None:
-        if self._follows_removed_leader():
+    def propose_change(self, change: AnyConfChange, caller: Caller) -> None:
+        """Propose a change of members for a caller who has just been checked, or raise ProposalDropped.
+
+        The entry has no room for the caller, so a follower sends it along as the context of its message.
+        """
+        if self._follows_removed_leader() or self._rights.must_wait(caller):
             raise ProposalDropped
-        self._consensus.propose_change(change)
+        self._consensus.propose_change(change, caller.encoded)
         self._turn.run()
 
     def _check_size(self, kind: int, payload: bytes, caller: Caller | None) -> None:
@@ -330,27 +358,16 @@ class Writes:
             raise errors.REQUEST_TOO_LARGE
 
     async def request(
-        self,
-        kind: int,
-        payload: bytes,
-        request: Request,
-        cost: int = 0,
-        meta: Meta | None = None,
-        unheard: Callable[[Answer], None] | None = None,
+        self, kind: int, payload: bytes, request: Request, cost: int = 0, meta: Meta | None = None
     ) -> Answer:
-        """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
-        passed to `unheard`, which only other programs use."""
+        """`propose` for coroutines."""
         outcome: Outcome[Answer] = Outcome(self._loop)
-        data = self.propose(kind, payload, request, partial(_settle, outcome, unheard), None, cost, meta)
-        if unheard is not None:
-            self._waiters.keep_after_failure(data)
+        data = self.propose(kind, payload, request, partial(_settle, outcome), None, cost, meta)
         self._turn.soon()
         try:
             return await outcome.wait()
         except asyncio.CancelledError:
             self._give_up({data})
-            if unheard is not None and outcome.results:
-                unheard(outcome.results[0])  # the answer and the cancellation came in one turn
             raise
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:
@@ -448,7 +465,7 @@ class Writes:
             return  # a new member replays history that the voters have compacted, and will free it too
         alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)
 
-        def done(token: None, answer: Answer | None, error: Exception | None) -> None:
+        def done(call: None, answer: Answer | None, error: Exception | None) -> None:
             self._raising_alarm = False
 
         try:

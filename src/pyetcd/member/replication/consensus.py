@@ -112,7 +112,8 @@ class Consensus:
         self._is_behind = listener.is_behind
         self._pacing = Pacing(loop.time)
         self.contact = Contact(node)
-        self._proposals = Proposals(node, listener.holds_revocations)
+        self._rights = config.rights
+        self._proposals = Proposals(node, config.rights.judge, listener.holds_revocations)
         self._queue = self._proposals.queue
         self._window = Window(node, loop.time, config.window_bytes_max)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
@@ -223,9 +224,9 @@ class Consensus:
         """Drop those of `proposals` that are still queued."""
         self._proposals.withdraw(proposals)
 
-    def propose_change(self, change: AnyConfChange) -> None:
+    def propose_change(self, change: AnyConfChange, context: bytes) -> None:
         """Propose a change of the configuration. Raises ProposalDropped."""
-        self.node.propose_conf_change(change)
+        self.node.propose_conf_change(change, context)
 
     def flush(self) -> None:
         """Acknowledge durable appends, propose the queued entries if pacing allows, and carry out raft's
@@ -299,6 +300,7 @@ class Consensus:
         if batch:
             self._phases.proposed()
             self._propose(batch, self._lost_writes.bind(batch))
+        self._rights.end_batch()
         return bool(batch)
 
     def _propose(self, proposals: list[bytes], is_bound: bool) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple, Protocol
 
 from pyetcd.member.replication._ahead import Ahead
+from pyetcd.member.replication.fair_queue import Verdict
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.raft import Entry, MemoryStorage, Message, Node, ReadState, Snapshot
 from pyetcd.storage.wal import Wal
@@ -37,6 +38,13 @@ class BoundWrites(Protocol):
     def are_undecided(self) -> bool: ...
 
 
+class CommandRights(Protocol):
+    """The part of `Rights` that keeps a command out of a batch if its sender has lost the right to it."""
+
+    def judge(self, data: bytes) -> Verdict: ...
+    def end_batch(self) -> None: ...
+
+
 class ConsensusConfig(NamedTuple):
     """The parts that `Consensus` drives."""
 
@@ -45,6 +53,7 @@ class ConsensusConfig(NamedTuple):
     wal: Wal
     snapshots: SnapshotInstaller
     lost_writes: BoundWrites
+    rights: CommandRights
     ahead: Ahead
     phases: Phases
     loop: Loop
