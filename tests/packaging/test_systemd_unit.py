@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -62,3 +63,17 @@ def test_etcd_runs_where_memory_is_never_written_and_executed() -> None:
         env=dict(os.environ),
     )
     assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("folder", ["systemd", "debian"])
+def test_a_member_waits_for_its_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, folder: str) -> None:
+    text = (ROOT / "packaging" / folder / "etcd.service").read_text()
+    [data_dir] = re.findall(r"ETCD_DATA_DIR=(\S+)", text)
+    mount = data_dir.strip("/").replace("/", "-") + ".mount"
+    (tmp_path / mount).write_text(f"[Mount]\nWhat=tmpfs\nWhere={data_dir}\nType=tmpfs\n")
+    unit = tmp_path / "etcd.service"
+    unit.write_text(re.sub(r"(?m)^StateDirectory.*", "", text))  # that would imply the dependency too
+    monkeypatch.setenv("SYSTEMD_LOG_LEVEL", "debug")
+    dump = analyze("verify", "--man=no", str(unit)).stdout
+    assert f"Requires: {mount} " in dump
+    assert f"After: {mount} " in dump
