@@ -311,12 +311,16 @@ class _Copy:
 
 
 def defragment_now(
-    files: Files, backend: Backend, reached: Callable[[int], object] = lambda copied: None
+    files: Files,
+    backend: Backend,
+    reached: Callable[[int], object] = lambda copied: None,
+    *,
+    checksums: bool = False,
 ) -> None:
     """Defragment an unused database synchronously. Reopen the backend afterwards.
 
     On DatabaseError or OSError the database is unchanged. `reached` receives the number of bytes copied so
-    far, and finally the database's size.
+    far, and finally the database's size. With `checksums`, the copy gets its own `db.sum`.
     """
     path = backend.path
     took = logs.stopwatch()
@@ -327,22 +331,27 @@ def defragment_now(
     _remove(files, copy)
     pin = backend.pin()
     try:
-        after = _copy_now(files, pin, copy, reached)
+        after = _copy_now(files, pin, copy, reached, checksums)
         reached(before[0])
         rename_over(files, copy, path)
     except BaseException:
         _remove(files, copy)
+        _remove(files, copy + ".sum")
         raise
     finally:
         pin.close()
+    if checksums:
+        files.rename(copy + ".sum", path + ".sum")
     files.fsync_dir(directory)
     remove_replaced(files, copy, path)
     _log_finished(path, before, after, took())
 
 
-def _copy_now(files: Files, pin: Pinned, path: str, reached: Callable[[int], object]) -> Sizes:
+def _copy_now(
+    files: Files, pin: Pinned, path: str, reached: Callable[[int], object], checksums: bool
+) -> Sizes:
     """Write the pinned state to a new database in one durable commit."""
-    target = Database.open(files, path, checksums=False, grow_bytes=0)
+    target = Database.open(files, path, checksums=checksums, grow_bytes=0)
     copied = 0
     try:
         commit = target.begin()

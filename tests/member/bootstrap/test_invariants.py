@@ -163,3 +163,25 @@ def test_a_restarted_member_cannot_send_a_new_one_its_log(tmp_path: Path) -> Non
     member = bare(config)
     assert member.opened.storage.first_index() == 2
     member.stop()
+
+
+@pytest.mark.parametrize("is_gos", [False, True])
+def test_a_defragmenting_start_judges_as_any_other(tmp_path: Path, is_gos: bool) -> None:
+    """Only a crash of Go etcd explains a database that is ahead of its log."""
+    config = configured(tmp_path, bootstrap_defrag_threshold_megabytes=1)
+    place = DataDir(config.data_dir)
+    write(place, Case(TAIL, (31, 2), ""), 1 << 16)
+    backend = Backend.open(FILES, place.database, None)
+    backend.put(META, b"filler", bytes(2 << 20))
+    close_now(backend)
+    backend = Backend.open(FILES, place.database, None)
+    backend.delete(META, b"filler")
+    close_now(backend)
+    if is_gos:
+        Path(place.database + ".sum").unlink()
+        bare(config).stop()
+    else:
+        for _ in range(2):
+            with pytest.raises(WalCorrupt, match="the log ends with entry 30"):
+                bare(config)
+    assert FILES.file_size(place.database) < 2 << 20

@@ -82,7 +82,8 @@ class DatabaseOpener:
             return backend
         path = backend.path
         try:
-            defragment_now(self.files, backend)
+            # The checksums tell `invariants.may_be_ahead` which program has written the database.
+            defragment_now(self.files, backend, checksums=backend.database.checked_sums)
         finally:
             backend.discard()
         return self._open(path)
