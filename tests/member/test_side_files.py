@@ -13,7 +13,7 @@ from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.cluster.datadir import DataDir, Forgotten
 from pyetcd.cluster.identity import Identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, Incarnation
-from pyetcd.cluster.side_files import condemn_database, why_barred
+from pyetcd.cluster.side_files import bar_mark, condemn_database
 from pyetcd.peer.calls import INCARNATION
 from pyetcd.storage.bolt import Database
 from tests.member.member_seams import InPlace, UnsyncedFiles
@@ -89,9 +89,9 @@ def test_a_marker_counts_beside_a_damaged_or_lost_log(place: DataDir) -> None:
     Path(place.forgotten).write_text("lost entries")
     [segment] = Path(place.wal).glob("*.wal")
     segment.write_bytes(b"garbage" * 100)
-    assert why_barred(FILES, place) == "lost entries"
+    assert bar_mark(FILES, place).why == "lost entries"
     segment.unlink()
-    assert why_barred(FILES, place) == "lost entries"
+    assert bar_mark(FILES, place).why == "lost entries"
 
 
 def test_a_database_that_differed_is_refused_until_it_is_replaced(place: DataDir) -> None:

@@ -88,16 +88,14 @@ def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
     return int(term) if term.isdecimal() else 0, why or "a leader has said that entries are missing"
 
 
-def why_doubted(files: Files, place: DataDir) -> str | None:
-    """Return the claim in `doubted`, or None unless that file exists and counts."""
-    doubt = read_doubt(files, place)
-    return doubt[1] if doubt and not has_other_log(files, place) else None
-
-
 def doubt_mark(files: Files, place: DataDir, *, is_only_voter: bool) -> Mark | None:
-    why = why_doubted(files, place)
+    """Return what `doubted` says, or None unless that file exists and counts."""
+    doubt = read_doubt(files, place)
+    if doubt is None or has_other_log(files, place):
+        return None
+    _, why = doubt
     standing = Standing.SUSPECT_ALONE if is_only_voter else Standing.SUSPECT
-    return None if why is None else Mark(standing, place.doubted, why, remedy(standing, place.path))
+    return Mark(standing, place.doubted, why, remedy(standing, place.path))
 
 
 def bar(files: Files, place: DataDir, why: str, *, overwrite: bool = False) -> None:
@@ -111,7 +109,7 @@ def condemn_database(files: Files, place: DataDir, why: str) -> None:
 
     An existing marker stays as it is.
     """
-    if why_forgotten(files, place) is None:
+    if not files.exists(place.forgotten):
         note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
 
 
@@ -120,40 +118,25 @@ def text_to_store(error: BaseException) -> str:
     return error.stored_text if isinstance(error, GaveWay) else str(error)
 
 
-def why_forgotten(files: Files, place: DataDir) -> str | None:
-    """Return the text of `forgotten` if that exists, even if it does not count."""
-    if not files.exists(place.forgotten):
-        return None
-    text = files.read(place.forgotten).decode("utf-8", "replace").strip()
-    return text.partition(_FORMER_ADVICE)[0] or "this member must not rejoin its cluster"
-
-
-def why_barred(files: Files, place: DataDir) -> str | None:
-    """Return the reason in `forgotten`, or None unless that file exists and counts."""
-    text = why_forgotten(files, place)
-    if text is None or has_other_log(files, place):
-        return None
-    why, _, checksum = text.partition(_DATABASE_SUM)
-    return None if checksum and checksum != _database_sum(files, place) else why
-
-
-def is_giving_way(why: str) -> bool:
-    return why.startswith(_GAVE_WAY)
-
-
-def standing_of_bar(why: str) -> Standing:
-    """Return the state that this reason in `forgotten` shows."""
-    if is_giving_way(why):
-        return Standing.GAVE_WAY
-    return Standing.WIPED if NEW_LOG in why or _FORMER_NEW_LOG in why else Standing.BARRED
-
-
 def bar_mark(files: Files, place: DataDir) -> Mark | None:
-    why = why_barred(files, place)
-    if why is None:
+    """Return what `forgotten` says, or None unless that file exists and counts."""
+    if not files.exists(place.forgotten) or has_other_log(files, place):
         return None
-    standing = standing_of_bar(why)
-    return Mark(standing, place.forgotten, why.partition(_GAVE_WAY_ADVICE)[0], remedy(standing, place.path))
+    standing, why, checksum = _parse_bar(files.read(place.forgotten))
+    if checksum and checksum != _database_sum(files, place):
+        return None
+    return Mark(standing, place.forgotten, why, remedy(standing, place.path))
+
+
+def _parse_bar(stored: bytes) -> tuple[Standing, str, str]:
+    """Split the text of `forgotten` into a state, a reason, and the checksum of a database that it blames."""
+    text = stored.decode("utf-8", "replace").strip().partition(_FORMER_ADVICE)[0]
+    why, _, checksum = text.partition(_DATABASE_SUM)
+    if why.startswith(_GAVE_WAY):
+        return Standing.GAVE_WAY, why.partition(_GAVE_WAY_ADVICE)[0], checksum
+    if NEW_LOG in why or _FORMER_NEW_LOG in why:
+        return Standing.WIPED, why, checksum
+    return Standing.BARRED, why or "this member must not rejoin its cluster", checksum
 
 
 def check_not_barred(files: Files, place: DataDir) -> None:
@@ -186,7 +169,7 @@ def clear_outdated(files: Files, place: DataDir, log: wal.Wal, *, is_forced: boo
     An outdated `identity` alone is left to be overwritten, because the start may still be refused. But it
     would also void the marker that a forced start writes next.
     """
-    if why_barred(files, place) is None:
+    if bar_mark(files, place) is None:
         clear_note(files, place, place.forgotten)
     recorded = read_identity(files, place)
     if recorded is None or not recorded.log or valid_identity(files, place, log):

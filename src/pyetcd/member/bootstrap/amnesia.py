@@ -122,7 +122,7 @@ class Amnesia:
             )
             return OtherIncarnation(reason, self._data_dir)
         if has_served:
-            return self._confirm_loss(side_files.NEW_LOG)
+            return self._confirm_loss(Standing.WIPED, side_files.NEW_LOG)
         # Durably, or a power cut would bring the question back, and the answer would then be another.
         side_files.clear_notes(self._files, self._data_dir)
         self._become(Standing.SOUND)
@@ -153,7 +153,7 @@ class Amnesia:
         is_repeated = leader == self._claiming_leader and term == self._claim_term
         if is_repeated:
             if now - self._claimed_at >= CERTAIN_SECONDS:
-                return self._confirm_loss(self._claim)
+                return self._confirm_loss(Standing.BARRED, self._claim)
             return None
         self._claiming_leader = leader
         self._claimed_at = now
@@ -186,7 +186,7 @@ class Amnesia:
         if message.type is not MessageType.MsgHeartbeat or self.is_unknown or not self.is_in_doubt:
             return None
         if message.term > self._claim_term:
-            return self._confirm_loss(self._claim)
+            return self._confirm_loss(Standing.BARRED, self._claim)
         try:
             side_files.clear_doubted(self._files, self._data_dir)
         except OSError as error:  # the next heartbeat tries again
@@ -198,7 +198,7 @@ class Amnesia:
         self._become(Standing.SOUND)
         return None
 
-    def _confirm_loss(self, reason: str) -> Forgotten:
+    def _confirm_loss(self, standing: Standing, reason: str) -> Forgotten:
         """Mark the data directory as unusable, and return the error to exit with."""
         text = (
             f"member {self._local_id:x} has lost what it had acknowledged: {reason}. It must neither vote "
@@ -208,5 +208,5 @@ class Amnesia:
             side_files.bar(self._files, self._data_dir, text, overwrite=True)
         except OSError as error:  # the loss will be detected again
             _log.error(_NOT_MARKED, {"error": error})
-        advice = remedy(side_files.standing_of_bar(text), self._data_dir.path, f"{self._local_id:x}")
+        advice = remedy(standing, self._data_dir.path, f"{self._local_id:x}")
         return Forgotten(f"{text}. {advice}")
