@@ -114,4 +114,4 @@ class ClaimFile:
         self.write(claimant)
 
     def delete(self) -> None:
-        datadir.clear_note(self._files, self._place, self._place.seen_cluster)
+        datadir.clear_note(self._files, self._place.seen_cluster)

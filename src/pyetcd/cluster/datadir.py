@@ -245,14 +245,14 @@ def restored_from(files: Files, place: DataDir) -> str:
     return files.read(place.restored_from)[:64].decode("ascii", "ignore").strip()
 
 
-def clear_note(files: Files, place: DataDir, path: str) -> None:
+def clear_note(files: Files, path: str) -> None:
     if files.exists(path):
         files.unlink(path)
         files.fsync_dir(path.rpartition("/")[0])
 
 
-def note(files: Files, place: DataDir, path: str, text: str) -> None:
-    """Durably write a marker file of `place`, such as `forgotten`."""
+def note(files: Files, path: str, text: str) -> None:
+    """Durably write a marker file, such as `forgotten`."""
     _write(files, path, text)
     files.fsync_dir(path.rpartition("/")[0])
 

@@ -65,7 +65,7 @@ class Mark(NamedTuple):
 
 
 def mark_unanswered(files: Files, place: DataDir) -> None:
-    note(files, place, place.unanswered, _UNANSWERED)
+    note(files, place.unanswered, _UNANSWERED)
 
 
 def is_unanswered(files: Files, place: DataDir) -> bool:
@@ -73,11 +73,11 @@ def is_unanswered(files: Files, place: DataDir) -> bool:
 
 
 def mark_doubted(files: Files, place: DataDir, term: int, why: str) -> None:
-    note(files, place, place.doubted, f"{term} {why}")
+    note(files, place.doubted, f"{term} {why}")
 
 
 def clear_doubted(files: Files, place: DataDir) -> None:
-    clear_note(files, place, place.doubted)
+    clear_note(files, place.doubted)
 
 
 def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
@@ -101,7 +101,7 @@ def doubt_mark(files: Files, place: DataDir, *, is_only_voter: bool) -> Mark | N
 def bar(files: Files, place: DataDir, why: str, *, overwrite: bool = False) -> None:
     """Durably refuse later starts."""
     if overwrite or not files.exists(place.forgotten):
-        note(files, place, place.forgotten, why)
+        note(files, place.forgotten, why)
 
 
 def condemn_database(files: Files, place: DataDir, why: str) -> None:
@@ -170,25 +170,25 @@ def clear_outdated(files: Files, place: DataDir, log: wal.Wal, *, is_forced: boo
     would also void the marker that a forced start writes next.
     """
     if bar_mark(files, place) is None:
-        clear_note(files, place, place.forgotten)
+        clear_note(files, place.forgotten)
     recorded = read_identity(files, place)
     if recorded is None or not recorded.log or valid_identity(files, place, log):
         return
     _log.info("ignoring side files, because another program has written the log", {"dir": place.member})
     clear_notes(files, place)
-    clear_note(files, place, place.restored_from)
+    clear_note(files, place.restored_from)
     if is_forced:
-        clear_note(files, place, place.identity)
+        clear_note(files, place.identity)
 
 
 def clear_notes(files: Files, place: DataDir) -> None:
     """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the rest."""
     for path in (place.unanswered, place.doubted, place.forgotten):
-        clear_note(files, place, path)
+        clear_note(files, path)
 
 
 def clear_all(files: Files, place: DataDir) -> None:
     """Durably remove the side files. `identity` goes last, since it shows that the others are outdated."""
     clear_notes(files, place)
     for path in (place.restored_from, place.identity):
-        clear_note(files, place, path)
+        clear_note(files, path)

@@ -304,7 +304,7 @@ def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(
     settle([founder])
     founder.stop()
     for path in ((where := founder.opened.place).unanswered, where.forgotten):
-        note(files, where, path, "because")
+        note(files, path, "because")
     began = len(files.operations)
     bare(config(root, "a", force_new_cluster=True), files=files).stop(keep=False)
     image, chance, ends = Image(), random.Random(1), set()

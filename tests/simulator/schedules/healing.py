@@ -52,7 +52,7 @@ def spoil(stage: Stage, victim: Machine) -> int:
     stage.cluster.look()
     victim.kill()
     place = DataDir(victim.data_dir)
-    note(OsFiles(), place, place.forgotten, "spoiled")
+    note(OsFiles(), place.forgotten, "spoiled")
     return victim.member_id
 
 

@@ -202,8 +202,7 @@ class Restoration:
             self._undo(database)
             raise
         if rebuilt:
-            place = DataDir(wanted.data_dir)
-            note(files, place, place.restored_from, rebuilt.timeline)
+            note(files, DataDir(wanted.data_dir).restored_from, rebuilt.timeline)
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
 
