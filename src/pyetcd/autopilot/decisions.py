@@ -125,6 +125,9 @@ def is_throttled(level: float, written_bytes: int) -> bool:
 # Healing
 
 ABANDONED_SECONDS = 30.0
+MOUNT_SECONDS = 10.0  # for missing files to appear
+REFUSED_SECONDS = 10.0  # for an operator who has removed the member to add it again
+UNMOUNTED = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
 NOBODY = "no member with data answers; start them, or check --initial-cluster and the peers' certificates"
 
 
@@ -246,6 +249,38 @@ def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: Clus
     if founding is None and is_expected and not claimant.lost_id:
         return Start.AS_FLAGGED
     return Start.ASK
+
+
+class Wait(NamedTuple):
+    """What a member that waits for a new ID has observed."""
+
+    lists: Sequence[ClusterInfo]  # one from each voter that answers
+    is_removed: bool  # its data is sound, but the cluster has removed its ID
+    lacks_files: bool
+    is_refused: bool  # its data must not be given up for that cluster
+    refused_seconds: float
+    seconds: float
+
+
+class Step(Enum):
+    """What a member that waits for a new ID does next."""
+
+    STAY_REMOVED = auto()  # it ends as any removed member does
+    GIVE_UP = auto()  # it ends with the refusal
+    AWAIT_VOLUME = auto()
+    ASK = auto()  # or say why it cannot
+
+
+def next_step(claimant: Claimant, wait: Wait) -> Step:
+    """Decide what a waiting member does while no successor is listed for it."""
+    is_listed = any(info.member(claimant.lost_id) for info in wait.lists)
+    if wait.is_removed and (wait.is_refused or is_listed or not wait.lists):
+        return Step.STAY_REMOVED
+    if wait.refused_seconds >= REFUSED_SECONDS:
+        return Step.GIVE_UP
+    if wait.lacks_files and not claimant.given_up and wait.lists and wait.seconds < MOUNT_SECONDS:
+        return Step.AWAIT_VOLUME
+    return Step.ASK
 
 
 def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:

@@ -27,7 +27,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pyetcd.autopilot import decisions, pleas
-from pyetcd.autopilot.decisions import Start
+from pyetcd.autopilot.decisions import Start, Step, Wait
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
 from pyetcd.cluster import datadir, side_files
@@ -56,8 +56,6 @@ if TYPE_CHECKING:
 
 ASK_SECONDS = 0.5  # between two pleas
 LIST_SECONDS = 1.5  # a peer may first have entries to apply
-MOUNT_SECONDS = 10.0  # for missing files to appear
-REFUSED_SECONDS = 10.0  # for an operator who has removed the member to add it again
 KEPT_MAX = 5  # directories that have been moved aside; a disk that spoils more needs a person
 
 
@@ -211,37 +209,45 @@ class Rejoining:
         Raises Interrupted if a removal is meant to last, and DataDirError if the healing stays refused.
         """
         clock = asyncio.get_running_loop().time
-        began = clock()
-        wanted_at = began
+        began_at = wanted_at = clock()
         while self.stop_code is None and self._is_directory_unchanged():
             claimant = self._claims.claimant(data)
-            peer_lists = await self._calls.lists(self._peer_urls(initial), LIST_SECONDS)
-            why = decisions.doubt(claimant, peer_lists)
-            voters: dict[str, ClusterInfo] = {}
-            if not why:
-                voters = await self._lists_of_voters(decisions.own_lists(claimant, peer_lists), data)
-            voter_lists = list(voters.values())
-            if data is not None and voters:
-                has_moved = await self._move_aside_for_successor(data, claimant, voter_lists)
-                if has_moved:
-                    return
-
-            refusal = self._refusal(data, claimant, voter_lists)
-            is_listed = any(info.member(claimant.lost_id) for info in voter_lists)  # so it has no successor
-            if isinstance(error, _Removed) and (refusal or is_listed or not voters):
-                raise Interrupted  # it ends as any removed member does
+            voters, doubt = await self._find_voters(claimant, initial, data)
+            lists = list(voters.values())
+            if data is not None and lists and await self._move_aside_for_successor(data, claimant, lists):
+                return
+            refusal = self._refusal(data, claimant, lists)
             if not refusal:
                 wanted_at = clock()
-            if clock() - wanted_at >= REFUSED_SECONDS:
-                raise DataDirError(f"{error}. The autopilot does not heal this member: {refusal}")
-
-            is_missing = (error is None or isinstance(error, Incomplete)) and not claimant.given_up
-            if is_missing and voters and clock() < began + MOUNT_SECONDS:
-                why = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
-            await self._request_new_id(claimant, voters, refusal or why)
+            wait = Wait(
+                lists=lists,
+                is_removed=isinstance(error, _Removed),
+                lacks_files=error is None or isinstance(error, Incomplete),
+                is_refused=bool(refusal),
+                refused_seconds=clock() - wanted_at,
+                seconds=clock() - began_at,
+            )
+            match decisions.next_step(claimant, wait):
+                case Step.STAY_REMOVED:
+                    raise Interrupted
+                case Step.GIVE_UP:
+                    raise DataDirError(f"{error}. The autopilot does not heal this member: {refusal}")
+                case Step.AWAIT_VOLUME:
+                    await self._request_new_id(claimant, voters, refusal or decisions.UNMOUNTED)
+                case Step.ASK:
+                    await self._request_new_id(claimant, voters, refusal or doubt)
             await asyncio.sleep(ASK_SECONDS)
             if data is None and self._is_directory_unchanged() and await self._try_to_begin(initial):
                 return
+
+    async def _find_voters(
+        self, claimant: Claimant, initial: Initial, data: Identity | None
+    ) -> tuple[dict[str, ClusterInfo], str]:
+        """Return the member lists of its cluster's voters by peer URL, or none and why that is in doubt."""
+        lists = await self._calls.lists(self._peer_urls(initial), LIST_SECONDS)
+        if doubt := decisions.doubt(claimant, lists):
+            return {}, doubt
+        return await self._lists_of_voters(decisions.own_lists(claimant, lists), data), ""
 
     def _is_directory_unchanged(self) -> bool:
         return self._overview is None or self._overview == datadir.overview(self._files, self._data_dir)
