@@ -50,7 +50,7 @@ class Made:
         assert self.end.revision == 1, "the database is empty"
         name = self.timeline.base_name(self.number, 1, self.end.unix_ms)
         base = self._base._replace(name=name, segment=self.number, moment=self.end)
-        self.timeline.write_part(*part_names(base), self._database)
+        self.timeline.prepare_part(*part_names(base), self._database)()
         self.timeline.write_base(base)
 
     def segment(self, entries: Sequence[bytes] = (), seconds: float = 10, doubt_ms: int = 0) -> None:

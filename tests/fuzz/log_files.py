@@ -13,7 +13,7 @@ from pyetcd.proto.splice import field_bytes, field_varint
 from pyetcd.raft import Entry
 from pyetcd.raft.codec import entry_head
 from pyetcd.storage import snap
-from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError, read_only
+from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError
 from pyetcd.storage.wal.frames import (
     CRC,
     ENTRY,
@@ -94,7 +94,7 @@ def _run(recipe: bytes) -> None:
     try:
         wal, replay = _open(files)
     except WalError:
-        assert {name: files.read(f"{DIRECTORY}/{name}") for name in files.listdir(DIRECTORY)} == segments
+        assert _contents(files) == segments
         return
     indexes = range(replay.marker.index + 1, replay.last_index + 1)
     assert [entry.index for entry in replay.entries] == list(indexes)
@@ -102,9 +102,16 @@ def _run(recipe: bytes) -> None:
     added = [LogEntry(1, replay.last_index + 1, 0, b"new")] if replay.last_index < INDEX_MAX else []
     wal.save(None, added, sync=True)
     wal.close()
-    again = read_only(files, DIRECTORY, entry=LogEntry)
+    written = _contents(files)
+    wal, again = _open(files)
+    wal.close()
+    assert _contents(files) == written, "nothing is left to repair"
     assert (again.marker, again.hard_state) == (replay.marker, replay.hard_state)
-    assert (again.entries, again.cut_at) == (replay.entries + added, None)
+    assert again.entries == replay.entries + added
+
+
+def _contents(files: MemoryFiles) -> dict[str, bytes]:
+    return {name: files.read(f"{DIRECTORY}/{name}") for name in files.listdir(DIRECTORY)}
 
 
 def _open(files: MemoryFiles) -> tuple[Wal, Replay[LogEntry]]:

@@ -162,9 +162,6 @@ class Timeline:
         batches = _parse_batches(body)
         return _parse_segment_header(name, header), batches
 
-    def write_part(self, name: str, data: bytes) -> None:
-        self.prepare_part(name, data)()
-
     def prepare_part(self, name: str, data: bytes) -> Callable[[], None]:
         """Compress and seal a part of a base. Return its write, which may be repeated after a failure."""
         sealed = self._objects.seal(name, b"", zlib.compress(data, 1))

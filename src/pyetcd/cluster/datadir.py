@@ -233,11 +233,6 @@ def _log_directory(files: Files, place: DataDir) -> str:
     return place.wal if files.exists(place.wal) else above or "."
 
 
-def forgotten_remedy(place: DataDir, member: str = "ID") -> str:
-    """What to do with a member that must not rejoin. `member` is its hexadecimal ID."""
-    return remedy(Standing.BARRED, place.path, member)
-
-
 def restored_from(files: Files, place: DataDir) -> str:
     """Return the name of the timeline that the directory was restored from, or an empty one."""
     if not files.exists(place.restored_from):

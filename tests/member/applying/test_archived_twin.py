@@ -45,7 +45,7 @@ async def archive(seed: int, directory: Path, timeline: Timeline) -> dict[int, d
         start, (_, database) = Moment(log.last, 1, 0), await twin.snapshot()
         settings = config.heartbeat_interval_ms, config.election_timeout_ms, False
         base = Base(timeline.base_name(0, 1, 0), "", 0, start, len(database), *settings)
-        timeline.write_part(*part_names(base), database)
+        timeline.prepare_part(*part_names(base), database)()
         timeline.write_base(base)
         author, backlog = Author(seed, log, member), Backlog(member._opened.storage, 1 << 30)
         while log.last < ENTRIES:

@@ -328,9 +328,9 @@ def test_a_log_is_created_inside_a_directory_that_is_there(directory: str, kind:
         assert [name for name in os.listdir(held) if name != "lost+found"] == [f"{0:016x}-{0:016x}.wal"]
     finally:
         os.close(held)
-    wal, replay = reopen(directory)
+    wal, _ = reopen(directory)
     wal.close()
-    assert replay.cut_at is None
+    assert not list(Path(directory).glob("*.broken"))
 
 
 def test_unused_preallocated_files_are_removed_at_start(directory: str) -> None:

@@ -57,15 +57,15 @@ def check_cut(made: Made, files: MemoryFiles, at: int, entries: int) -> None:
     """The log opens with so many entries, keeps what it cut off, and can be gone on with."""
     before = files.read(PATH)
     wal, replay = open_log(files)
-    assert replay.cut_at == (PATH, at)
     assert len(replay.entries) == entries
     assert files.read(PATH + ".broken") == before.rstrip(b"\0")
     assert files.read(PATH).rstrip(b"\0") == made.image[:at].rstrip(b"\0")
     wal.save(HardState(3, 1, entries), [LogEntry(3, entries + 1, 0, b"after")], True)
     wal.close()
+    files.unlink(PATH + ".broken")
     wal, replay = open_log(files)
     wal.close()
-    assert replay.cut_at is None
+    assert not files.exists(PATH + ".broken")
     assert replay.entries[-1] == LogEntry(3, entries + 1, 0, b"after", replay.entries[-1].size)
 
 
@@ -112,7 +112,7 @@ def test_any_sector_of_the_last_write_may_be_missing() -> None:
             files = made.disk(bytes(image))
             wal, replay = open_log(files)
             wal.close()
-            assert replay.cut_at is not None or sector * SECTOR >= made.end - 40
+            assert files.exists(PATH + ".broken") or sector * SECTOR >= made.end - 40
             assert len(replay.entries) in (1, 2)
 
 
