@@ -21,7 +21,8 @@ from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.bootstrap.opening import CannotOpen, open_member
+from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.opening import open_member
 from pyetcd.member.member import Member
 from pyetcd.member.replication import retention
 from pyetcd.mvcc.answer import Answer, finish

@@ -12,7 +12,7 @@ from pyetcd.api.services.maintenance import Maintenance
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
 from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
-from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest, MoveLeaderRequest
 from pyetcd.raft import EntryType, MessageType

@@ -157,7 +157,7 @@ class Hashes:
 
 
 class HashSource(Protocol):
-    """A read transaction on one committed state (`storage.backend.Pinned`)."""
+    """A read transaction on one committed state (`storage.bolt.Pin`)."""
 
     def buckets(self) -> Iterable[bytes]: ...
     def scan(

@@ -22,7 +22,7 @@ from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
 from pyetcd.config.checks import TracingUnavailable
 from pyetcd.member.admin.corruption import Inconsistent, PeersInconsistent
-from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.net.listen import CannotListen
 from pyetcd.runtime._threads import is_refused_thread
 from pyetcd.server.audit_log import CannotAudit

@@ -30,11 +30,12 @@ from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.config_log import log_start
 from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
-from pyetcd.member.bootstrap.opening import CannotOpen, open_member
+from pyetcd.member.bootstrap.opening import open_member
 from pyetcd.member.instruments import Instruments
 from pyetcd.member.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member

@@ -61,8 +61,6 @@ WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, whi
 _ROW_BYTES = 200  # of memory, apart from the value
 _LOG_POLL_SECONDS = (0.001, 0.05)  # the first pause and the longest, while a commit waits for the log
 
-Pinned = Pin
-
 
 class BackendFailed(Exception):
     """A commit failed, and the backend accepts no further commits. `__cause__` holds the reason."""
@@ -301,11 +299,11 @@ class Backend:
         rows = rows[:limit] if limit else rows
         return leading(rows, bytes_max) if bytes_max else rows
 
-    def pin(self, gives_way: bool = False) -> Pinned:
+    def pin(self, gives_way: bool = False) -> Pin:
         """Open a read transaction on the committed state. Await `commit()` first to see recent writes."""
         return self._database.pin(gives_way)
 
-    async def pin_latest(self, patience_seconds: float) -> Pinned | Image:
+    async def pin_latest(self, patience_seconds: float) -> Pin | Image:
         """Return a file image that has all writes so far, and gives way. Raises BackendFailed.
 
         That takes a commit. If the log holds it up for `patience_seconds`, it is built in memory instead.

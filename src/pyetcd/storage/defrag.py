@@ -25,8 +25,8 @@ from functools import partial
 from pyetcd import logs
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.storage._replacing import remove_replaced, rename_over
-from pyetcd.storage.backend import Backend, Pinned
-from pyetcd.storage.bolt import Commit, Database, DatabaseLocked
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.bolt import Commit, Database, DatabaseLocked, Pin
 from pyetcd.storage.bolt.rewrite import APPEND_FILL
 from pyetcd.storage.files import Files, is_stale
 from pyetcd.storage.threads import in_thread
@@ -219,7 +219,7 @@ class _Copy:
         copy.install(commit)
         self._removed_bytes += commit.removed_bytes
 
-    def _catch_up(self, commit: Commit, pin: Pinned, changed: Changed) -> Generator[None, None, None]:
+    def _catch_up(self, commit: Commit, pin: Pin, changed: Changed) -> Generator[None, None, None]:
         """Recopy the keys that changed before the copy position."""
         reached, place = self._place
         for name in sorted(changed.keys):
@@ -238,7 +238,7 @@ class _Copy:
             for batch in batches(pin, KEY_BUCKET, changed.tail_from):
                 yield from commit.apply(KEY_BUCKET, list(batch), batch, APPEND_FILL)
 
-    def _go_on(self, commit: Commit, pin: Pinned) -> Generator[None, None, None]:
+    def _go_on(self, commit: Commit, pin: Pin) -> Generator[None, None, None]:
         """Copy one commit's worth of data from the copy position on."""
         copied = 0
         for name in pin.buckets():
@@ -347,9 +347,7 @@ def defragment_now(
     _log_finished(path, before, after, took())
 
 
-def _copy_now(
-    files: Files, pin: Pinned, path: str, reached: Callable[[int], object], checksums: bool
-) -> Sizes:
+def _copy_now(files: Files, pin: Pin, path: str, reached: Callable[[int], object], checksums: bool) -> Sizes:
     """Write the pinned state to a new database in one durable commit."""
     target = Database.open(files, path, checksums=checksums, grow_bytes=0)
     copied = 0
@@ -370,13 +368,13 @@ def _copy_now(
         target.close()
 
 
-def batches(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
+def batches(pin: Pin, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
     """Yield a bucket's rows from `start` on, in order, in non-empty batches."""
     for keys, values, _ in _runs(pin, bucket, start):
         yield dict(zip(keys, values, strict=True))
 
 
-def _runs(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[tuple[list[bytes], list[bytes], int]]:
+def _runs(pin: Pin, bucket: bytes, start: bytes = b"") -> Iterator[tuple[list[bytes], list[bytes], int]]:
     """Like `batches`, but yield keys, values and their size in bytes.
 
     The runs are large enough that few pages at the tree's right edge are written twice.

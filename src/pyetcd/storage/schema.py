@@ -57,7 +57,7 @@ _VERSION: Final = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:[-+].*)?")
 
 
 class BucketReader(Protocol):
-    """A `Backend` or a `Pinned`."""
+    """A `Backend` or a `Pin`."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
 

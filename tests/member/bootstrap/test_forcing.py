@@ -13,8 +13,8 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.cluster.datadir import Forgotten, note
 from pyetcd.cluster.members import Member
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
-from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState

@@ -12,8 +12,8 @@ import pytest
 from pyetcd.cluster.bootstrap import BadCluster, Beginning, new_cluster
 from pyetcd.cluster.members import Member, new_member, to_json
 from pyetcd.config.server_config import DiscoveryConfig, ServerConfig, TlsConfig
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.joining import find_cluster, find_initial
-from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net import dns
 from pyetcd.net.urls import Url, parse_urls
 from pyetcd.peer.wire import Unreachable

@@ -19,7 +19,7 @@ from pyetcd.cluster.datadir import DataDir, DataDirError
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
-from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import ConfState, Entry, EntryType
 from pyetcd.storage.backend import Backend

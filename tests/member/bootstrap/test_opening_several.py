@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
-from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles

@@ -14,8 +14,8 @@ import pytest
 from pyetcd.cluster.datadir import DataDir, Forgotten, make_directory
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.side_files import check_not_barred
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.amnesia import CERTAIN_SECONDS, Amnesia
-from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import InvalidMessage, Message, MessageType

@@ -22,7 +22,8 @@ from google.protobuf.message import DecodeError
 from pyetcd.member.member import Member
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.raft import Entry
-from pyetcd.storage.backend import Backend, Pinned
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.bolt import Pin
 
 FOUNDING_TERM = 1  # of the entries that add the first members
 WORD_BYTES = 8
@@ -171,7 +172,7 @@ def misreading(member: Member, log: Log) -> str:
     return ""
 
 
-def position(database: Backend | Pinned) -> tuple[int, int]:
+def position(database: Backend | Pin) -> tuple[int, int]:
     """Return the index and term of the last entry that a database has applied."""
     index, term = (database.get(b"meta", key) or b"" for key in (b"consistent_index", b"term"))
     return int.from_bytes(index), int.from_bytes(term)

@@ -36,7 +36,8 @@ from pyetcd.member.applying.quota import Admit, Quota
 from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
-from pyetcd.member.bootstrap.opening import CannotOpen, Opened
+from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader

@@ -56,7 +56,8 @@ from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
 from pyetcd.raft import Snapshot as RaftSnapshot
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage import schema
-from pyetcd.storage.backend import BackendFailed, Pinned
+from pyetcd.storage.backend import BackendFailed
+from pyetcd.storage.bolt import Pin
 from pyetcd.storage.snap import Saved, Snapshot, Snapshots
 
 COMPACT_EVERY_ENTRIES = 100
@@ -74,7 +75,7 @@ class Flushable(Protocol):
     """The part of `Backend` that is needed here."""
 
     async def commit(self) -> None: ...
-    def pin(self) -> Pinned: ...
+    def pin(self) -> Pin: ...
 
 
 class Releasable(Protocol):

@@ -24,7 +24,8 @@ from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.peer.seams import SnapshotSource
 from pyetcd.raft import Message, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend, Pinned
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.bolt import Pin
 from pyetcd.storage.bolt._image import Image
 
 HOLD_SECONDS = 30.0
@@ -56,7 +57,7 @@ class PinnedDatabase:
 
     def __init__(
         self,
-        pinned: Pinned | Image,
+        pinned: Pin | Image,
         executor: Executor,
         on_closed: Callable[[], None],
     ) -> None:
@@ -134,7 +135,7 @@ class SnapshotSender:
 
     async def _send(self, message: Message) -> None:
         """Commit and pin the database, and pass it to the transport, which releases the pin."""
-        pinned: Pinned | None = None
+        pinned: Pin | None = None
         try:
             await self._backend.commit()
             pinned = self._backend.pin(gives_way=True)
@@ -163,7 +164,7 @@ class SnapshotSender:
 
         self._transport.send_snapshot(message, PinnedDatabase(pinned, self._executor, closed))
 
-    def _snapshot_of(self, pinned: Pinned) -> Snapshot:
+    def _snapshot_of(self, pinned: Pin) -> Snapshot:
         """Describe a pinned transaction as a raft snapshot: its index, term and members."""
         index, term = schema.position(pinned)
         cluster = Membership(_ReadOnly(pinned), self._local_id, 0)
@@ -179,7 +180,7 @@ class SnapshotSender:
 class _ReadOnly:
     """Adapts a pinned transaction to the backend interface that `Membership` expects."""
 
-    def __init__(self, pinned: Pinned) -> None:
+    def __init__(self, pinned: Pin) -> None:
         self.get = pinned.get
         self.scan = pinned.scan
 

@@ -26,9 +26,9 @@ from pyetcd.cluster.identity import read_identity
 from pyetcd.cluster.members import new_member, to_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Inconsistent
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.bootstrap.joining import find_cluster
-from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.server.refusals import REFUSALS, log_fields
 from tests.cli.etcdutl.utl_runner import Utl
 from tests.member.member_seams import InPlace, Network, UnsyncedFiles
