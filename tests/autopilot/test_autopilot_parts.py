@@ -29,6 +29,7 @@ from pyetcd.cluster.heirs import heir_of
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.replication._succession import without_priorities
 from pyetcd.peer.calls import ClusterInfo
 from pyetcd.storage.files import OsFiles
 
@@ -121,9 +122,9 @@ def test_a_replica_refuses_flags_that_contradict_it(other: str) -> None:
 
 
 def test_the_leadership_stays_when_all_disks_are_slow() -> None:
-    assert choose_transferee([Probe(0.3, {2: 0.02})] * 10) == 2
-    assert choose_transferee([Probe(0.6, {2: 0.3})] * 10) is None
-    assert choose_transferee([Probe(0.3, {2: 0.02})] * 9) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 10, without_priorities) == 2
+    assert choose_transferee([Probe(0.6, {2: 0.3})] * 10, without_priorities) is None
+    assert choose_transferee([Probe(0.3, {2: 0.02})] * 9, without_priorities) is None
 
 
 def test_heartbeats_and_leader_elections_pass_a_refused_prefix() -> None:

@@ -29,7 +29,7 @@ from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import HardState, LogEntry, Wal, read_only
 from tests.crash.crash_member import Crashable
-from tests.support.direct_storage import DirectAppender, close_now
+from tests.support.direct_storage import DirectAppender, close_now, open_wal
 
 KEYS = 1500
 LATE_KEYS = 40
@@ -180,7 +180,7 @@ def edit(data: Path, bucket: bytes, key: bytes, value: bytes) -> None:
 def append(data: Path, entries: list[tuple[int, bytes]]) -> None:
     """Append committed (type, data) entries to the log of a stopped member."""
     files = OsFiles()
-    wal, replay = Wal.open(files, str(data / "member/wal"), DirectAppender(files), entry=LogEntry)
+    wal, replay = open_wal(files, str(data / "member/wal"), DirectAppender(files), entry=LogEntry)
     hard = replay.hard_state
     assert hard is not None
     first = replay.last_index + 1

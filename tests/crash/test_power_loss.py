@@ -117,7 +117,7 @@ async def running(
     failures: list[BaseException] = []
     appender = PowerAppender(files, loop, chance)
     executor = ThreadPoolExecutor(2)
-    opened = open_member(config, files, executor, appender, chance, segment_bytes=SEGMENT_BYTES)
+    opened = open_member(config, files, executor, appender, chance, cluster=None, segment_bytes=SEGMENT_BYTES)
     wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)  # a member without others dials nobody
     member = Member(config, opened, loop, int(loop.time() * 1000), wire, failures.append, lambda: None)
     appender.on_news = member.turn.run

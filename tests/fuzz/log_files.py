@@ -28,7 +28,7 @@ from pyetcd.storage.wal.segments import segment_name
 from pyetcd.storage.wal.tail import SECTOR_BYTES
 from tests.fuzz.target import Target
 from tests.storage.wal_disk import MemoryFiles
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 
 SEPARATOR = b"\xfe\xfe"
 NEXT_SEGMENT, AS_IT_IS, LOST_SECTOR, OVERWRITE, SNAP_FILE, STEPS = range(6, 12)  # below: a kind of record
@@ -115,4 +115,4 @@ def _contents(files: MemoryFiles) -> dict[str, bytes]:
 
 
 def _open(files: MemoryFiles) -> tuple[Wal, Replay[LogEntry]]:
-    return Wal.open(files, DIRECTORY, DirectAppender(files), entry=LogEntry, segment_bytes=4096)
+    return open_wal(files, DIRECTORY, DirectAppender(files), entry=LogEntry, segment_bytes=4096)

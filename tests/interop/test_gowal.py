@@ -18,7 +18,7 @@ from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalCorrupt
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 
 CONF_STATE = ConfState(voters=[7]).SerializeToString()
 
@@ -32,7 +32,7 @@ def run(gowal: Path, *args: object, stdin: str = "") -> str:
 
 def open_log(directory: Path) -> tuple[Wal, list[LogEntry], HardState | None]:
     files = OsFiles()
-    wal, replay = Wal.open(
+    wal, replay = open_wal(
         files, str(directory), DirectAppender(OsFiles()), entry=LogEntry, segment_bytes=65536
     )
     return wal, replay.entries, replay.hard_state

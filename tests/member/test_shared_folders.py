@@ -167,7 +167,7 @@ def test_a_copy_that_cannot_be_opened_again_ends_writes_but_not_reads(data: Data
     async def work() -> None:
         backend = Backend.open(OsFiles(), data.database, InPlace())
         with pytest.raises(DatabaseLocked):
-            await Defragmentation(Contested(Path(data.path)), backend, InPlace()).run()
+            await Defragmentation(Contested(Path(data.path)), backend, InPlace(), sync=True).run()
         assert backend.failure is not None
         assert len(backend.scan(b"key", b"")) == PUTS
         await backend.close()

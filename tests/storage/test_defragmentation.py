@@ -273,7 +273,7 @@ def test_a_disk_that_fails_anywhere_leaves_the_old_one_in_use(tmp_path: Path) ->
             await backend.commit()
             files.left = allowed
             try:
-                await Defragmentation(files, backend, None).run()
+                await Defragmentation(files, backend, None, sync=True).run()
             except OSError:
                 pass
             else:
@@ -365,7 +365,7 @@ def test_the_gain_from_half_empty_pages_is_foreseen(tmp_path: Path, is_meanwhile
 
     async def work() -> None:
         backend = opened(tmp_path / "db")
-        defragmentation = Defragmentation(OsFiles(), backend, None)
+        defragmentation = Defragmentation(OsFiles(), backend, None, sync=True)
         for main in range(4000):
             backend.append(rev(main), bytes(300))
         running = asyncio.create_task(defragmentation.run())

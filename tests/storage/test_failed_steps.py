@@ -14,7 +14,7 @@ from pyetcd.storage.received import ReceivedDatabase
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Wal
 from pyetcd.storage.wal.segments import FIRST_NAME, make_first_segment, make_segment_file
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 from tests.support.log_lines import lines, warnings
 
 Captured = pytest.CaptureFixture[str]
@@ -63,7 +63,7 @@ def test_repairing_a_torn_log(
     tmp_path: Path, capfd: Captured, operation: str, message: str, names: set[str]
 ) -> None:
     tear(tmp_path)
-    fails(lambda files: Wal.open(files, str(tmp_path), DirectAppender(files), entry=LogEntry), operation)
+    fails(lambda files: open_wal(files, str(tmp_path), DirectAppender(files), entry=LogEntry), operation)
     [fields] = warnings(capfd, message)
     assert set(fields) == {*names, "error"}
 
@@ -72,7 +72,7 @@ def test_keeping_a_copy_of_a_torn_log(tmp_path: Path, capfd: Captured) -> None:
     broken = f"{tear(tmp_path)}.broken"
     os.mkdir(broken)
     with pytest.raises(IsADirectoryError):
-        Wal.open(OsFiles(), str(tmp_path), DirectAppender(OsFiles()), entry=LogEntry)
+        open_wal(OsFiles(), str(tmp_path), DirectAppender(OsFiles()), entry=LogEntry)
     assert warnings(capfd, "failed to create backup file") == [{"path": broken, "error": "is a directory"}]
 
 

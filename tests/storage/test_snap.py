@@ -95,8 +95,10 @@ def test_the_number_of_snapshot_files_is_bounded(snapshots: Snapshots) -> None:
 def test_only_so_many_received_databases_are_kept(snapshots: Snapshots, tmp_path: Path) -> None:
     for index in range(1, 8):
         (tmp_path / f"{index:016x}.snap.db").write_bytes(b"")
-    assert [Path(path).name[:16] for path in snapshots.purge_databases(5)] == [f"{i:016x}" for i in (1, 2)]
-    assert snapshots.purge_databases(5) == []
+    assert [Path(path).name[:16] for path in snapshots.purge_databases(5, below=100)] == [
+        f"{i:016x}" for i in (1, 2)
+    ]
+    assert snapshots.purge_databases(5, below=100) == []
 
 
 def test_a_received_database_that_may_still_be_installed_is_kept(

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import Files
+from pyetcd.storage.wal import SEGMENT_BYTES, Replay, Wal
+from pyetcd.storage.wal.log import AppenderLike
 
 
 class DirectAppender:
@@ -24,6 +27,12 @@ class DirectAppender:
 
     def completed(self) -> int:
         return self._sequence
+
+
+def open_wal(files: Files, directory: str, appender: AppenderLike, **options: Any) -> tuple[Wal, Replay[Any]]:
+    """Call `Wal.open`. By default, it accepts any log, syncs, and uses neither an executor nor marks."""
+    usual: dict[str, Any] = {"executor": None, "segment_bytes": SEGMENT_BYTES, "fsync": True, "secret": b""}
+    return Wal.open(files, directory, appender, **{"accept": lambda replay: None, **usual, **options})
 
 
 def close_now(backend: Backend) -> None:

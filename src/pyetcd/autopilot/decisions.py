@@ -36,7 +36,7 @@ from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
 from pyetcd.cluster.members import Member
-from pyetcd.member.replication._succession import Choose, without_priorities
+from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.calls import ClusterInfo
 from pyetcd.proto._replicas import unmarked
 
@@ -348,7 +348,7 @@ class Probe(NamedTuple):
     others_seconds: Mapping[int, float]
 
 
-def choose_transferee(probes: Sequence[Probe], choose: Choose = without_priorities) -> int | None:
+def choose_transferee(probes: Sequence[Probe], choose: Choose) -> int | None:
     """Return a voter that has been much quicker than the leader in most probes, and in the last one."""
     if len(probes) < PROBES:
         return None

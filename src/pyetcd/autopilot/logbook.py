@@ -43,7 +43,7 @@ class Logbook:
     """The actions since the process started. `unix` gives seconds since 1970, and `clock` is the loop's."""
 
     def __init__(
-        self, unix: Callable[[], float], clock: Callable[[], float], noted: Collection[Action] = tuple(Action)
+        self, unix: Callable[[], float], clock: Callable[[], float], noted: Collection[Action]
     ) -> None:
         self.noted = noted  # other actions are ignored
         self.refusals = Refusals(unix)

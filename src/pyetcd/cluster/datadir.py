@@ -259,7 +259,7 @@ def note_whole(files: Files, path: str, text: str) -> None:
     files.fsync_dir(path.rpartition("/")[0])
 
 
-def note_seen_cluster(files: Files, place: DataDir, text: str = "") -> None:
+def note_seen_cluster(files: Files, place: DataDir, text: str) -> None:
     """Write `seen_cluster`, perhaps as the first file. Raises DataDirError and OSError."""
     _touch(files, place.path, "data directory")
     note_whole(files, place.seen_cluster, text)

@@ -84,7 +84,7 @@ class _Replaced(Exception):
 class Defragmentation:
     """Runs the defragmentations of one backend, one at a time. Call every method on the loop."""
 
-    def __init__(self, files: Files, backend: Backend, executor: Executor | None, sync: bool = True) -> None:
+    def __init__(self, files: Files, backend: Backend, executor: Executor | None, sync: bool) -> None:
         """`sync` False leaves out every fsync, as the backend does."""
         self.seconds: list[float] = []  # the duration of each run; the metrics drain it
         self.under_way = False
@@ -368,7 +368,7 @@ def _copy_now(files: Files, pin: Pin, path: str, reached: Callable[[int], object
         target.close()
 
 
-def batches(pin: Pin, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
+def batches(pin: Pin, bucket: bytes, start: bytes) -> Iterator[Batch]:
     """Yield a bucket's rows from `start` on, in order, in non-empty batches."""
     for keys, values, _ in _runs(pin, bucket, start):
         yield dict(zip(keys, values, strict=True))

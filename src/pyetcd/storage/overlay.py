@@ -78,7 +78,7 @@ def scan_some(
     start: bytes,
     end: bytes | None,
     wanted: int,
-    bytes_max: int = 0,
+    bytes_max: int,
 ) -> tuple[list[Row], bytes | None]:
     """Return the first rows of [start, end), and the key to continue from (None at the end).
 

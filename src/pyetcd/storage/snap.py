@@ -176,7 +176,7 @@ class Snapshots:
         """Remove the oldest files until `keep` (1 or more) are left. Returns the paths of those removed."""
         return self._purge(self.names()[keep:])
 
-    def purge_databases(self, keep: int, below: int = 1 << 64) -> list[str]:
+    def purge_databases(self, keep: int, below: int) -> list[str]:
         """Like `purge`, for received databases. Those from the index `below` on may still be installed."""
         names = [name for name in self._files.listdir(self._directory) if _DATABASE.fullmatch(name)]
         return self._purge([name for name in names[::-1][keep:] if int(name[:16], 16) < below])

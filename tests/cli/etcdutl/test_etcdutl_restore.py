@@ -170,7 +170,7 @@ def test_it_restores_onto_volumes_that_are_newly_mounted(utl: Utl, made: Made, t
 
 
 def test_it_restores_where_a_member_has_waited_without_data(utl: Utl, made: Made, tmp_path: Path) -> None:
-    note_seen_cluster(OsFiles(), DataDir(str(tmp_path / "data")))
+    note_seen_cluster(OsFiles(), DataDir(str(tmp_path / "data")), "")
     assert utl("snapshot", "restore", str(made.path), "--data-dir=data").code == 0
     assert utl("check", "--data-dir=data").code == 0
 

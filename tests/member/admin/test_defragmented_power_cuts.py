@@ -72,7 +72,7 @@ class Life:
             backend.delete(KEY, _revision(main))
         await self._commit(backend)
         self.begun = len(self.files.operations)
-        task = asyncio.create_task(Defragmentation(self.files, backend, AtOnce()).run())
+        task = asyncio.create_task(Defragmentation(self.files, backend, AtOnce(), sync=True).run())
         number = 30
         while not task.done():
             if rnd.random() < 0.05:

@@ -257,7 +257,9 @@ def test_the_answer_that_a_member_is_new_is_durable_before_it_takes_part(tmp_pat
 
     make_directory(UnsyncedFiles(), place.member)
     Path(place.unanswered).touch()
-    amnesia = Amnesia(Watched(), place, LOCAL, has_only_begun=True)
+    amnesia = Amnesia(
+        Watched(), place, LOCAL, has_only_begun=True, is_restored=False, stored_term=0, stored_index=0
+    )
     assert amnesia.on_peer_answer(False) is None
     assert synced == [(place.member, False, True)]
     assert not amnesia.is_unknown

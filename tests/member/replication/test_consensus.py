@@ -36,6 +36,7 @@ from pyetcd.raft import (
 from pyetcd.raft.codec import conf_change_of, encode_conf_change
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
+from tests.support.direct_storage import open_wal
 from tests.support.log_lines import warnings
 from tests.support.waiting import until
 
@@ -152,7 +153,7 @@ class Member:
         if fresh:
             self.wal = Wal.create(files or OsFiles(), path, metadata(MEMBER, 1), self.appender, **of_new_log)
         else:
-            self.wal, replay = Wal.open(OsFiles(), path, self.appender, entry=Entry)
+            self.wal, replay = open_wal(OsFiles(), path, self.appender, entry=Entry)
             assert replay.hard_state is not None
             found = replay.hard_state
             storage.set_hard_state(HardState(found.term, found.vote, found.commit))

@@ -77,7 +77,7 @@ ONCE_THERE = (
         (
             "member/replication/retention.py",
             "purge_databases(max_snapshots, self._consensus.applied_index)",
-            "purge_databases(max_snapshots)",
+            "purge_databases(max_snapshots, 1 << 64)",
         ),
         schedule="received_databases_outlast_a_purge",
     ),

@@ -28,7 +28,7 @@ from pyetcd.storage.wal import (
 )
 from pyetcd.storage.wal.frames import Encoder
 from tests.storage.wal_disk import HeldAppender, MemoryFiles
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 
 METADATA = b"\x08\x01\x10\x02"
 CONF_STATE = b"\x08\x01"
@@ -55,7 +55,7 @@ def create(directory: str, segment_bytes: int = SMALL) -> Wal:
 
 def reopen(directory: str) -> tuple[Wal, Replay[LogEntry]]:
     files = OsFiles()
-    return Wal.open(files, directory, DirectAppender(files), entry=LogEntry, segment_bytes=SMALL)
+    return open_wal(files, directory, DirectAppender(files), entry=LogEntry, segment_bytes=SMALL)
 
 
 def test_a_new_log_holds_its_metadata_and_the_empty_marker(directory: str) -> None:
@@ -402,7 +402,7 @@ def test_what_the_opener_does_not_accept_is_left_as_it_is(directory: str) -> Non
 
     for _ in range(2):  # the lock is given back
         with pytest.raises(ValueError, match="not mine"):
-            Wal.open(files, directory, DirectAppender(files), entry=LogEntry, accept=refuse)
+            open_wal(files, directory, DirectAppender(files), entry=LogEntry, accept=refuse)
         assert [path.read_bytes() for path in Path(directory).iterdir()] == [image[: end - 20]]
     reopen(directory)[0].close()
     assert shown == [[1, 2, 3], [1, 2, 3]]
@@ -433,8 +433,8 @@ def test_nothing_behind_a_cut_is_complete_before_the_segment_has_its_name() -> N
     pool = ThreadPoolExecutor(1)
     gate = threading.Event()
     named: list[int] = []
-    on_named = lambda: named.append(1)  # noqa: E731
-    wal = Wal.create(files, "/wal", METADATA, appender, executor=pool, on_named=on_named, segment_bytes=SMALL)
+    wal = Wal.create(files, "/wal", METADATA, appender, executor=pool, segment_bytes=SMALL)
+    wal.on_named = lambda: named.append(1)
     pool.submit(int).result()  # the next segment is ready now
     pool.submit(gate.wait)
     first = wal.save(None, [entry(1, 1, b"x" * 9000)], True)
@@ -466,7 +466,7 @@ def test_while_no_segment_is_ready_the_old_one_grows() -> None:
     gate.set()
     pool.shutdown()
     wal.close()
-    wal, replay = Wal.open(files, "/wal", DirectAppender(files), entry=LogEntry, segment_bytes=SMALL)
+    wal, replay = open_wal(files, "/wal", DirectAppender(files), entry=LogEntry, segment_bytes=SMALL)
     wal.close()
     assert len(replay.entries) == 4
 

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from pyetcd.storage.wal import HardState, LogEntry, Wal
 from tests.storage.wal_disk import SECTOR, HeldAppender, MemoryFiles
+from tests.support.direct_storage import open_wal
 
 CONF_STATE = b"\x08\x01"
 
@@ -115,7 +116,7 @@ class Follower:
         else:
             self.files = self.files.crash(self.chance, block)
         self.appender = HeldAppender(self.files)
-        self.wal, replay = Wal.open(
+        self.wal, replay = open_wal(
             self.files, "/wal", self.appender, entry=LogEntry, segment_bytes=self.segment_bytes
         )
         self.marked = replay.marker.index

@@ -12,13 +12,14 @@ import pytest
 from pyetcd._native import Appender, Wake
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import HardState, LogEntry, Wal
+from tests.support.direct_storage import open_wal
 
 SEGMENT_BYTES = 1 << 20
 
 
 def reopen(directory: str) -> list[LogEntry]:
     appender = Appender(Wake())
-    wal, replay = Wal.open(OsFiles(), directory, appender, entry=LogEntry, segment_bytes=SEGMENT_BYTES)
+    wal, replay = open_wal(OsFiles(), directory, appender, entry=LogEntry, segment_bytes=SEGMENT_BYTES)
     appender.close()
     wal.close()
     return replay.entries
@@ -35,19 +36,10 @@ def test_a_thousand_saves_over_many_segments_become_durable_in_order(tmp_path: P
         loop.add_reader(wake.fileno(), news.set)
         appender = Appender(wake)
         with ThreadPoolExecutor(1) as pool:
-
-            def on_named() -> None:
-                loop.call_soon_threadsafe(news.set)
-
             wal = Wal.create(
-                OsFiles(),
-                directory,
-                b"meta",
-                appender,
-                executor=pool,
-                on_named=on_named,
-                segment_bytes=SEGMENT_BYTES,
+                OsFiles(), directory, b"meta", appender, executor=pool, segment_bytes=SEGMENT_BYTES
             )
+            wal.on_named = lambda: loop.call_soon_threadsafe(news.set)
             seen = 0
             for each in saved:
                 sequence = wal.save(HardState(1, 1, each.index - 1), [each], True)

@@ -9,7 +9,7 @@ import pytest
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt
 from pyetcd.storage.wal.tail import _lengths_agree
 from tests.storage.wal_disk import SECTOR, MemoryFiles
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 from tests.support.log_records import locate
 
 PATH = "/wal/0000000000000000-0000000000000000.wal"
@@ -19,7 +19,7 @@ SECRET = b"secret"
 
 def open_log(files: MemoryFiles, **more: int) -> tuple[Wal, Replay[LogEntry]]:
     appender = DirectAppender(files)
-    return Wal.open(files, "/wal", appender, entry=LogEntry, segment_bytes=SIZE, secret=b"others", **more)
+    return open_wal(files, "/wal", appender, entry=LogEntry, segment_bytes=SIZE, secret=b"others", **more)
 
 
 @dataclass

@@ -111,7 +111,7 @@ class World:
             self.node.step,
             self._removed,
             self.failures.append,
-            Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True),
+            Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True, False, stored_term=0, stored_index=0),
         )
         self.peers.connect(self.transport, self.outgoing)
         self.peers.begin((), ())

@@ -64,9 +64,9 @@ class Amnesia:
         place: DataDir,
         local_id: int,
         has_only_begun: bool,
-        is_restored: bool = False,
-        stored_term: int = 0,
-        stored_index: int = 0,
+        is_restored: bool,
+        stored_term: int,
+        stored_index: int,
     ) -> None:
         self.is_untried = stored_term > 0  # while set, call `note_sent` and `counts_on_lost_term`
         self._stored_term = stored_term
@@ -136,7 +136,7 @@ class Amnesia:
         return FalseFounding(reason, self._data_dir)
 
     def on_commit_beyond_log(
-        self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
+        self, heartbeat: Message, last_index: int, now: float, has_leader: bool
     ) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the log."""
         return self._on_claim(heartbeat, f"entry {last_index}", now, has_leader)

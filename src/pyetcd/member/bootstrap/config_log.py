@@ -30,8 +30,8 @@ def log_start(
     config: ServerConfig,
     *,
     member_initialized: bool,
-    initial: Initial | None = None,
-    local_address: str | None = None,
+    initial: Initial | None,
+    local_address: str | None,
 ) -> None:
     """Write the line. Raise BadCluster if the flags describe no valid initial cluster.
 
@@ -74,7 +74,7 @@ def _warn_of_sizes(config: ServerConfig) -> None:
 
 
 def start_fields(
-    config: ServerConfig, member_initialized: bool, initial: Initial | None = None
+    config: ServerConfig, member_initialized: bool, initial: Initial | None
 ) -> dict[str, object]:
     retention_ns = compaction_retention_ns(config)
     cluster = token = ""

@@ -61,9 +61,9 @@ class Walk:
         view: Map,
         meta: Meta,
         known: Sequence[int] | None,
-        rest: Callable[[], object] | None = None,
-        advance: Advance | None = None,
-        reader: RowReader | None = None,
+        rest: Callable[[], object] | None,
+        advance: Advance | None,
+        reader: RowReader | None,
     ) -> None:
         self.used = bytearray(meta.high_water)
         self.used[0:2] = b"\1\1"

@@ -96,10 +96,9 @@ class Wal:
         metadata: bytes,
         *,
         executor: Executor | None,
-        on_named: Callable[[], object] | None,
         segment_bytes: int,
         fsync: bool,
-        encoder: Encoder | None = None,
+        encoder: Encoder,
     ) -> None:
         self._files = files
         self._directory = directory
@@ -107,10 +106,11 @@ class Wal:
         self._segments = segments
         self._metadata = metadata
         self._executor = executor
-        self.on_named = on_named
+        # Called on the executor's thread when `completed()` may have advanced without an appender event.
+        self.on_named: Callable[[], object] | None = None
         self._segment_bytes = segment_bytes
         self._fsync = fsync
-        self._encoder = Encoder() if encoder is None else encoder
+        self._encoder = encoder
         self._offset = self._zeros_end = 0
         self._last_index = 0
         self._state: HardStateLike | None = None
@@ -137,7 +137,6 @@ class Wal:
         appender: AppenderLike,
         *,
         executor: Executor | None = None,
-        on_named: Callable[[], object] | None = None,
         segment_bytes: int = seg.SEGMENT_BYTES,
         fsync: bool = True,
         secret: bytes = b"",
@@ -146,8 +145,6 @@ class Wal:
 
         * `metadata` is recorded in every segment.
         * `executor` preallocates and renames segment files. Without one, that work runs inline.
-        * `on_named` (also an attribute) is called on the executor's thread when `completed()` may have
-          advanced without an appender event.
         * `fsync=False` is etcd's --unsafe-no-fsync.
         * `secret` is `SECRET_BYTES` unguessable bytes for the marks. Without it, the log has no marks.
         """
@@ -161,7 +158,6 @@ class Wal:
             [first],
             metadata,
             executor=executor,
-            on_named=on_named,
             segment_bytes=segment_bytes,
             fsync=fsync,
             encoder=encoder,
@@ -178,12 +174,11 @@ class Wal:
         appender: AppenderLike,
         *,
         entry: EntryFactory[E],
-        accept: Callable[[Replay[E]], None] | None = None,
-        executor: Executor | None = None,
-        on_named: Callable[[], object] | None = None,
-        segment_bytes: int = seg.SEGMENT_BYTES,
-        fsync: bool = True,
-        secret: bytes = b"",
+        accept: Callable[[Replay[E]], None],
+        executor: Executor | None,
+        segment_bytes: int,
+        fsync: bool,
+        secret: bytes,
     ) -> tuple[Wal, Replay[E]]:
         """Read a log from its newest marker on, and open it for appending.
 
@@ -209,7 +204,6 @@ class Wal:
             log.segments,
             log.replay.metadata,
             executor=executor,
-            on_named=on_named,
             segment_bytes=segment_bytes,
             fsync=fsync,
             encoder=Encoder(log.crc, log.secret or secret),

@@ -101,13 +101,18 @@ WRITTEN = {
     "gave way": Written(Standing.GAVE_WAY, RELEASES[4:], "founder", "forgotten", GAVE_WAY),
 }
 
+
+def new_amnesia(place: DataDir, id: int, is_restored: bool = False) -> Amnesia:
+    return Amnesia(FILES, place, id, True, is_restored, stored_term=0, stored_index=0)
+
+
 # A running member learns these from its peers. Each has the state that its stop leaves in the directory.
 LEARNED: dict[Standing, tuple[Callable[[DataDir], BaseException | None], Standing]] = {
     Standing.DIFFERENT: (lambda place: Inconsistent("it differs"), Standing.BARRED),
     Standing.GAVE_WAY: (lambda place: side_files.GaveWay("it is empty", place), Standing.GAVE_WAY),
-    Standing.FALSE_FOUNDER: (lambda place: Amnesia(FILES, place, 1, True).founded_beside(2), Standing.SOUND),
+    Standing.FALSE_FOUNDER: (lambda place: new_amnesia(place, 1).founded_beside(2), Standing.SOUND),
     Standing.OTHER_INCARNATION: (
-        lambda place: Amnesia(FILES, place, 1, True, is_restored=True).on_peer_answer(has_served=True),
+        lambda place: new_amnesia(place, 1, is_restored=True).on_peer_answer(has_served=True),
         Standing.SOUND,
     ),
 }
@@ -177,7 +182,7 @@ async def start(config: ServerConfig) -> bool:
 
 def is_healed(config: ServerConfig, error: BaseException) -> bool:
     with_peers = replace(config, initial_cluster=config_of(0, 3, Path()).initial_cluster)
-    return Rejoining(with_peers, FILES, Logbook(float, float), float, random.Random(1)).takes(error)
+    return Rejoining(with_peers, FILES, Logbook(float, float, ()), float, random.Random(1)).takes(error)
 
 
 def assert_all_agree(utl: Utl, config: ServerConfig, standing: Standing) -> None:
@@ -281,5 +286,5 @@ def test_the_markers_keep_their_bytes_when_the_advice_is_reworded(
     assert Path(place.unanswered).read_bytes() == UNANSWERED
     side_files.mark_doubted(FILES, place, 7, DOUBTED[2:-1].decode())
     assert Path(place.doubted).read_bytes() == DOUBTED
-    Amnesia(FILES, place, 0x1A, True).on_peer_answer(has_served=True)
+    new_amnesia(place, 0x1A).on_peer_answer(has_served=True)
     assert Path(place.forgotten).read_bytes() == NEW_LOG
