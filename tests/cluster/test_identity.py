@@ -6,13 +6,13 @@ from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.heirs import descends, heir_of, is_heir, is_meant_to_vote
-from pyetcd.cluster.identity import Identity, read_identity, write_identity
+from pyetcd.cluster.identity import DataOwner, read_identity, write_identity
 from pyetcd.cluster.incarnation import FOUNDED, UNKNOWN, Incarnation
 from pyetcd.storage.files import OsFiles
 
 
 def test_a_stored_identity_is_read_back_unless_any_byte_has_changed(tmp_path: Path) -> None:
-    place, identity = DataDir(str(tmp_path)), Identity(3, 4, Incarnation(FOUNDED, 255), (5,))
+    place, identity = DataDir(str(tmp_path)), DataOwner(3, 4, Incarnation(FOUNDED, 255), (5,))
     Path(place.member).mkdir()
     write_identity(OsFiles(), place, identity)
     stored = (file := Path(place.identity)).read_bytes()

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.cluster.datadir import DataDir, Forgotten
-from pyetcd.cluster.identity import Identity, write_identity
+from pyetcd.cluster.identity import DataOwner, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.cluster.side_files import bar_mark, condemn_database
 from pyetcd.peer.calls import INCARNATION
@@ -25,8 +25,8 @@ FILES = UnsyncedFiles()
 STALE = Incarnation(ADOPTED)
 
 
-def serve(place: DataDir, **settings: object) -> Identity:
-    async def work() -> Identity:
+def serve(place: DataDir, **settings: object) -> DataOwner:
+    async def work() -> DataOwner:
         async with serving(configured(Path(place.path), **settings), FILES, InPlace()) as member:
             await put(member, b"key", b"value")
             member.incarnation_guard.record()

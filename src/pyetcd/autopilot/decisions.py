@@ -34,7 +34,7 @@ from typing import NamedTuple
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
-from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.calls import ClusterInfo
@@ -158,7 +158,7 @@ def doubt(claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
     return ""
 
 
-def conflict(data: Identity, lists: Sequence[ClusterInfo]) -> str:
+def conflict(data: DataOwner, lists: Sequence[ClusterInfo]) -> str:
     """Return why this data may hold a history that the cluster of these lists lacks, or an empty string."""
     if all(any(map(info.member, data.forced_out)) for info in lists):
         return "it was started with --force-new-cluster, but the members that it left behind still run"
@@ -173,7 +173,7 @@ def conflict(data: Identity, lists: Sequence[ClusterInfo]) -> str:
     return f"its cluster was {own.description}, and the running one was {theirs.description}"
 
 
-def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: Identity | None) -> dict[str, ClusterInfo]:
+def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: DataOwner | None) -> dict[str, ClusterInfo]:
     """Return the member lists of this cluster, by peer URL.
 
     If two of its incarnations answer, only the lists of the one that `data` belongs to are kept.

@@ -37,7 +37,7 @@ from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_
 from pyetcd.cluster.claim import Claimant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
 from pyetcd.cluster.heirs import is_heir
-from pyetcd.cluster.identity import Identity, has_only_founded, salvage_identity
+from pyetcd.cluster.identity import DataOwner, has_only_founded, salvage_identity
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial, has_begun, join_listed
@@ -202,7 +202,7 @@ class Rejoining:
         raise Interrupted
 
     async def _request_until_restart(
-        self, initial: Initial, data: Identity | None, error: BaseException | None
+        self, initial: Initial, data: DataOwner | None, error: BaseException | None
     ) -> None:
         """Request a new ID until another start is worth trying, or the process is asked to end.
 
@@ -241,7 +241,7 @@ class Rejoining:
                 return
 
     async def _find_voters(
-        self, claimant: Claimant, initial: Initial, data: Identity | None
+        self, claimant: Claimant, initial: Initial, data: DataOwner | None
     ) -> tuple[dict[str, ClusterInfo], str]:
         """Return the member lists of its cluster's voters by peer URL, or none and why that is in doubt."""
         lists = await self._calls.lists(self._peer_urls(initial), LIST_SECONDS)
@@ -304,7 +304,7 @@ class Rejoining:
         self._logbook.note(Action.JOIN, f"joining as member {own.hex_id}, which the cluster expects")
 
     async def _lists_of_voters(
-        self, lists: Sequence[ClusterInfo], data: Identity | None
+        self, lists: Sequence[ClusterInfo], data: DataOwner | None
     ) -> dict[str, ClusterInfo]:
         """Ask each other voter once for its member list, and return this cluster's lists by peer URL.
 
@@ -315,7 +315,7 @@ class Rejoining:
         answers = await self._calls.lists_of(others, LIST_SECONDS)
         return decisions.kin(answers, lists[0].id, data)
 
-    def _refusal(self, data: Identity | None, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
+    def _refusal(self, data: DataOwner | None, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
         """Return why this data must not be given up for the cluster of these lists, or an empty string."""
         if data is None or not lists:
             return ""
@@ -328,7 +328,7 @@ class Rejoining:
         return ""
 
     async def _move_aside_for_successor(
-        self, data: Identity, claimant: Claimant, lists: Sequence[ClusterInfo]
+        self, data: DataOwner, claimant: Claimant, lists: Sequence[ClusterInfo]
     ) -> bool:
         """Move the data aside if an unused ID awaits the member, and return whether it was moved.
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from pyetcd.cluster import datadir, side_files
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.heirs import descends, is_meant_to_vote
-from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.members import Member
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.storage.files import Files
@@ -92,7 +92,7 @@ class ClaimFile:
         is_own = noted.token == self._own.token
         return noted._replace(name=self._own.name, peer_urls=self._own.peer_urls) if is_own else None
 
-    def claimant(self, data: Identity | None) -> Claimant:
+    def claimant(self, data: DataOwner | None) -> Claimant:
         """Return what the member claims with this data. The file counts only if it is about that data."""
         claimant = self.read() or self._own
         if data is not None and data.member_id and not descends(claimant.given_up, data.member_id):

@@ -22,7 +22,7 @@ from pyetcd.storage.wal.scan import Contents, read_segment
 from pyetcd.storage.wal.segments import list_segments
 
 
-class Identity(NamedTuple):
+class DataOwner(NamedTuple):
     """An ID that cannot be read is 0. `forced_out` has the members that `--force-new-cluster` has removed."""
 
     member_id: int = 0
@@ -39,7 +39,7 @@ def log_name(secret: bytes) -> str:
     return hashlib.sha256(secret).hexdigest()[:16]
 
 
-def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
+def write_identity(files: Files, place: DataDir, identity: DataOwner) -> None:
     text = json.dumps(
         {
             "memberID": identity.member_id,
@@ -54,14 +54,14 @@ def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
     note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
 
 
-def read_identity(files: Files, place: DataDir) -> Identity | None:
+def read_identity(files: Files, place: DataDir) -> DataOwner | None:
     if not files.exists(place.identity):
         return None
     checksum, _, text = files.read(place.identity).strip().partition(b" ")
     if not text or checksum != b"%08x" % zlib.crc32(text):
         return None
     found = json.loads(text)
-    return Identity(
+    return DataOwner(
         member_id=found["memberID"],
         cluster_id=found["clusterID"],
         incarnation=parse_incarnation(found["incarnation"]),
@@ -89,7 +89,7 @@ def has_other_log(files: Files, place: DataDir) -> bool:
     return log_name(segment.secret) != recorded.log
 
 
-def salvage_identity(files: Files, place: DataDir) -> Identity:
+def salvage_identity(files: Files, place: DataDir) -> DataOwner:
     """Return what can be read of the identity of a directory that cannot be opened."""
     recorded = read_identity(files, place)
     if recorded is not None and not has_other_log(files, place):
@@ -100,7 +100,7 @@ def salvage_identity(files: Files, place: DataDir) -> Identity:
     if segment is not None and segment.metadata is not None:
         with suppress(ValueError):
             ids = read_metadata(segment.metadata)
-    return Identity(*ids, Incarnation(RESTORED) if is_restored else UNKNOWN)
+    return DataOwner(*ids, Incarnation(RESTORED) if is_restored else UNKNOWN)
 
 
 def has_only_founded(files: Files, place: DataDir) -> bool:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from pyetcd import logs
 from pyetcd.cluster._standing.table import TABLE, Standing, remedy
 from pyetcd.cluster.datadir import DataDir, Forgotten, clear_note, note, note_whole
-from pyetcd.cluster.identity import Identity, has_other_log, log_name, read_identity
+from pyetcd.cluster.identity import DataOwner, has_other_log, log_name, read_identity
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 
@@ -156,7 +156,7 @@ def _database_sum(files: Files, place: DataDir) -> str:
         files.close(fd)
 
 
-def valid_identity(files: Files, place: DataDir, log: wal.Wal) -> Identity | None:
+def valid_identity(files: Files, place: DataDir, log: wal.Wal) -> DataOwner | None:
     """Return the recorded identity if it counts beside this log. Earlier versions named no log in it."""
     recorded = read_identity(files, place)
     is_valid = recorded is not None and log.had_secret and recorded.log in ("", log_name(log.secret))

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.identity import Identity, write_identity
+from pyetcd.cluster.identity import DataOwner, write_identity
 from pyetcd.cluster.members import Member
 from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.net.urls import parse_url
@@ -27,7 +27,7 @@ ASK_AGAIN_SECONDS: Final = 0.2
 class ForcedBefore(Exception):
     """The directory was forced before, and its cluster has got these `others` since. Nothing was changed."""
 
-    def __init__(self, place: DataDir, identity: Identity, others: Sequence[Member]) -> None:
+    def __init__(self, place: DataDir, identity: DataOwner, others: Sequence[Member]) -> None:
         super().__init__(f"{place.path} was started with --force-new-cluster before")
         self.place = place
         self.identity = identity

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.datadir import DataDir, FalseFounding, OtherIncarnation
-from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.incarnation import Incarnation
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.side_files import GaveWay
@@ -80,7 +80,7 @@ class Conflicts:
         is_disproved = not own.birth and other.birth in self.disproved_births
         return is_disproved or own.conflicts_with(other)
 
-    def resolve(self, own: Identity, stake: Stake, sender: int, peer: PeerState) -> Response:
+    def resolve(self, own: DataOwner, stake: Stake, sender: int, peer: PeerState) -> Response:
         """Act on the request of another incarnation's member, and return the response."""
         conflict = (
             f"this member's cluster was {own.incarnation.description}, but member {sender:x} belongs to one "
@@ -103,7 +103,7 @@ class Conflicts:
                 _log.warn("refusing a member of another incarnation of this cluster", fields)
         return CONFLICT
 
-    def _is_outvoted(self, own: Identity, latest: PeerState) -> bool:
+    def _is_outvoted(self, own: DataOwner, latest: PeerState) -> bool:
         """Return whether the recently refused members leave this one no quorum, or outnumber its cluster.
 
         Members with data and empty ones are counted apart. Only those of the same kind as `latest` count.
