@@ -83,7 +83,7 @@ class Archiver:
         self._executor = opened.executor
         self._config = member.config.archive
         self._objects = objects
-        self._restored_from = restored_from(opened.files, opened.place)
+        self._restored_from = restored_from(opened.files, opened.data_dir)
         self._unix = unix
         self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time

@@ -76,17 +76,17 @@ def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
 class ClaimFile:
     """The file `seen-cluster` of the member whose flags give `own`. The methods block, and raise OSError."""
 
-    def __init__(self, files: Files, place: DataDir, own: Claimant) -> None:
+    def __init__(self, files: Files, data_dir: DataDir, own: Claimant) -> None:
         self._files = files
-        self._place = place
+        self._data_dir = data_dir
         self._own = own
 
     def read(self) -> Claimant | None:
         """Return None if there is no file, or if it was written under another token."""
-        if not self._files.exists(self._place.seen_cluster):
+        if not self._files.exists(self._data_dir.seen_cluster):
             return None
         try:
-            noted = claimant_of(json.loads(self._files.read(self._place.seen_cluster))) or self._own
+            noted = claimant_of(json.loads(self._files.read(self._data_dir.seen_cluster))) or self._own
         except (ValueError, TypeError):  # earlier versions wrote a sentence
             return self._own
         is_own = noted.token == self._own.token
@@ -100,18 +100,18 @@ class ClaimFile:
         return claimant._replace(has_data=data is not None)
 
     def write(self, claimant: Claimant) -> None:
-        datadir.note_seen_cluster(self._files, self._place, json.dumps(claimant.fields()))
+        datadir.note_seen_cluster(self._files, self._data_dir, json.dumps(claimant.fields()))
 
     def commit(self, claimant: Claimant, why: str) -> None:
         """Prove that the disk works, then record the claim. With a reason `why`, the data is marked unusable.
 
         Raises DataDirError too.
         """
-        files, place = self._files, self._place
-        datadir.check_durable(files, place)
-        if why and files.exists(place.member):
-            side_files.bar(files, place, why)
+        files, data_dir = self._files, self._data_dir
+        datadir.check_durable(files, data_dir)
+        if why and files.exists(data_dir.member):
+            side_files.bar(files, data_dir, why)
         self.write(claimant)
 
     def delete(self) -> None:
-        datadir.clear_note(self._files, self._place.seen_cluster)
+        datadir.clear_note(self._files, self._data_dir.seen_cluster)

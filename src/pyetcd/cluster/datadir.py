@@ -57,8 +57,8 @@ class FalseFounding(DataDirError):
 
     standing = Standing.FALSE_FOUNDER
 
-    def __init__(self, why: str, place: DataDir) -> None:
-        advice = remedy(self.standing, place.path)
+    def __init__(self, why: str, data_dir: DataDir) -> None:
+        advice = remedy(self.standing, data_dir.path)
         super().__init__(f"this member has founded a cluster while no peer answered, but {why}. {advice}")
 
 
@@ -67,8 +67,8 @@ class OtherIncarnation(DataDirError):
 
     standing = Standing.OTHER_INCARNATION
 
-    def __init__(self, why: str, place: DataDir) -> None:
-        super().__init__(f"{why}. Their data must not be mixed. {remedy(self.standing, place.path)}")
+    def __init__(self, why: str, data_dir: DataDir) -> None:
+        super().__init__(f"{why}. Their data must not be mixed. {remedy(self.standing, data_dir.path)}")
 
 
 class DataDir(NamedTuple):
@@ -129,47 +129,47 @@ class Found(NamedTuple):
     has_database: bool
 
 
-def prepare(files: Files, place: DataDir) -> Found:
+def prepare(files: Files, data_dir: DataDir) -> Found:
     """Create missing directories (0700), check that they are writable, and report which files exist.
 
     Raise DataDirError if a directory is unusable or the database has no log, and DatabaseLocked while
     another process replaces the database.
     """
-    _touch(files, place.path, "data directory")
-    _touch(files, place.member, "member directory")
-    _touch(files, place.snap, "snapshot directory")
-    log_directory = _log_directory(files, place)
-    put_back(files, place.database)
-    found = find_files(files, place)
+    _touch(files, data_dir.path, "data directory")
+    _touch(files, data_dir.member, "member directory")
+    _touch(files, data_dir.snap, "snapshot directory")
+    log_directory = _log_directory(files, data_dir)
+    put_back(files, data_dir.database)
+    found = find_files(files, data_dir)
     if found.has_log:
-        _touch(files, place.wal, "WAL directory")
-    elif place.wal_dir:
+        _touch(files, data_dir.wal, "WAL directory")
+    elif data_dir.wal_dir:
         _check_room_for_log(files, log_directory)
     return found
 
 
-def find_files(files: Files, place: DataDir) -> Found:
+def find_files(files: Files, data_dir: DataDir) -> Found:
     """Report which files exist. Raise Incomplete if the database has no log.
 
     Raise DataDirError if the file system cannot tell, because a member would replace what seems missing.
     """
-    found = Found(has_log(files, place), bool(_size(files, place.database)))
+    found = Found(has_log(files, data_dir), bool(_size(files, data_dir.database)))
     if found.has_database and not found.has_log:
         raise Incomplete(
-            f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
+            f"the database {data_dir.database} is there, but its write-ahead log {data_dir.wal} is missing: "
             "refusing to start a new cluster with old data. Put the log back, or restore a snapshot "
             "elsewhere. Without either, this recovers all but the latest writes: "
-            f"etcdutl snapshot restore {place.database} --skip-hash-check --data-dir NEW-DIRECTORY"
+            f"etcdutl snapshot restore {data_dir.database} --skip-hash-check --data-dir NEW-DIRECTORY"
         )
     return found
 
 
-def has_log(files: Files, place: DataDir) -> bool:
+def has_log(files: Files, data_dir: DataDir) -> bool:
     """Return whether there is a log. Raise DataDirError if the file system cannot tell."""
     try:
-        return wal.exists(files, place.wal)
+        return wal.exists(files, data_dir.wal)
     except OSError as error:
-        raise _inaccessible(place.wal, error) from None
+        raise _inaccessible(data_dir.wal, error) from None
 
 
 def _size(files: Files, path: str) -> int | None:
@@ -187,24 +187,24 @@ def _inaccessible(path: str, error: OSError) -> DataDirError:
     return DataDirError(f"{why}. Check its volume and its permissions")
 
 
-def check_reachable(files: Files, place: DataDir) -> list[str]:
+def check_reachable(files: Files, data_dir: DataDir) -> list[str]:
     """Raise DataDirError unless a member could write its files. Return the directories that were tried.
 
     Unlike `prepare`, this leaves an empty data directory empty, so that a snapshot can be restored there.
     """
-    _touch(files, place.path, "data directory")
-    inner = [path for path in (place.member, place.snap, place.wal) if files.exists(path)]
-    outer = [_log_directory(files, place)] if place.wal_dir else []
+    _touch(files, data_dir.path, "data directory")
+    inner = [path for path in (data_dir.member, data_dir.snap, data_dir.wal) if files.exists(path)]
+    outer = [_log_directory(files, data_dir)] if data_dir.wal_dir else []
     for path in inner:
         _touch(files, path, "member directory")
     for path in outer:
         _check_room_for_log(files, path)
-    return [place.path, *inner, *outer]
+    return [data_dir.path, *inner, *outer]
 
 
-def check_durable(files: Files, place: DataDir) -> None:
+def check_durable(files: Files, data_dir: DataDir) -> None:
     """Write and sync a file as large as a log segment in each directory. Raises DataDirError or OSError."""
-    for directory in dict.fromkeys(check_reachable(files, place)):
+    for directory in dict.fromkeys(check_reachable(files, data_dir)):
         fd = files.open(probe := f"{directory}/{_PROBE}", create=True)
         try:
             files.preallocate(fd, SEGMENT_BYTES)
@@ -216,28 +216,28 @@ def check_durable(files: Files, place: DataDir) -> None:
         files.fsync_dir(directory)
 
 
-def overview(files: Files, place: DataDir) -> object:
+def overview(files: Files, data_dir: DataDir) -> object:
     """Return something that changes when the member's files are removed, replaced or mounted."""
-    names = [files.listdir(path) if files.is_dir(path) else [] for path in (place.snap, place.wal)]
-    sizes = [files.exists(path) and files.file_size(path) for path in (place.database, place.identity)]
+    names = [files.listdir(path) if files.is_dir(path) else [] for path in (data_dir.snap, data_dir.wal)]
+    sizes = [files.exists(path) and files.file_size(path) for path in (data_dir.database, data_dir.identity)]
     return [name for each in names for name in each if name != _PROBE], sizes
 
 
-def _log_directory(files: Files, place: DataDir) -> str:
+def _log_directory(files: Files, data_dir: DataDir) -> str:
     """Return the log's directory if that exists, and otherwise the one above it, which is made if missing."""
-    above = place.wal.rpartition("/")[0]
+    above = data_dir.wal.rpartition("/")[0]
     if above and not files.exists(above):
         _touch(files, above, "directory of the WAL directory")
-    if files.exists(place.wal) and not files.is_dir(place.wal):
-        raise DataDirError(f"cannot access WAL directory: {_why_no_directory(files, place.wal)}")
-    return place.wal if files.exists(place.wal) else above or "."
+    if files.exists(data_dir.wal) and not files.is_dir(data_dir.wal):
+        raise DataDirError(f"cannot access WAL directory: {_why_no_directory(files, data_dir.wal)}")
+    return data_dir.wal if files.exists(data_dir.wal) else above or "."
 
 
-def restored_from(files: Files, place: DataDir) -> str:
+def restored_from(files: Files, data_dir: DataDir) -> str:
     """Return the name of the timeline that the directory was restored from, or an empty one."""
-    if not files.exists(place.restored_from):
+    if not files.exists(data_dir.restored_from):
         return ""
-    return files.read(place.restored_from)[:64].decode("ascii", "ignore").strip()
+    return files.read(data_dir.restored_from)[:64].decode("ascii", "ignore").strip()
 
 
 def clear_note(files: Files, path: str) -> None:
@@ -259,10 +259,10 @@ def note_whole(files: Files, path: str, text: str) -> None:
     files.fsync_dir(path.rpartition("/")[0])
 
 
-def note_seen_cluster(files: Files, place: DataDir, text: str) -> None:
+def note_seen_cluster(files: Files, data_dir: DataDir, text: str) -> None:
     """Write `seen_cluster`, perhaps as the first file. Raises DataDirError and OSError."""
-    _touch(files, place.path, "data directory")
-    note_whole(files, place.seen_cluster, text)
+    _touch(files, data_dir.path, "data directory")
+    note_whole(files, data_dir.seen_cluster, text)
 
 
 def _write(files: Files, path: str, text: str) -> None:
@@ -275,12 +275,12 @@ def _write(files: Files, path: str, text: str) -> None:
 
 
 def check_database(
-    files: Files, place: DataDir, found: Found, marker_index: int, consistent_index: int
+    files: Files, data_dir: DataDir, found: Found, marker_index: int, consistent_index: int
 ) -> str | None:
     """Check that the database is at least as new as the log's newest snapshot marker, `marker_index`.
 
     `consistent_index` is the database's applied index, or 0 for a new one. Return None if the database fits.
-    Otherwise return the path of a received database, which the caller must rename to `place.database` and
+    Otherwise return the path of a received database, which the caller must rename to `data_dir.database` and
     open. Raise DataDirError if there is none.
     """
     fields = {"consistent-index": consistent_index, "snapshot-index": marker_index}
@@ -289,7 +289,7 @@ def check_database(
             _log.info("Skipping snapshot backend", fields)
         return None
     _log.info("Recovering from snapshot backend", fields)
-    received = place.received_database(marker_index)
+    received = data_dir.received_database(marker_index)
     if files.exists(received):
         return received
     _log.warn(
@@ -298,69 +298,72 @@ def check_database(
     )
     missing = "failed to find database snapshot file (snap: snapshot file doesn't exist)"
     if found.has_database:
-        why = f"{place.database} index {consistent_index} does not match with snapshot (index {marker_index})"
+        stale = f"{data_dir.database} index {consistent_index}"
+        why = f"{stale} does not match with snapshot (index {marker_index})"
     else:
-        gone = f"database file ({place.database}) of the backend is missing or empty"
+        gone = f"database file ({data_dir.database}) of the backend is missing or empty"
         why = f"{gone}; the log needs it from {marker_index} on"
-    if remedy := way_back(files, place.database):
+    if remedy := way_back(files, data_dir.database):
         why = f"{why}. {remedy}"
     raise Incomplete(f"{missing}: {why}")
 
 
-def received_databases(files: Files, place: DataDir) -> list[int]:
+def received_databases(files: Files, data_dir: DataDir) -> list[int]:
     """Return the snapshot indexes of the received databases that are still in the directory."""
-    return [int(match[1], 16) for name in files.listdir(place.snap) if (match := _RECEIVED.fullmatch(name))]
+    return [
+        int(match[1], 16) for name in files.listdir(data_dir.snap) if (match := _RECEIVED.fullmatch(name))
+    ]
 
 
-def place_received(files: Files, place: DataDir, received: str) -> None:
+def place_received(files: Files, data_dir: DataDir, received: str) -> None:
     """Durably replace the current database with a received one."""
-    rename_over(files, received, place.database)
-    for sums in (received + ".sum", place.database + ".sum"):
+    rename_over(files, received, data_dir.database)
+    for sums in (received + ".sum", data_dir.database + ".sum"):
         if files.exists(sums):
             files.unlink(sums)  # the checksums will be recomputed
-    files.fsync_dir(place.snap)
-    remove_replaced(files, received, place.database)
+    files.fsync_dir(data_dir.snap)
+    remove_replaced(files, received, data_dir.database)
 
 
-def discard_unused(files: Files, place: DataDir) -> None:
+def discard_unused(files: Files, data_dir: DataDir) -> None:
     """Durably remove a log without a hard state, and its database.
 
     The database goes first, because a start refuses one without a log.
     """
-    for path in (place.database + ".sum", place.database):
+    for path in (data_dir.database + ".sum", data_dir.database):
         if files.exists(path):
             files.unlink(path)
-    files.fsync_dir(place.snap)
-    for name in files.listdir(place.wal):
+    files.fsync_dir(data_dir.snap)
+    for name in files.listdir(data_dir.wal):
         if name.endswith(".wal"):
-            files.unlink(f"{place.wal}/{name}")
-    files.fsync_dir(place.wal)
+            files.unlink(f"{data_dir.wal}/{name}")
+    files.fsync_dir(data_dir.wal)
 
 
-def move_aside(files: Files, place: DataDir, unix_seconds: int) -> str | None:
+def move_aside(files: Files, data_dir: DataDir, unix_seconds: int) -> str | None:
     """Durably rename the member's files, so that the next start finds none. Return their new directory.
 
     Nothing leaves its directory, because either may be a mount point. The member directory goes last, with
     the marker files that keep a start from using the rest.
     """
-    while files.exists(f"{place.member}{ASIDE}{unix_seconds}"):
+    while files.exists(f"{data_dir.member}{ASIDE}{unix_seconds}"):
         unix_seconds += 1
     suffix = f"{ASIDE}{unix_seconds}"
-    if place.wal_dir and files.is_dir(place.wal):
-        for name in files.listdir(place.wal):
+    if data_dir.wal_dir and files.is_dir(data_dir.wal):
+        for name in files.listdir(data_dir.wal):
             if name.endswith((".wal", ".tmp", ".broken")):
-                files.rename(f"{place.wal}/{name}", f"{place.wal}/{name}{suffix}")
-        files.fsync_dir(place.wal)
-    if not files.exists(place.member):
+                files.rename(f"{data_dir.wal}/{name}", f"{data_dir.wal}/{name}{suffix}")
+        files.fsync_dir(data_dir.wal)
+    if not files.exists(data_dir.member):
         return None
-    files.rename(place.member, place.member + suffix)
-    files.fsync_dir(place.path)
-    return place.member + suffix
+    files.rename(data_dir.member, data_dir.member + suffix)
+    files.fsync_dir(data_dir.path)
+    return data_dir.member + suffix
 
 
-def kept_aside(files: Files, place: DataDir) -> int:
+def kept_aside(files: Files, data_dir: DataDir) -> int:
     """Count the directories that `move_aside` has made."""
-    return sum(ASIDE in name for name in files.listdir(place.path)) if files.is_dir(place.path) else 0
+    return sum(ASIDE in name for name in files.listdir(data_dir.path)) if files.is_dir(data_dir.path) else 0
 
 
 def _touch(files: Files, path: str, what: str) -> None:
@@ -414,9 +417,7 @@ def make_directory(files: Files, path: str) -> None:
 
 
 def _permission_text(path: str, mode: int) -> str:
-    shown = "d" + "".join(
-        letter if mode >> 8 - place & 1 else "-" for place, letter in enumerate("rwxrwxrwx")
-    )
+    shown = "d" + "".join(letter if mode >> 8 - bit & 1 else "-" for bit, letter in enumerate("rwxrwxrwx"))
     return (
         f'directory "{path}" exist, but the permission is "{shown}". The recommended permission is '
         '"-rwx------" to prevent possible unprivileged access to the data'

@@ -39,7 +39,7 @@ def log_name(secret: bytes) -> str:
     return hashlib.sha256(secret).hexdigest()[:16]
 
 
-def write_identity(files: Files, place: DataDir, identity: DataOwner) -> None:
+def write_identity(files: Files, data_dir: DataDir, identity: DataOwner) -> None:
     text = json.dumps(
         {
             "memberID": identity.member_id,
@@ -51,13 +51,13 @@ def write_identity(files: Files, place: DataDir, identity: DataOwner) -> None:
             "refusedForcings": identity.refused_forcings,
         }
     )
-    note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
+    note_whole(files, data_dir.identity, f"{zlib.crc32(text.encode()):08x} {text}")
 
 
-def read_identity(files: Files, place: DataDir) -> DataOwner | None:
-    if not files.exists(place.identity):
+def read_identity(files: Files, data_dir: DataDir) -> DataOwner | None:
+    if not files.exists(data_dir.identity):
         return None
-    checksum, _, text = files.read(place.identity).strip().partition(b" ")
+    checksum, _, text = files.read(data_dir.identity).strip().partition(b" ")
     if not text or checksum != b"%08x" % zlib.crc32(text):
         return None
     found = json.loads(text)
@@ -72,16 +72,16 @@ def read_identity(files: Files, place: DataDir) -> DataOwner | None:
     )
 
 
-def has_other_log(files: Files, place: DataDir) -> bool:
+def has_other_log(files: Files, data_dir: DataDir) -> bool:
     """Return whether the log is not the one that `identity` names. A damaged log proves nothing.
 
     Raise OSError if the log cannot be read, because it may be a restored one, beside which no marker counts.
     """
-    recorded = read_identity(files, place)
+    recorded = read_identity(files, data_dir)
     if recorded is None or not recorded.log:
         return False
     try:
-        segment = _last_segment(files, place)
+        segment = _last_segment(files, data_dir)
     except wal.WalError:
         return False
     if segment is None or segment.metadata is None or segment.stop.damage:
@@ -89,37 +89,37 @@ def has_other_log(files: Files, place: DataDir) -> bool:
     return log_name(segment.secret) != recorded.log
 
 
-def salvage_identity(files: Files, place: DataDir) -> DataOwner:
+def salvage_identity(files: Files, data_dir: DataDir) -> DataOwner:
     """Return what can be read of the identity of a directory that cannot be opened."""
-    recorded = read_identity(files, place)
-    if recorded is not None and not has_other_log(files, place):
+    recorded = read_identity(files, data_dir)
+    if recorded is not None and not has_other_log(files, data_dir):
         return recorded
-    snapshots = Snapshots(files, place.snap).names() if files.is_dir(place.snap) else []
+    snapshots = Snapshots(files, data_dir.snap).names() if files.is_dir(data_dir.snap) else []
     is_restored = bool(snapshots) and max(snapshots).startswith(f"{BOOTSTRAP_TERM:016x}-")
-    ids, segment = (0, 0), _last_segment(files, place)
+    ids, segment = (0, 0), _last_segment(files, data_dir)
     if segment is not None and segment.metadata is not None:
         with suppress(ValueError):
             ids = read_metadata(segment.metadata)
     return DataOwner(*ids, Incarnation(RESTORED) if is_restored else UNKNOWN)
 
 
-def has_only_founded(files: Files, place: DataDir) -> bool:
+def has_only_founded(files: Files, data_dir: DataDir) -> bool:
     """Whether the directory holds nothing but the first entries of an empty cluster."""
-    recorded = read_identity(files, place)
-    if recorded is None or recorded.incarnation != Incarnation(FOUNDED) or has_other_log(files, place):
+    recorded = read_identity(files, data_dir)
+    if recorded is None or recorded.incarnation != Incarnation(FOUNDED) or has_other_log(files, data_dir):
         return False
-    segment = _last_segment(files, place)
+    segment = _last_segment(files, data_dir)
     if segment is None or segment.segment.sequence or segment.stop.damage:
         return False
     terms = (*segment.entries, *(marker.term for marker, _ in segment.markers))
     return all(term <= BOOTSTRAP_TERM for term in terms)
 
 
-def _last_segment(files: Files, place: DataDir) -> Contents[int] | None:
+def _last_segment(files: Files, data_dir: DataDir) -> Contents[int] | None:
     """Read it up to its first fault. Each entry is represented by its term."""
-    if not wal.exists(files, place.wal):
+    if not wal.exists(files, data_dir.wal):
         return None
-    segment = list_segments(files, place.wal)[-1]
+    segment = list_segments(files, data_dir.wal)[-1]
     fd = files.open(segment.path)
     try:
         return read_segment(files, segment, fd, lambda term, index, kind, data, size: term)

@@ -43,12 +43,12 @@ class GaveWay(Forgotten):
 
     standing = Standing.GAVE_WAY
 
-    def __init__(self, why: str, place: DataDir) -> None:
-        advice = remedy(self.standing, place.path)
+    def __init__(self, why: str, data_dir: DataDir) -> None:
+        advice = remedy(self.standing, data_dir.path)
         super().__init__(
             f"this member has taken no write, and gives way to one that has data: {why}. {advice}"
         )
-        self.stored_text = f"{_GAVE_WAY}: {why}{_GAVE_WAY_ADVICE}{place.path}{_GAVE_WAY_END}"
+        self.stored_text = f"{_GAVE_WAY}: {why}{_GAVE_WAY_ADVICE}{data_dir.path}{_GAVE_WAY_END}"
 
 
 class Mark(NamedTuple):
@@ -64,53 +64,53 @@ class Mark(NamedTuple):
         return f"{self.path}: {self.why}. {self.remedy}"
 
 
-def mark_unanswered(files: Files, place: DataDir) -> None:
-    note(files, place.unanswered, _UNANSWERED)
+def mark_unanswered(files: Files, data_dir: DataDir) -> None:
+    note(files, data_dir.unanswered, _UNANSWERED)
 
 
-def is_unanswered(files: Files, place: DataDir) -> bool:
-    return files.exists(place.unanswered)
+def is_unanswered(files: Files, data_dir: DataDir) -> bool:
+    return files.exists(data_dir.unanswered)
 
 
-def mark_doubted(files: Files, place: DataDir, term: int, why: str) -> None:
-    note(files, place.doubted, f"{term} {why}")
+def mark_doubted(files: Files, data_dir: DataDir, term: int, why: str) -> None:
+    note(files, data_dir.doubted, f"{term} {why}")
 
 
-def clear_doubted(files: Files, place: DataDir) -> None:
-    clear_note(files, place.doubted)
+def clear_doubted(files: Files, data_dir: DataDir) -> None:
+    clear_note(files, data_dir.doubted)
 
 
-def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
+def read_doubt(files: Files, data_dir: DataDir) -> tuple[int, str] | None:
     """Return the term and the claim in `doubted`, if that exists. A torn file has the term 0."""
-    if not files.exists(place.doubted):
+    if not files.exists(data_dir.doubted):
         return None
-    term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
+    term, _, why = files.read(data_dir.doubted).decode("utf-8", "replace").strip().partition(" ")
     return int(term) if term.isdecimal() else 0, why or "a leader has said that entries are missing"
 
 
-def doubt_mark(files: Files, place: DataDir, *, is_only_voter: bool) -> Mark | None:
+def doubt_mark(files: Files, data_dir: DataDir, *, is_only_voter: bool) -> Mark | None:
     """Return what `doubted` says, or None unless that file exists and counts."""
-    doubt = read_doubt(files, place)
-    if doubt is None or has_other_log(files, place):
+    doubt = read_doubt(files, data_dir)
+    if doubt is None or has_other_log(files, data_dir):
         return None
     _, why = doubt
     standing = Standing.SUSPECT_ALONE if is_only_voter else Standing.SUSPECT
-    return Mark(standing, place.doubted, why, remedy(standing, place.path))
+    return Mark(standing, data_dir.doubted, why, remedy(standing, data_dir.path))
 
 
-def bar(files: Files, place: DataDir, why: str, *, overwrite: bool = False) -> None:
+def bar(files: Files, data_dir: DataDir, why: str, *, overwrite: bool = False) -> None:
     """Durably refuse later starts."""
-    if overwrite or not files.exists(place.forgotten):
-        note(files, place.forgotten, why)
+    if overwrite or not files.exists(data_dir.forgotten):
+        note(files, data_dir.forgotten, why)
 
 
-def condemn_database(files: Files, place: DataDir, why: str) -> None:
+def condemn_database(files: Files, data_dir: DataDir, why: str) -> None:
     """Refuse later starts until the database, which must be closed, has been replaced.
 
     An existing marker stays as it is.
     """
-    if not files.exists(place.forgotten):
-        note_whole(files, place.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, place)}")
+    if not files.exists(data_dir.forgotten):
+        note_whole(files, data_dir.forgotten, f"{why}{_DATABASE_SUM}{_database_sum(files, data_dir)}")
 
 
 def text_to_store(error: BaseException) -> str:
@@ -118,14 +118,14 @@ def text_to_store(error: BaseException) -> str:
     return error.stored_text if isinstance(error, GaveWay) else str(error)
 
 
-def bar_mark(files: Files, place: DataDir) -> Mark | None:
+def bar_mark(files: Files, data_dir: DataDir) -> Mark | None:
     """Return what `forgotten` says, or None unless that file exists and counts."""
-    if not files.exists(place.forgotten) or has_other_log(files, place):
+    if not files.exists(data_dir.forgotten) or has_other_log(files, data_dir):
         return None
-    standing, why, checksum = _parse_bar(files.read(place.forgotten))
-    if checksum and checksum != _database_sum(files, place):
+    standing, why, checksum = _parse_bar(files.read(data_dir.forgotten))
+    if checksum and checksum != _database_sum(files, data_dir):
         return None
-    return Mark(standing, place.forgotten, why, remedy(standing, place.path))
+    return Mark(standing, data_dir.forgotten, why, remedy(standing, data_dir.path))
 
 
 def _parse_bar(stored: bytes) -> tuple[Standing, str, str]:
@@ -139,56 +139,56 @@ def _parse_bar(stored: bytes) -> tuple[Standing, str, str]:
     return Standing.BARRED, why or "this member must not rejoin its cluster", checksum
 
 
-def check_not_barred(files: Files, place: DataDir) -> None:
+def check_not_barred(files: Files, data_dir: DataDir) -> None:
     """Raise Forgotten if `forgotten` exists and counts."""
-    mark = bar_mark(files, place)
+    mark = bar_mark(files, data_dir)
     if mark is not None and not TABLE[mark.standing].starts:
         raise Forgotten(mark.message)
 
 
-def _database_sum(files: Files, place: DataDir) -> str:
-    if not files.exists(place.database):
+def _database_sum(files: Files, data_dir: DataDir) -> str:
+    if not files.exists(data_dir.database):
         return "none"
-    fd = files.open(place.database)
+    fd = files.open(data_dir.database)
     try:
         return f"{zlib.crc32(files.pread(fd, _HEAD_BYTES, 0)):08x}"
     finally:
         files.close(fd)
 
 
-def valid_identity(files: Files, place: DataDir, log: wal.Wal) -> DataOwner | None:
+def valid_identity(files: Files, data_dir: DataDir, log: wal.Wal) -> DataOwner | None:
     """Return the recorded identity if it counts beside this log. Earlier versions named no log in it."""
-    recorded = read_identity(files, place)
+    recorded = read_identity(files, data_dir)
     is_valid = recorded is not None and log.had_secret and recorded.log in ("", log_name(log.secret))
     return recorded if is_valid else None
 
 
-def clear_outdated(files: Files, place: DataDir, log: wal.Wal, *, is_forced: bool) -> None:
+def clear_outdated(files: Files, data_dir: DataDir, log: wal.Wal, *, is_forced: bool) -> None:
     """Durably remove the markers that do not count beside this log, which has just been opened.
 
     An outdated `identity` alone is left to be overwritten, because the start may still be refused. But it
     would also void the marker that a forced start writes next.
     """
-    if bar_mark(files, place) is None:
-        clear_note(files, place.forgotten)
-    recorded = read_identity(files, place)
-    if recorded is None or not recorded.log or valid_identity(files, place, log):
+    if bar_mark(files, data_dir) is None:
+        clear_note(files, data_dir.forgotten)
+    recorded = read_identity(files, data_dir)
+    if recorded is None or not recorded.log or valid_identity(files, data_dir, log):
         return
-    _log.info("ignoring side files, because another program has written the log", {"dir": place.member})
-    clear_notes(files, place)
-    clear_note(files, place.restored_from)
+    _log.info("ignoring side files, because another program has written the log", {"dir": data_dir.member})
+    clear_notes(files, data_dir)
+    clear_note(files, data_dir.restored_from)
     if is_forced:
-        clear_note(files, place.identity)
+        clear_note(files, data_dir.identity)
 
 
-def clear_notes(files: Files, place: DataDir) -> None:
+def clear_notes(files: Files, data_dir: DataDir) -> None:
     """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the rest."""
-    for path in (place.unanswered, place.doubted, place.forgotten):
+    for path in (data_dir.unanswered, data_dir.doubted, data_dir.forgotten):
         clear_note(files, path)
 
 
-def clear_all(files: Files, place: DataDir) -> None:
+def clear_all(files: Files, data_dir: DataDir) -> None:
     """Durably remove the side files. `identity` goes last, since it shows that the others are outdated."""
-    clear_notes(files, place)
-    for path in (place.restored_from, place.identity):
+    clear_notes(files, data_dir)
+    for path in (data_dir.restored_from, data_dir.identity):
         clear_note(files, path)

@@ -251,7 +251,7 @@ class Member(ReactingParts):
         self._waiters.fail_all(errors.STOPPED())
 
     def _condemn_database(self) -> None:
-        condemn_database(self._opened.files, self._opened.place, self._exit_reason)
+        condemn_database(self._opened.files, self._opened.data_dir, self._exit_reason)
 
     async def stop(self) -> None:
         """Call `stop_serving`, end the background work, commit the database and close the files."""

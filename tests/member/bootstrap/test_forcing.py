@@ -303,7 +303,7 @@ def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(
     founder = bare(config(root, "a"), files=files)
     settle([founder])
     founder.stop()
-    for path in ((where := founder.opened.place).unanswered, where.forgotten):
+    for path in ((where := founder.opened.data_dir).unanswered, where.forgotten):
         note(files, path, "because")
     began = len(files.operations)
     bare(config(root, "a", force_new_cluster=True), files=files).stop(keep=False)
@@ -330,7 +330,7 @@ def test_a_snapshot_that_was_half_received_is_not_installed_later(tmp_path: Path
     members = written(tmp_path)
     index, term = members[0].opened.position.index + 5, members[0].opened.position.term
     members[0].opened.wal.save_snapshot(index, term, b"\x08\x01")  # the hard state would have been next
-    Path(members[0].opened.place.received_database(index)).write_bytes(b"of the former leader")
+    Path(members[0].opened.data_dir.received_database(index)).write_bytes(b"of the former leader")
     stop(members)
     alone = forced(tmp_path)
     elect([alone])

@@ -40,7 +40,7 @@ def members(directory: Path) -> Sequence[Member]:
         found = started.opened.cluster.list()
         assert started.opened.node.config.conf_state() == ids(found)
         started.stop()
-        backend = Backend.open(FILES, started.opened.place.database, None)
+        backend = Backend.open(FILES, started.opened.data_dir.database, None)
         cluster, state = Membership(backend, 0, 0), json.loads(backend.get(META, CONF_STATE) or b"{}")
         cluster.read()
         backend.discard()

@@ -77,7 +77,7 @@ ONCE_THERE = (
         "a restart ends a member's doubt about its log",
         (
             "member/bootstrap/amnesia.py",
-            "recorded = side_files.read_doubt(files, place)",
+            "recorded = side_files.read_doubt(files, data_dir)",
             "recorded = None",
         ),
         schedule="a_restart_gives_no_vote_back",

@@ -42,69 +42,71 @@ def check(call: Invocation) -> None:
     if output not in FORMATS:
         raise Exit(BAD_FEATURE, f"{output} not supported as output format")
     files: Files = OsFiles()
-    place = DataDir(join(call.text("data-dir")), call.text("wal-dir"))
-    missing = check_is_there(files, place.snap)
+    data_dir = DataDir(join(call.text("data-dir")), call.text("wal-dir"))
+    missing = check_is_there(files, data_dir.snap)
     if missing is not None:
         raise Exit(ERROR, missing)
     log_setup.to_nowhere()
     try:
-        report = look_at(files, place, call.number("timeout"))
+        report = look_at(files, data_dir, call.number("timeout"))
     except DatabaseLocked:
         raise Exit(ERROR, IN_USE) from None
     except OSError as error:
-        raise Exit(ERROR, said("open", error.filename or place.path, error)) from None
-    sys.stdout.write(as_json(report, place) if output == "json" else as_text(report))
+        raise Exit(ERROR, said("open", error.filename or data_dir.path, error)) from None
+    sys.stdout.write(as_json(report, data_dir) if output == "json" else as_text(report))
     if not report.is_sound:
-        raise Exit(ERROR, f"{place.path} is damaged" if output == "simple" else None)
+        raise Exit(ERROR, f"{data_dir.path} is damaged" if output == "simple" else None)
 
 
-def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
+def look_at(files: Files, data_dir: DataDir, timeout_ns: int) -> Report:
     """Run all checks. Raise DatabaseLocked if a member is running, or OSError."""
     report = Report()
     contents: DatabaseContents | None = None
-    has_database = files.exists(place.database) and files.file_size(place.database) > 0
-    has_log = exists(files, place.wal)
+    has_database = files.exists(data_dir.database) and files.file_size(data_dir.database) > 0
+    has_log = exists(files, data_dir.wal)
     if not has_database and not has_log:
-        report.damage(place.path, "there is neither a database nor a log in it", "Is it the right directory?")
+        report.damage(
+            data_dir.path, "there is neither a database nor a log in it", "Is it the right directory?"
+        )
         return report
     log: LogState | None = None
     if has_database:
-        contents = _database(report, files, place, timeout_ns)
+        contents = _database(report, files, data_dir, timeout_ns)
     else:
         problem = "there is no database, or an empty one"
         report.warn(
-            place.database, problem, "A start rebuilds it if the log still begins at the first entry."
+            data_dir.database, problem, "A start rebuilds it if the log still begins at the first entry."
         )
     if has_log:
-        log = check_log(report, files, place.wal)
+        log = check_log(report, files, data_dir.wal)
     else:
         advice = (
             "Put the log back (--wal-dir?), or restore a snapshot elsewhere. "
             "etcdutl snapshot restore --skip-hash-check also takes the database itself."
         )
-        report.damage(place.wal, "there is no log, and a member cannot start without it", advice)
-    check_snap_files(report, files, place.snap)
-    _leftovers(report, files, place)
+        report.damage(data_dir.wal, "there is no log, and a member cannot start without it", advice)
+    check_snap_files(report, files, data_dir.snap)
+    _leftovers(report, files, data_dir)
     cluster = None if contents is None else contents.cluster
     is_only_voter = cluster is not None and log is not None and cluster.is_only_voter(log.member_id)
-    mark = bar_mark(files, place) or doubt_mark(files, place, is_only_voter=is_only_voter)
+    mark = bar_mark(files, data_dir) or doubt_mark(files, data_dir, is_only_voter=is_only_voter)
     if mark is not None and not TABLE[mark.standing].votes:
         report.damage(mark.path, mark.why, f"{mark.remedy}.")
     if contents is not None and log is not None:
-        check_together(report, files, place, contents, log)
+        check_together(report, files, data_dir, contents, log)
     elif log is not None and not has_database:
         marker = log.replay.marker
-        check_invariants(report, place, log, Applied(marker.index, marker.term))
+        check_invariants(report, data_dir, log, Applied(marker.index, marker.term))
         if marker.index:
             problem = f"the log begins after index {marker.index}, and the database is gone"
-            report.damage(place.path, problem, way_back(files, place.database) or RESTORE)
+            report.damage(data_dir.path, problem, way_back(files, data_dir.database) or RESTORE)
     report.close()
     return report
 
 
-def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> DatabaseContents | None:
+def _database(report: Report, files: Files, data_dir: DataDir, timeout_ns: int) -> DatabaseContents | None:
     """Check the database and return its contents, or None if its pages are damaged."""
-    path = place.database
+    path = data_dir.database
     try:
         inspected = patiently(lambda: open_pages(report, files, path), timeout_ns)
     except DatabaseLocked:
@@ -134,16 +136,16 @@ def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> 
         inspected.close()
 
 
-def _leftovers(report: Report, files: Files, place: DataDir) -> None:
+def _leftovers(report: Report, files: Files, data_dir: DataDir) -> None:
     """Note the harmless files that crashes and repairs leave behind."""
-    for directory in (place.snap, place.wal):
+    for directory in (data_dir.snap, data_dir.wal):
         if not files.exists(directory):
             continue
         for name in files.listdir(directory):
             path = f"{directory}/{name}"
             if name.endswith(".broken"):
                 report.note(path, "a copy kept by a repair", "Remove it when you no longer need it.")
-            elif directory == place.snap and name.startswith(("db.tmp", "tmp")):
+            elif directory == data_dir.snap and name.startswith(("db.tmp", "tmp")):
                 report.note(path, "left by an interrupted operation", "The next start removes it.")
             elif name == "db.replaced":
                 advice = "Keep it. A start puts it back if db is missing, and removes it if db is usable."
@@ -173,13 +175,13 @@ def _badness(finding: Finding) -> int:
     return {"note": 0, "warning": 1, DAMAGE: 2}[finding.level]
 
 
-def as_json(report: Report, place: DataDir) -> str:
+def as_json(report: Report, data_dir: DataDir) -> str:
     findings = [
         {"level": each.level, "where": each.where, "problem": each.problem, "advice": each.advice}
         for each in report.findings
     ]
     found = {
-        "dataDir": place.path,
+        "dataDir": data_dir.path,
         "sound": report.is_sound,
         **{
             part: {_camel(name): value for name, value in facts.items()}

@@ -196,7 +196,7 @@ class Parts:
         """Build the parts that talk to other members."""
         loop = self._loop
         advertised = [url.text for url in config.initial_advertise_peer_urls]
-        self.incoming = Incoming(opened.files, opened.place, opened.executor)
+        self.incoming = Incoming(opened.files, opened.data_dir, opened.executor)
         self.calls = Calls(wire, wire.url_order.rank)
         self.peers: Peers = Peers(
             cluster=self.cluster,
@@ -273,7 +273,7 @@ class Parts:
         self.installer = Installer(
             config=config,
             files=opened.files,
-            place=opened.place,
+            place=opened.data_dir,
             snapshots=opened.snapshots,
             backend=self.backend,
             lessor=self.state.lessor,

@@ -26,7 +26,7 @@ class DiskSpace:
 
     async def measure(self) -> None:
         opened, loop = self._opened, asyncio.get_running_loop()
-        directories = opened.place.snap, opened.place.wal
+        directories = opened.data_dir.snap, opened.data_dir.wal
         self.free = await loop.run_in_executor(opened.executor, measure, opened.files, *directories)
 
     async def measure_for_ever(self) -> None:

@@ -36,12 +36,12 @@ def check_contents(backend: Backend) -> None:
         raise CannotOpen(f"{backend.path}: {error}") from None
 
 
-def check_unused(files: Files, place: DataDir, applied: int) -> None:
+def check_unused(files: Files, data_dir: DataDir, applied: int) -> None:
     """Refuse a log without a hard state, unless an interrupted first start explains it."""
     if applied:
-        reason = f"holds no hard state, yet {place.database} has applied entry {applied}"
-        raise CannotOpen(f"{place.wal} {reason}")
-    side_files.check_not_barred(files, place)  # such a log cannot be forced
+        reason = f"holds no hard state, yet {data_dir.database} has applied entry {applied}"
+        raise CannotOpen(f"{data_dir.wal} {reason}")
+    side_files.check_not_barred(files, data_dir)  # such a log cannot be forced
 
 
 def is_foreign(id: int, members: Collection[int], removed: Collection[int], history: LogTail) -> bool:
@@ -55,13 +55,13 @@ def is_foreign(id: int, members: Collection[int], removed: Collection[int], hist
     return max(changed_at) <= history.applied if changed_at else _may_be_member_at(history.marker, id)
 
 
-def check_owner(place: DataDir, cluster: Membership, history: LogTail) -> None:
+def check_owner(data_dir: DataDir, cluster: Membership, history: LogTail) -> None:
     """Raise CannotOpen if the database does not belong to this log."""
     id = cluster.local_id
     if is_foreign(id, cluster.members, cluster.removed, history):
         members = ", ".join(member.hex_id for member in cluster.list())
         raise CannotOpen(
-            f"{place.database} does not belong to the log {place.wal}: that is the log of "
+            f"{data_dir.database} does not belong to the log {data_dir.wal}: that is the log of "
             f"member {id:x}, but the database has the members {members}. Put back a database and a log "
             "from the same copy of the data directory"
         )
@@ -77,12 +77,12 @@ def check_forcible(cluster: Membership, replay: Replay[Entry], applied: Applied)
         )
 
 
-def check_no_suspected_loss(files: Files, place: DataDir, cluster: Membership) -> None:
+def check_no_suspected_loss(files: Files, data_dir: DataDir, cluster: Membership) -> None:
     """Raise CannotOpen if this is the only voter, and its log may have lost entries.
 
     It would elect itself, so no other leader would ever confirm or dismiss the loss.
     """
-    mark = side_files.doubt_mark(files, place, is_only_voter=cluster.is_only_voter(cluster.local_id))
+    mark = side_files.doubt_mark(files, data_dir, is_only_voter=cluster.is_only_voter(cluster.local_id))
     if mark is not None and not TABLE[mark.standing].starts:
         raise CannotOpen(mark.message)
 

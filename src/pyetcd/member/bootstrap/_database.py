@@ -31,11 +31,11 @@ class DatabaseOpener:
     config: ServerConfig
     files: Files
     executor: Executor
-    place: DataDir
+    data_dir: DataDir
 
     def create(self) -> Backend:
         """Return the database of a member whose log has just been created."""
-        return self._defragmented(self._open(self.place.database))
+        return self._defragmented(self._open(self.data_dir.database))
 
     def reopen(self, found: Found) -> Backend:
         """Return the database that belongs to the existing log. Raises CannotOpen or DataDirError."""
@@ -46,13 +46,13 @@ class DatabaseOpener:
         if not found.has_database:  # never create an empty one for a log that needs the lost one
             received = self._needed_received(found, 0)
             if received is None:
-                return self._open(self.place.database)
+                return self._open(self.data_dir.database)
             return self._install_received(received)
-        backend = self._open(self.place.database)
+        backend = self._open(self.data_dir.database)
         try:
             applied = Position(backend).index
             # Received databases are rare, and without one the log need not be read here.
-            is_waiting = any(index > applied for index in received_databases(self.files, self.place))
+            is_waiting = any(index > applied for index in received_databases(self.files, self.data_dir))
             received = self._needed_received(found, applied) if is_waiting else None
         except BaseException:
             backend.discard()
@@ -93,17 +93,17 @@ class DatabaseOpener:
 
         `applied` is the current database's index. Raises DataDirError if the needed one is missing.
         """
-        last = segments.list_segments(self.files, self.place.wal)[-1]
+        last = segments.list_segments(self.files, self.data_dir.wal)[-1]
         try:
             open_as_on_disk(self.files, last)
         finally:
             segments.close(self.files, last)
-        marker = read_only(self.files, self.place.wal, entry=Entry).marker
+        marker = read_only(self.files, self.data_dir.wal, entry=Entry).marker
         if marker.index <= applied:
             return None
         return check_database(
             files=self.files,
-            place=self.place,
+            data_dir=self.data_dir,
             found=found,
             marker_index=marker.index,
             consistent_index=applied,
@@ -118,8 +118,8 @@ class DatabaseOpener:
             raise CannotOpen(f"{received}: {error}") from None
         finally:
             backend.discard()
-        place_received(self.files, self.place, received)
-        return self._open(self.place.database)
+        place_received(self.files, self.data_dir, received)
+        return self._open(self.data_dir.database)
 
     def _open(self, path: str) -> Backend:
         """Open or create the database at `path`, with all its buckets. Raises CannotOpen."""

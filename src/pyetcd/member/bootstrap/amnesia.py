@@ -61,7 +61,7 @@ class Amnesia:
     def __init__(
         self,
         files: Files,
-        place: DataDir,
+        data_dir: DataDir,
         local_id: int,
         has_only_begun: bool,
         is_restored: bool,
@@ -73,11 +73,11 @@ class Amnesia:
         self._stored_index = stored_index
         self._is_restored = is_restored
         self._files = files
-        self._data_dir = place
+        self._data_dir = data_dir
         self._local_id = local_id
         self.is_unknown = False  # nobody has said yet whether this member has served before
         self.is_in_doubt = False  # while set, check each message with `holds_back`
-        is_unanswered = has_only_begun and side_files.is_unanswered(files, place)
+        is_unanswered = has_only_begun and side_files.is_unanswered(files, data_dir)
         self._become(Standing.UNCONFIRMED if is_unanswered else Standing.SOUND)
         # The latest claim that this member has acknowledged more than its log holds.
         self._claim = ""
@@ -85,7 +85,7 @@ class Amnesia:
         self._claim_term = 0
         self._claimed_at = 0.0
         self._heartbeat_term_min = 0  # heartbeats of earlier terms are dropped
-        recorded = side_files.read_doubt(files, place)
+        recorded = side_files.read_doubt(files, data_dir)
         if recorded is not None:
             term, reason = recorded
             self._suspect_loss(term, reason, has_leader=False)

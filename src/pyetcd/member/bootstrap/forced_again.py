@@ -27,9 +27,9 @@ ASK_AGAIN_SECONDS: Final = 0.2
 class ForcedBefore(Exception):
     """The directory was forced before, and its cluster has got these `others` since. Nothing was changed."""
 
-    def __init__(self, place: DataDir, identity: DataOwner, others: Sequence[Member]) -> None:
-        super().__init__(f"{place.path} was started with --force-new-cluster before")
-        self.place = place
+    def __init__(self, data_dir: DataDir, identity: DataOwner, others: Sequence[Member]) -> None:
+        super().__init__(f"{data_dir.path} was started with --force-new-cluster before")
+        self.data_dir = data_dir
         self.identity = identity
         self.others = others
 
@@ -39,11 +39,11 @@ async def check_forcing_again(forced: ForcedBefore, files: Files, calls: Calls, 
     refusals = forced.identity.refused_forcings
     if refusals < 2 and not await _are_in_use(forced, calls, seconds):
         return
-    write_identity(files, forced.place, forced.identity._replace(refused_forcings=refusals + 1))
+    write_identity(files, forced.data_dir, forced.identity._replace(refused_forcings=refusals + 1))
     raise CannotOpen(
         f"{forced}, and the members that were added since have gone on with a leader. Forcing again would "
         "remove them, and discard their writes. Start without the flag. To force anyway, as on a copy of a "
-        f"running cluster's data, delete {forced.place.identity} first"
+        f"running cluster's data, delete {forced.data_dir.identity} first"
     )
 
 

@@ -75,7 +75,7 @@ def _last_index_before_change(replay: Replay[Entry], after: int) -> int:
 
 
 def force(
-    files: Files, place: DataDir, wal: Wal, replay: Replay[Entry], cluster: Membership, applied: Applied
+    files: Files, data_dir: DataDir, wal: Wal, replay: Replay[Entry], cluster: Membership, applied: Applied
 ) -> None:
     """Durably make this member the only one in its log, and update `replay` to match."""
     hard = replay.hard_state
@@ -84,12 +84,12 @@ def force(
     forced = entries_for_one(roster, id=cluster.local_id, term=hard.term, after=commit)
     state = HardState(hard.term, hard.vote, commit + len(forced))
     if forced:
-        side_files.bar(files, place, CUT_SHORT)
-    if any(index > commit for index in received_databases(files, place)):
+        side_files.bar(files, data_dir, CUT_SHORT)
+    if any(index > commit for index in received_databases(files, data_dir)):
         # A crash may have left a leader's marker, which a start would use once we commit that far.
         wal.reaffirm(replay.marker)
     wal.save_now(state, forced)
-    side_files.clear_notes(files, place)
+    side_files.clear_notes(files, data_dir)
     replay.hard_state = state
     replay.entries = [*committed(replay.entries, commit), *forced]
 

@@ -111,9 +111,9 @@ def is_old(version: Version | None) -> bool:
     return version is not None and LOWEST < version.of_cluster < BUCKETS_RULE_SINCE
 
 
-def settle(backend: Buckets, cluster: Membership, files: Files, place: DataDir, history: LogTail) -> None:
+def settle(backend: Buckets, cluster: Membership, files: Files, data_dir: DataDir, history: LogTail) -> None:
     """Correct the database of a starting member, and `cluster` with it. Raises UnknownMembers."""
-    _correct(cluster, true_members(cluster, stored_conf_state(backend), files, place, history))
+    _correct(cluster, true_members(cluster, stored_conf_state(backend), files, data_dir, history))
     _store_conf_state(backend, cluster)
 
 
@@ -132,37 +132,37 @@ def settle_received(backend: Backend, data: bytes) -> None:
 
 
 def true_members(
-    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: LogTail
+    cluster: Membership, stored: ConfState | None, files: Files, data_dir: DataDir, history: LogTail
 ) -> Roster:
     """Return the members as of the applied index. Raises UnknownMembers.
 
     `cluster` and `stored`, its `confState`, are what the database holds."""
     if is_old(cluster.version):
-        return _members_from_log(cluster, stored, files, place, history)
+        return _members_from_log(cluster, stored, files, data_dir, history)
     listed = Roster(cluster.list(), cluster.removed)
     if cluster.version == BUCKETS_RULE_SINCE:
         # The marker's configuration is outdated after a change, and the stored one after a restore.
         marked = _decode_sorted(history.marker.conf_state)
         is_disputed = listed.conf_state not in (stored, marked) or lost_promotions(cluster, stored)
         if stored is not None and is_disputed:
-            raise _mismatch_error(place, listed, _last_conf_state(history, stored) or stored)
+            raise _mismatch_error(data_dir, listed, _last_conf_state(history, stored) or stored)
     return listed
 
 
 def _members_from_log(
-    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: LogTail
+    cluster: Membership, stored: ConfState | None, files: Files, data_dir: DataDir, history: LogTail
 ) -> Roster:
     """Rebuild the members of a cluster before 3.6 from its snapshot and log. Raises UnknownMembers."""
     listed = Roster(cluster.list(), cluster.removed)
     recorded = _last_conf_state(history, stored)
-    logged, in_raft = _at_marker(files, place, history.marker)
+    logged, in_raft = _at_marker(files, data_dir, history.marker)
     if logged is None:
-        reason = f"{_snap_path(place, history.marker)} is missing or unreadable"
+        reason = f"{_snap_path(data_dir, history.marker)} is missing or unreadable"
     else:
         was_disputed = in_raft not in (None, logged.conf_state)
         _replay(logged, history.applied_entries, listed)
         if was_disputed and recorded is not None and recorded != logged.conf_state:
-            raise _mismatch_error(place, logged, recorded)
+            raise _mismatch_error(data_dir, logged, recorded)
         if history.is_whole or logged.conf_state in (stored, listed.conf_state):
             return _with_attributes(logged, cluster)
         reason = f"the log ends before entry {history.applied}, which the database has applied"
@@ -170,7 +170,7 @@ def _members_from_log(
         return listed
     problem = (
         "the members of this cluster cannot be determined: etcd before 3.6 did not keep them reliably in "
-        f"{place.database}, and {reason}"
+        f"{data_dir.database}, and {reason}"
     )
     raise UnknownMembers(problem, UNKNOWN_REMEDY)
 
@@ -183,14 +183,14 @@ def _last_conf_state(history: LogTail, stored: ConfState | None) -> ConfState | 
     return _decode_sorted(history.marker.conf_state) or stored
 
 
-def _mismatch_error(place: DataDir, listed: Roster, recorded: ConfState) -> UnknownMembers:
+def _mismatch_error(data_dir: DataDir, listed: Roster, recorded: ConfState) -> UnknownMembers:
     def describe(state: ConfState) -> str:
         voters = " ".join(f"{id:x}" for id in state.voters)
         learners = " ".join(f"{id:x}" for id in state.learners)
         return f"the voters [{voters}] and the learners [{learners}]"
 
     problem = (
-        f"{place.database} lists {describe(listed.conf_state)}, but raft had {describe(recorded)}. "
+        f"{data_dir.database} lists {describe(listed.conf_state)}, but raft had {describe(recorded)}. "
         "An earlier etcd left former members in the database, or did not store a promotion"
     )
     return UnknownMembers(problem, DISPUTED_REMEDY)
@@ -259,16 +259,16 @@ def _store_conf_state(backend: Buckets, cluster: Membership) -> bool:
     return True
 
 
-def _snap_path(place: DataDir, marker: Marker) -> str:
-    return f"{place.snap}/{marker.term:016x}-{marker.index:016x}.snap"
+def _snap_path(data_dir: DataDir, marker: Marker) -> str:
+    return f"{data_dir.snap}/{marker.term:016x}-{marker.index:016x}.snap"
 
 
-def _at_marker(files: Files, place: DataDir, marker: Marker) -> tuple[Roster | None, ConfState | None]:
+def _at_marker(files: Files, data_dir: DataDir, marker: Marker) -> tuple[Roster | None, ConfState | None]:
     """Return the v2 store's members and raft's configuration as of the marker."""
     if not marker.index:
         return Roster((), ()), None
     try:
-        snapshot = snap.decode(files.read(_snap_path(place, marker)))
+        snapshot = snap.decode(files.read(_snap_path(data_dir, marker)))
     except (FileNotFoundError, snap.SnapError):
         return None, None
     return _in_v2_store(snapshot.data), _decode_sorted(snapshot.conf_state)

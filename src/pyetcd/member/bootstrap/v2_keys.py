@@ -33,9 +33,9 @@ def has_v2_store(backend: BucketReader) -> bool:
     return (storage_version(backend) or (0, 0)) < (3, 6)
 
 
-def v2_keys(files: Files, place: DataDir, replay: Replay[E]) -> list[str]:
+def v2_keys(files: Files, data_dir: DataDir, replay: Replay[E]) -> list[str]:
     """Return the v2 keys that the last `.snap` file and the entries after it leave."""
-    snapshot = Snapshots(files, place.snap).load()
+    snapshot = Snapshots(files, data_dir.snap).load()
     paths = _paths(b"" if snapshot is None else snapshot.data, replay.entries, commit_of(replay))
     return sorted(path.removeprefix(USER_KEYS[:-1]) for path in paths)
 

@@ -72,7 +72,7 @@ class IncarnationGuard:
         self._clock = clock
         self._spawn = spawn
         self._reconnect = reconnect
-        self._conflicts = Conflicts(opened.cluster, opened.place, clock(), on_failure)
+        self._conflicts = Conflicts(opened.cluster, opened.data_dir, clock(), on_failure)
         # Who is behind each open connection. A refused request may come from another process with that ID.
         self._connected: dict[int, PeerState] = {}
         self._state: ReplicatedState | None = None
@@ -98,7 +98,7 @@ class IncarnationGuard:
 
     def _write_identity(self) -> None:
         files = self._opened.files
-        place = self._opened.place
+        place = self._opened.data_dir
         identity = self.identity
         if self._is_assumed:
             identity = identity._replace(incarnation=UNKNOWN)
@@ -210,7 +210,7 @@ class IncarnationGuard:
         have_data = not all(info.is_empty for info in unaware)
         if who_yields(Stake.DATA, other_has_data=have_data, is_outvoted=True) is Verdict.EXIT:
             reason = f"member {id:x} has served, but not in its peers' cluster, which has the same ID and was"
-            raise OtherIncarnation(f"{reason} {unaware[0].incarnation.description}", self._opened.place)
+            raise OtherIncarnation(f"{reason} {unaware[0].incarnation.description}", self._opened.data_dir)
         self._is_assumed = True
         self._set_incarnation(Incarnation(ADOPTED))
 

@@ -24,7 +24,7 @@ REMOVED: Final = (
 
 
 def check_members(
-    report: Report, files: Files, place: DataDir, contents: DatabaseContents, log: LogState
+    report: Report, files: Files, data_dir: DataDir, contents: DatabaseContents, log: LogState
 ) -> None:
     cluster, owner = contents.cluster, log.member_id
     history = old_members.LogTail.of(log.replay, Applied(contents.consistent_index, contents.term))
@@ -39,7 +39,7 @@ def check_members(
     true = Roster(cluster.list(), cluster.removed)
     if history.marker.index <= contents.consistent_index:  # otherwise a start does not use this database
         try:
-            true = old_members.true_members(cluster, contents.conf_state, files, place, history)
+            true = old_members.true_members(cluster, contents.conf_state, files, data_dir, history)
         except old_members.UnknownMembers as error:
             report.damage(WHERE, error.problem, error.remedy)
             return

@@ -15,7 +15,7 @@ from pyetcd.storage.files import Files
 
 
 def check_together(
-    report: Report, files: Files, place: DataDir, contents: DatabaseContents, log: LogState
+    report: Report, files: Files, data_dir: DataDir, contents: DatabaseContents, log: LogState
 ) -> None:
     applied = Applied(contents.consistent_index, contents.term)
     may_be_ahead = invariants.may_be_ahead(
@@ -23,29 +23,31 @@ def check_together(
     )
     first = log.replay.marker.index
     if first > applied.entry:
-        received = place.received_database(first)
+        received = data_dir.received_database(first)
         if files.exists(received):
             report.note(received, f"a database received at index {first} is about to take the place of db")
         else:
             problem = f"the log begins after index {first}, but the database has applied only {applied.entry}"
-            report.damage(WHERE, problem, way_back(files, place.database) or RESTORE)
+            report.damage(WHERE, problem, way_back(files, data_dir.database) or RESTORE)
         applied = Applied(first, log.replay.marker.term)
-    check_invariants(report, place, log, applied, may_be_ahead=may_be_ahead)
+    check_invariants(report, data_dir, log, applied, may_be_ahead=may_be_ahead)
     if log.replay.hard_state is None and applied.entry:
         problem = f"the log has no hard state, the database has applied entry {applied.entry}"
         report.damage(WHERE, problem, FOREIGN)
-    if contents.has_v2_store and (keys := v2_keys.v2_keys(files, place, log.replay)):
+    if contents.has_v2_store and (keys := v2_keys.v2_keys(files, data_dir, log.replay)):
         report.warn(
-            place.path, f"a start is refused, because it would drop {len(keys)} v2 keys", f"{v2_keys.REMEDY}."
+            data_dir.path,
+            f"a start is refused, because it would drop {len(keys)} v2 keys",
+            f"{v2_keys.REMEDY}.",
         )
-    check_members(report, files, place, contents, log)
+    check_members(report, files, data_dir, contents, log)
 
 
 def check_invariants(
-    report: Report, place: DataDir, log: LogState, applied: Applied, *, may_be_ahead: bool = False
+    report: Report, data_dir: DataDir, log: LogState, applied: Applied, *, may_be_ahead: bool = False
 ) -> None:
     """Check the log from `applied` on, which is not before its marker."""
-    check_entries(report, place.wal, log, applied.entry)
+    check_entries(report, data_dir.wal, log, applied.entry)
     if damage := invariants.damage(log.replay, applied, may_be_ahead=may_be_ahead):
         report.damage(WHERE, damage, RESTORE)
     elif shortfall := invariants.shortfall(log.replay, applied):
