@@ -23,9 +23,9 @@ def test_a_stored_identity_is_read_back_unless_any_byte_has_changed(tmp_path: Pa
 
 
 def test_only_known_numbers_conflict() -> None:
-    born = Incarnation(FOUNDED, 7)
-    assert not any(born.conflicts_with(other) for other in (born, UNKNOWN, Incarnation(FOUNDED)))
-    assert all(born.conflicts_with(other) for other in (Incarnation(FOUNDED, 8), Incarnation(FOUNDED + 1)))
+    founded = Incarnation(FOUNDED, 7)
+    assert not any(founded.conflicts_with(other) for other in (founded, UNKNOWN, Incarnation(FOUNDED)))
+    assert all(founded.conflicts_with(other) for other in (Incarnation(FOUNDED, 8), Incarnation(FOUNDED + 1)))
 
 
 def test_an_heir_shows_its_ancestors_and_its_role() -> None:

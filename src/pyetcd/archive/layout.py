@@ -49,7 +49,7 @@ class Origin(NamedTuple):
     incarnation: Incarnation = UNKNOWN
 
     def __str__(self) -> str:
-        cluster = f"{self.revision}_{self.incarnation.origin:x}_{self.incarnation.birth:x}"
+        cluster = f"{self.revision}_{self.incarnation.origin:x}_{self.incarnation.founding_hash:x}"
         return f"{self.fingerprint}_{cluster}-{self.unix_ms}/{self.restored_from}".rstrip("/")
 
     @classmethod
@@ -58,13 +58,13 @@ class Origin(NamedTuple):
         match = _ORIGIN.fullmatch(text)
         if match is None:
             return cls(text, 0)
-        fingerprint, revision, origin, birth, unix_ms, restored_from = match.groups()
+        fingerprint, revision, origin, founding_hash, unix_ms, restored_from = match.groups()
         return cls(
             fingerprint=fingerprint,
             unix_ms=int(unix_ms),
             restored_from=restored_from or "",
             revision=int(revision or 0),
-            incarnation=Incarnation(int(origin or "0", 16), int(birth or "0", 16)),
+            incarnation=Incarnation(int(origin or "0", 16), int(founding_hash or "0", 16)),
         )
 
 

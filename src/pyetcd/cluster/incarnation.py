@@ -5,11 +5,11 @@ has the ID and the member IDs of the former one, and its log begins with the sam
 them for one cluster and mix their data. Each of them is an *incarnation*, which is known by two numbers:
 
 * `origin` says how it began: empty, or from a snapshot with a certain revision.
-* `birth`, the founding hash, is that of its first entry that publishes a member. That entry holds the time.
+* `founding_hash` is the hash of its first entry that publishes a member. That entry holds the time.
 
 Members of one incarnation can only find the same numbers, so different ones prove a conflict. A number that
 is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing. Once no member of
-such a cluster runs Go etcd or an earlier version, all take the origin `ADOPTED`, which has no birth.
+such a cluster runs Go etcd or an earlier version, all take the origin `ADOPTED`, which has no founding hash.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _TEXT: Final = re.compile(r"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
 class Incarnation(NamedTuple):
     origin: int = 0
-    birth: int = 0
+    founding_hash: int = 0
 
     @property
     def is_restored(self) -> bool:
@@ -35,11 +35,11 @@ class Incarnation(NamedTuple):
 
     @property
     def is_complete(self) -> bool:
-        return self.origin == ADOPTED or self.birth != 0
+        return self.origin == ADOPTED or self.founding_hash != 0
 
     @property
     def text(self) -> str:
-        return f"{self.origin:x}-{self.birth:x}"
+        return f"{self.origin:x}-{self.founding_hash:x}"
 
     @property
     def description(self) -> str:
@@ -54,8 +54,8 @@ class Incarnation(NamedTuple):
     def conflicts_with(self, other: Incarnation) -> bool:
         return any(ours and theirs and ours != theirs for ours, theirs in zip(self, other, strict=True))
 
-    def born_by(self, entry_data: bytes) -> Incarnation:
-        return self._replace(birth=int.from_bytes(hashlib.sha256(entry_data).digest()[:8], "big"))
+    def founded_by(self, entry_data: bytes) -> Incarnation:
+        return self._replace(founding_hash=int.from_bytes(hashlib.sha256(entry_data).digest()[:8], "big"))
 
 
 UNKNOWN: Final = Incarnation()

@@ -9,12 +9,12 @@ ONCE_THERE = (
         schedule="rollback_to_entries_that_were_overwritten",
     ),
     defect(
-        "a leader's snapshot brings no birth",
+        "a leader's snapshot brings no founding hash",
         ("member/replication/incarnation_guard.py", "if sender is not None and", "if False and"),
-        schedule="a_snapshot_of_the_old_cluster_brings_its_birth",
+        schedule="a_snapshot_of_the_old_cluster_brings_its_founding_hash",
     ),
     defect(
-        "a founder that has taken the old cluster's birth does not tell the others",
+        "a founder that has taken the old cluster's founding hash does not tell the others",
         (
             "member/replication/incarnation_guard.py",
             "self._reconnect_all(Incarnation(self.incarnation.origin))",
@@ -23,10 +23,10 @@ ONCE_THERE = (
         schedule="a_founder_takes_no_entries_of_the_last_copy_through_another",
     ),
     defect(
-        "a member goes on following a leader whose birth it has disproved",
+        "a member goes on following a leader whose founding hash it has disproved",
         (
             "member/replication/incarnation_guard.py",
-            "self._conflicts.disproved_births.add(peer.incarnation.birth)",
+            "self._conflicts.disproved_hashes.add(peer.incarnation.founding_hash)",
             "pass",
         ),
         schedule="a_repeated_restore_goes_on_after_electing_a_member_that_missed_it",
@@ -37,7 +37,7 @@ ONCE_THERE = (
         schedule="a_late_founder_with_one_entry_does_not_lead",
     ),
     defect(
-        "before its birth, a member leads one of another incarnation",
+        "before its founding entry, a member leads one of another incarnation",
         (
             "member/replication/_incarnation/founding_hash.py",
             "return entry is not None and own",
@@ -46,12 +46,12 @@ ONCE_THERE = (
         schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_dials_it",
     ),
     defect(
-        "a stream's response names no birth",
+        "a stream's response names no founding hash",
         ("peer/served.py", "(*self._accepted_stream, *self._wire.headers)", "self._accepted_stream"),
         schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials",
     ),
     defect(
-        "before its birth, a member appends another incarnation's entries to its own",
+        "before its founding entry, a member appends another incarnation's entries to its own",
         (
             "member/replication/_incarnation/founding_hash.py",
             "return entry is None or own",
@@ -102,18 +102,18 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
-        "an uncommitted entry counts as the birth entry",
+        "an uncommitted entry counts as the founding entry",
         ("member/replication/_incarnation/founding_hash.py", " if entry.index <= last_kept", ""),
         schedule="a_founder_whose_first_entries_were_lost_follows_the_next_leader",
     ),
     defect(
-        "before its birth, a member leads nobody who knows that birth",
+        "before its founding entry, a member leads nobody who knows that founding hash",
         (
             "member/replication/_incarnation/founding_hash.py",
             "return entry is not None and own",
             "return False and own",
         ),
-        schedule="a_founder_that_has_not_applied_the_birth_entry_can_lead",
+        schedule="a_founder_that_has_not_applied_the_founding_entry_can_lead",
     ),
     defect(
         "a forced start overlooks the changes of members that it has not applied",

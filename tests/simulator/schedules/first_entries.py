@@ -48,7 +48,7 @@ async def found_again(
     return leader
 
 
-def is_born(machine: Machine) -> bool:
+def has_founding_hash(machine: Machine) -> bool:
     return machine.member.incarnation_guard.incarnation.is_complete
 
 
@@ -76,7 +76,7 @@ async def a_late_founder_with_one_entry_does_not_lead(stage: Stage) -> None:
     await stage.serves()
 
 
-# The last copy returns before a wiped majority has applied its birth entry.
+# The last copy returns before a wiped majority has applied its founding entry.
 
 
 async def write_to_the_last_copy(stage: Stage, *, can_dial: bool) -> None:
@@ -167,7 +167,7 @@ async def a_repeated_restore_goes_on_after_electing_a_member_that_missed_it(stag
     assert [await value_at(stage, machine) for machine in pair] == [b"value"] * 2
 
 
-async def a_snapshot_of_the_old_cluster_brings_its_birth(stage: Stage) -> None:
+async def a_snapshot_of_the_old_cluster_brings_its_founding_hash(stage: Stage) -> None:
     """Only one member of a repeated restore has served. The other elects the member that missed it."""
     database = await backup(stage)
     missed = await found_again(stage, stage.machines, lambda message: False, database)
@@ -176,16 +176,16 @@ async def a_snapshot_of_the_old_cluster_brings_its_birth(stage: Stage) -> None:
     await asyncio.sleep(2.0)
     missed.kill()
     pair = stage.others(missed)
-    born = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER, database)
-    drop(born, lambda message: True)
-    [lagging] = [machine for machine in pair if machine is not born]
+    founded = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER, database)
+    drop(founded, lambda message: True)
+    [lagging] = [machine for machine in pair if machine is not founded]
     lagging.intercept(None)
     stage.start_again(missed)
     assert await value_at(stage, lagging) == b"old"
-    await ends_with(stage, born, OtherIncarnation)
+    await ends_with(stage, founded, OtherIncarnation)
 
 
-# A member of the same incarnation lags behind the birth.
+# A member of the same incarnation lags behind the founding entry.
 
 
 async def a_founder_whose_first_entries_were_lost_follows_the_next_leader(stage: Stage) -> None:
@@ -200,16 +200,16 @@ async def a_founder_whose_first_entries_were_lost_follows_the_next_leader(stage:
     await stage.all_alike()
 
 
-async def a_founder_that_has_not_applied_the_birth_entry_can_lead(stage: Stage) -> None:
+async def a_founder_that_has_not_applied_the_founding_entry_can_lead(stage: Stage) -> None:
     *pair, absent = stage.machines
     wipe(absent)
-    born = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER)
-    [lagging] = [machine for machine in pair if machine is not born]
-    assert (is_born(born), is_born(lagging)) == (True, False)
-    born.kill()
-    stage.start_again(born)
-    await stage.until(lambda: born.member is not None, "it does not open", step=0.001)
-    drop(born, lambda message: message.type is MessageType.MsgPreVote)
+    founded = await found_again(stage, pair, lambda message: message.commit > FIRST_OF_A_LEADER)
+    [lagging] = [machine for machine in pair if machine is not founded]
+    assert (has_founding_hash(founded), has_founding_hash(lagging)) == (True, False)
+    founded.kill()
+    stage.start_again(founded)
+    await stage.until(lambda: founded.member is not None, "it does not open", step=0.001)
+    drop(founded, lambda message: message.type is MessageType.MsgPreVote)
     lagging.intercept(None)
     await stage.serves(*pair)
 
@@ -222,9 +222,9 @@ SCHEDULES = (
     Schedule(a_founder_takes_no_entries_of_the_last_copy_through_another),
     Schedule(a_repeated_restore_goes_on_after_electing_a_member_that_missed_it),
     Schedule(
-        a_snapshot_of_the_old_cluster_brings_its_birth,
+        a_snapshot_of_the_old_cluster_brings_its_founding_hash,
         settings={"snapshot_count": 10, "snapshot_catchup_entries": 5},
     ),
     Schedule(a_founder_whose_first_entries_were_lost_follows_the_next_leader),
-    Schedule(a_founder_that_has_not_applied_the_birth_entry_can_lead),
+    Schedule(a_founder_that_has_not_applied_the_founding_entry_can_lead),
 )

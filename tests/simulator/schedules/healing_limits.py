@@ -258,7 +258,7 @@ async def a_member_that_does_not_know_its_incarnation_learns_it(stage: Stage) ->
     await asyncio.sleep(5.0)
     ours, theirs = (read_identity(OsFiles(), DataDir(each.data_dir)) for each in (follower, leader))
     assert ours.incarnation == theirs.incarnation
-    assert ours.incarnation.birth
+    assert ours.incarnation.founding_hash
 
 
 async def a_first_member_that_begins_again_alone_ends(stage: Stage) -> None:
@@ -291,7 +291,7 @@ async def a_restored_member_that_cannot_dial_its_peer_serves(stage: Stage) -> No
 
 
 async def a_forced_restore_ends_the_old_members(stage: Stage) -> None:
-    """It has removed them. It never gets a birth, and those that join it learn its origin all the same."""
+    """It has removed them. It never gets a founding hash, yet those that join it learn its origin."""
     first, *others = stage.machines
     first.own_settings = {"force_new_cluster": True}
     restore(stage, first, await backup(stage))

@@ -144,7 +144,7 @@ class IncarnationGuard:
     def first_published(self, entry_data: bytes) -> None:
         """Handle the entry that publishes the cluster's first member."""
         if self.incarnation.origin and not self.incarnation.is_complete:
-            self._complete(self.incarnation.born_by(entry_data))
+            self._complete(self.incarnation.founded_by(entry_data))
             if self._state is not None and self._state.position.term < self._opened.node.term:
                 # A later leader may have brought that entry from another cluster than the other founders'.
                 self._reconnect_all(Incarnation(self.incarnation.origin))
@@ -253,11 +253,11 @@ class IncarnationGuard:
         An append that would leave another founding entry in the log is a conflict, and may stop this member.
         """
         peer = self._connected.get(message.from_)
-        if peer is None or not peer.incarnation.birth:
+        if peer is None or not peer.incarnation.founding_hash:
             return True
         own = self.incarnation
-        if own.birth:
-            return own.birth == peer.incarnation.birth
+        if own.founding_hash:
+            return own.founding_hash == peer.incarnation.founding_hash
         if self._conflicts.between(own, peer.incarnation):
             return False
         if message.type is MessageType.MsgSnap and message.snapshot is not None:
@@ -267,7 +267,7 @@ class IncarnationGuard:
         if fits_log(message, own, peer.incarnation, self._opened.node, self._state.applied_index):
             return True
         if message.type is MessageType.MsgApp:
-            self._conflicts.disproved_births.add(peer.incarnation.birth)
+            self._conflicts.disproved_hashes.add(peer.incarnation.founding_hash)
             self._reconnect_all(peer.incarnation)
             stake = self._stake(message.from_, is_listed=True)
             self._conflicts.resolve(self.identity, stake, message.from_, peer._replace(at=self._clock()))

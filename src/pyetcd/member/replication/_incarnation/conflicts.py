@@ -57,7 +57,7 @@ class Conflicts:
         self, cluster: Membership, place: DataDir, now: float, on_failure: Callable[[BaseException], None]
     ) -> None:
         self.latest: dict[int, PeerState] = {}  # by member
-        self.disproved_births: set[int] = set()  # by this member's log
+        self.disproved_hashes: set[int] = set()  # by this member's log
         self._cluster = cluster
         self._place = place
         self._warned_at = now - WARN_SECONDS
@@ -77,7 +77,7 @@ class Conflicts:
         return bool(ids)
 
     def between(self, own: Incarnation, other: Incarnation) -> bool:
-        is_disproved = not own.birth and other.birth in self.disproved_births
+        is_disproved = not own.founding_hash and other.founding_hash in self.disproved_hashes
         return is_disproved or own.conflicts_with(other)
 
     def resolve(self, own: DataOwner, stake: Stake, sender: int, peer: PeerState) -> Response:

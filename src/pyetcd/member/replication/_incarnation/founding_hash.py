@@ -1,4 +1,4 @@
-"""Compares a peer's founding hash (`Incarnation.birth`) with a log whose founding entry is not applied yet.
+"""Compares a peer's `Incarnation.founding_hash` with a log whose founding entry is not applied yet.
 
 A member whose log lacks that entry can only follow the peer. It is no current leader or candidate of the
 peer's cluster, because the entry is committed there.
@@ -27,9 +27,9 @@ def fits_log(message: Message, own: Incarnation, theirs: Incarnation, node: Node
         return True
     if message.type is not MessageType.MsgApp:
         entry = _founding_entry(node.entries_after(applied))
-        return entry is not None and own.born_by(entry.data) == theirs
+        return entry is not None and own.founded_by(entry.data) == theirs
     entry = _founding_entry(_agreed_entries(node, applied, message))
-    return entry is None or own.born_by(entry.data) == theirs
+    return entry is None or own.founded_by(entry.data) == theirs
 
 
 def _founding_entry(entries: Iterable[Entry]) -> Entry | None:
