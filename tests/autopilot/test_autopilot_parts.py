@@ -25,7 +25,7 @@ from pyetcd.autopilot.decisions import (
     unwanted,
 )
 from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster.heirs import heir_of
+from pyetcd.cluster.heirs import replacement_id
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
@@ -73,12 +73,12 @@ def test_a_founder_keeps_its_id_unless_it_has_served() -> None:
 
 def test_a_member_with_data_may_rejoin_only_if_the_autopilot_has_removed_it() -> None:
     claimant, others = THIRD._replace(lost_id=3, has_data=True), THREE[:2]
-    heir = Member(heir_of(heir_of(3, True), False), THIRD.peer_urls, True)
-    assert unwanted(claimant, THREE) == unwanted(claimant, [*others, heir]) == ""
+    replacement = Member(replacement_id(replacement_id(3, True), False), THIRD.peer_urls, True)
+    assert unwanted(claimant, THREE) == unwanted(claimant, [*others, replacement]) == ""
     assert unwanted(claimant.giving_up(THREE[2]), others, {3}) == ""
     assert "removed" in unwanted(claimant, others, {3})
-    assert "removed" in unwanted(claimant, [*others, heir._replace(id=4)], {3})
-    assert "removed" in unwanted(claimant.giving_up(THREE[2]), others, {3, heir_of(3, True)})
+    assert "removed" in unwanted(claimant, [*others, replacement._replace(id=4)], {3})
+    assert "removed" in unwanted(claimant.giving_up(THREE[2]), others, {3, replacement_id(3, True)})
 
 
 def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:

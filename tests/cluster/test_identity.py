@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.heirs import descends, heir_of, is_heir, is_meant_to_vote
+from pyetcd.cluster.heirs import descends, is_meant_to_vote, is_replacement, replacement_id
 from pyetcd.cluster.identity import DataOwner, read_identity, write_identity
 from pyetcd.cluster.incarnation import FOUNDED, UNKNOWN, Incarnation
 from pyetcd.storage.files import OsFiles
@@ -28,12 +28,12 @@ def test_only_known_numbers_conflict() -> None:
     assert all(founded.conflicts_with(other) for other in (Incarnation(FOUNDED, 8), Incarnation(FOUNDED + 1)))
 
 
-def test_an_heir_shows_its_ancestors_and_its_role() -> None:
+def test_a_replacement_shows_its_ancestors_and_its_role() -> None:
     founder = 0x91BC3C398FB3C146
-    voter = heir_of(founder, True)
-    learner = heir_of(voter, False)
+    voter = replacement_id(founder, True)
+    learner = replacement_id(voter, False)
     assert voter == 0x4D97181FC2C760D  # members of other versions must find the same
-    assert [is_heir(id) for id in (founder, voter, learner)] == [False, True, True]
+    assert [is_replacement(id) for id in (founder, voter, learner)] == [False, True, True]
     assert [is_meant_to_vote(id) for id in (founder, voter, learner)] == [False, True, False]
     assert descends(learner, founder)
     assert not descends(voter, learner)

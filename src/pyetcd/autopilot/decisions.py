@@ -33,7 +33,7 @@ from typing import NamedTuple
 
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.claim import Claimant
-from pyetcd.cluster.heirs import descends, heirs_of, is_heir
+from pyetcd.cluster.heirs import descends, is_replacement, replacement_ids
 from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication._succession import Choose
@@ -196,7 +196,7 @@ def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = 
         return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
     if old is not None and claimant.lost_id and descends(old.id, claimant.lost_id):
         return ""
-    if old is None and claimant.given_up and not heirs_of(claimant.given_up) & removed:
+    if old is None and claimant.given_up and not replacement_ids(claimant.given_up) & removed:
         return ""
     if claimant.has_data and (old is None or claimant.lost_id):
         return "it has been removed from the cluster; to bring it back, move its data and its log aside"
@@ -326,7 +326,7 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
 def is_abandoned(member: Member, silent_seconds: float) -> bool:
     """Return whether this is a learner that the autopilot has added, and that has not started in time."""
     is_unstarted = member.is_learner and not member.has_served
-    return is_unstarted and is_heir(member.id) and silent_seconds >= ABANDONED_SECONDS
+    return is_unstarted and is_replacement(member.id) and silent_seconds >= ABANDONED_SECONDS
 
 
 def _quorum(members: Sequence[Member]) -> int:

@@ -36,7 +36,7 @@ from pyetcd.cluster._standing.table import TABLE, Healing, Standing
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
 from pyetcd.cluster.claim import Claimant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
-from pyetcd.cluster.heirs import is_heir
+from pyetcd.cluster.heirs import is_replacement
 from pyetcd.cluster.identity import DataOwner, has_only_founded, salvage_identity
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
@@ -496,6 +496,6 @@ class Rejoining:
     async def _finish_healing(self, member: Member) -> None:
         """Delete the claim. A former voter whose new ID does not mark it as one gets promoted first."""
         claim = await in_thread(self._executor, self._claims.read)
-        if claim is not None and claim.was_voter and not is_heir(member.id):
+        if claim is not None and claim.was_voter and not is_replacement(member.id):
             await member.become_voter()  # an earlier version has added it
         await in_thread(self._executor, self._claims.delete)

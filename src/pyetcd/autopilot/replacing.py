@@ -24,7 +24,7 @@ from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
 from pyetcd.cluster.claim import Claimant
-from pyetcd.cluster.heirs import heir_of, heirs_of, is_meant_to_vote
+from pyetcd.cluster.heirs import is_meant_to_vote, replacement_id, replacement_ids
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import member_id
 from pyetcd.member.admin._peer_hashes import FromGo
@@ -253,9 +253,9 @@ class Replacing:
     def _new_id(self, claimant: Claimant) -> int:
         """Derive an ID that the cluster has never used from the one that the claimant has given up."""
         former = claimant.given_up or member_id(claimant.peer_urls, "", int(self._unix()))
-        while heirs_of(former) & {*self._cluster.removed, *self._cluster.members}:
-            former = heir_of(former, False)
-        return heir_of(former, claimant.was_voter or self._promotes_all)
+        while replacement_ids(former) & {*self._cluster.removed, *self._cluster.members}:
+            former = replacement_id(former, False)
+        return replacement_id(former, claimant.was_voter or self._promotes_all)
 
     async def _remove_abandoned(self) -> None:
         """Keep removing the learners that the autopilot has added, and that never start."""

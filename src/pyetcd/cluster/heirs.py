@@ -13,16 +13,16 @@ from typing import Final
 GENERATIONS_MAX: Final = 100  # an older ancestor is not recognized
 
 
-def heir_of(id: int, is_voter: bool) -> int:
+def replacement_id(id: int, is_voter: bool) -> int:
     """Return the ID of the learner that replaces the member `id`."""
     return _sealed(_hash(b"heir", id >> 32), is_voter)
 
 
-def heirs_of(id: int) -> set[int]:
-    return {heir_of(id, False), heir_of(id, True)}
+def replacement_ids(id: int) -> set[int]:
+    return {replacement_id(id, False), replacement_id(id, True)}
 
 
-def is_heir(id: int) -> bool:
+def is_replacement(id: int) -> bool:
     """Whether the autopilot has made this ID."""
     return id in (_sealed(id >> 32, False), _sealed(id >> 32, True))
 
@@ -36,9 +36,9 @@ def descends(id: int, ancestor: int) -> bool:
     if id == ancestor:
         return True
     for _ in range(GENERATIONS_MAX):
-        if id in heirs_of(ancestor):
+        if id in replacement_ids(ancestor):
             return True
-        ancestor = heir_of(ancestor, False)
+        ancestor = replacement_id(ancestor, False)
     return False
 
 

@@ -136,7 +136,7 @@ DEFECTS = (
     *_weakened(
         "a_successor_needs_witnesses_and_stays_removed",
         ("takes back a learner at once", " and silent_seconds >= ABANDONED_SECONDS", ""),
-        ("undoes the removal of a successor", " and not heirs_of(claimant.given_up) & removed", ""),
+        ("undoes the removal of a successor", " and not replacement_ids(claimant.given_up) & removed", ""),
         ("gives up data on one voter's word", "witnesses >= _quorum(info.members)", "witnesses"),
         ("replaces a learner that has yet to join", "if old and old.is_learner and", "if False and"),
         (
@@ -174,7 +174,7 @@ DEFECTS = (
     *_weakened(
         "only_the_autopilots_unstarted_learners_are_taken_back",
         ("takes back a learner that has started", "return is_unstarted and ", "return "),
-        ("takes back an operator's learner", " and is_heir(member.id)", ""),
+        ("takes back an operator's learner", " and is_replacement(member.id)", ""),
     ),
     *_weakened(
         "a_learner_that_never_starts_is_taken_back",

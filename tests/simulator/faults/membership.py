@@ -18,7 +18,7 @@ from contextlib import suppress
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
-from pyetcd.cluster.heirs import is_heir
+from pyetcd.cluster.heirs import is_replacement
 from pyetcd.cluster.members import Member
 from pyetcd.member.admin.auto_disarm import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
@@ -103,7 +103,7 @@ class Staffing:
         if listed is not None and machine is not cluster.lost:
             machine.member_id = listed.id
         if listed is not None and machine.is_removed and not machine.is_up:
-            is_added_by_hand = listed.id != machine.member_id and not is_heir(listed.id)
+            is_added_by_hand = listed.id != machine.member_id and not is_replacement(listed.id)
             if is_added_by_hand and listed.id in self._started_for:
                 cluster.retire(machine)
                 return
@@ -344,7 +344,7 @@ class Reconfiguring:
         listed, image = cluster.listed(machine), cluster.lost_image
         if machine is cluster.lost and listed is not None and listed.id != machine.member_id:
             keeps_data = image and not moved_aside(machine, image)
-            if keeps_data and not listed.is_learner and not is_heir(listed.id):
+            if keeps_data and not listed.is_learner and not is_replacement(listed.id):
                 cluster.retire(machine)
 
     async def _update(self) -> None:
