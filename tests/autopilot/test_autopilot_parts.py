@@ -13,7 +13,7 @@ import pyetcd
 from pyetcd import testing
 from pyetcd.api.tls.new_certificate import make, renew
 from pyetcd.autopilot.decisions import (
-    Claimant,
+    Applicant,
     Probe,
     Start,
     Write,
@@ -24,7 +24,7 @@ from pyetcd.autopilot.decisions import (
     unvouched,
     unwanted,
 )
-from pyetcd.autopilot.pleas import Plea
+from pyetcd.autopilot.pleas import IdRequest
 from pyetcd.cluster.heirs import replacement_id
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
@@ -34,7 +34,7 @@ from pyetcd.peer.calls import ClusterInfo
 from pyetcd.storage.files import OsFiles
 
 THREE = [Member(id, (f"http://m{id}:1",), name=f"m{id}") for id in (1, 2, 3)]
-THIRD = Claimant("m3", ("http://m3:1",))
+THIRD = Applicant("m3", ("http://m3:1",))
 DAY = 86400
 
 
@@ -72,13 +72,13 @@ def test_a_founder_keeps_its_id_unless_it_has_served() -> None:
 
 
 def test_a_member_with_data_may_rejoin_only_if_the_autopilot_has_removed_it() -> None:
-    claimant, others = THIRD._replace(lost_id=3, has_data=True), THREE[:2]
+    applicant, others = THIRD._replace(lost_id=3, has_data=True), THREE[:2]
     replacement = Member(replacement_id(replacement_id(3, True), False), THIRD.peer_urls, True)
-    assert unwanted(claimant, THREE) == unwanted(claimant, [*others, replacement]) == ""
-    assert unwanted(claimant.giving_up(THREE[2]), others, {3}) == ""
-    assert "removed" in unwanted(claimant, others, {3})
-    assert "removed" in unwanted(claimant, [*others, replacement._replace(id=4)], {3})
-    assert "removed" in unwanted(claimant.giving_up(THREE[2]), others, {3, replacement_id(3, True)})
+    assert unwanted(applicant, THREE) == unwanted(applicant, [*others, replacement]) == ""
+    assert unwanted(applicant.giving_up(THREE[2]), others, {3}) == ""
+    assert "removed" in unwanted(applicant, others, {3})
+    assert "removed" in unwanted(applicant, [*others, replacement._replace(id=4)], {3})
+    assert "removed" in unwanted(applicant.giving_up(THREE[2]), others, {3, replacement_id(3, True)})
 
 
 def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:
@@ -87,10 +87,10 @@ def test_a_member_without_data_does_not_replace_one_with_another_name() -> None:
     assert "belongs to the member m3" in unwanted(THIRD._replace(name="other"), serving)
 
 
-def test_only_a_listed_peer_url_vouches_for_a_claimant() -> None:
+def test_only_a_listed_peer_url_vouches_for_an_applicant() -> None:
     assert unvouched(THIRD, THREE) == ""
-    for claimant in (THIRD, THIRD.giving_up(THREE[2])):
-        assert "etcdctl member add m3 --learner --peer-urls=http://m3:1" in unvouched(claimant, THREE[:2])
+    for applicant in (THIRD, THIRD.giving_up(THREE[2])):
+        assert "etcdctl member add m3 --learner --peer-urls=http://m3:1" in unvouched(applicant, THREE[:2])
 
 
 @pytest.mark.parametrize(
@@ -105,9 +105,9 @@ def test_only_a_listed_peer_url_vouches_for_a_claimant() -> None:
     ],
 )
 def test_a_malformed_replacement_request_is_not_decoded(change: dict[str, object]) -> None:
-    plea = Plea(THIRD._replace(lost_id=3, token="ü", was_voter=True), "secret")
-    assert Plea.decoded(plea.encoded()) == plea
-    assert Plea.decoded(json.dumps(json.loads(plea.encoded()) | change).encode()) is None
+    id_request = IdRequest(THIRD._replace(lost_id=3, token="ü", was_voter=True), "secret")
+    assert IdRequest.decoded(id_request.encoded()) == id_request
+    assert IdRequest.decoded(json.dumps(json.loads(id_request.encoded()) | change).encode()) is None
 
 
 def test_a_shadow_refuses_the_autopilot() -> None:

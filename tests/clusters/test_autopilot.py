@@ -24,8 +24,8 @@ import grpc
 import pytest
 
 import pyetcd
-from pyetcd.autopilot.decisions import Claimant
-from pyetcd.autopilot.pleas import PLEA, Plea
+from pyetcd.autopilot.decisions import Applicant
+from pyetcd.autopilot.pleas import ID_REQUEST, IdRequest
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, DeleteRangeRequest, DeleteRangeResponse
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
@@ -138,18 +138,22 @@ def test_only_the_writer_that_keeps_creating_keys_is_refused(cluster: Cluster) -
     until(lambda: not refusal(greedy, b"/junk/again"), "room", SECONDS)
 
 
-def test_a_plea_that_the_member_does_not_confirm_removes_nobody(cluster: Cluster) -> None:
+def test_an_id_request_that_the_member_does_not_confirm_removes_nobody(cluster: Cluster) -> None:
     follower = cluster.follower()
     ids = {each.ID for each in follower.client.members().members}
-    claimant = Claimant(follower.name, (follower.peer_url,))
+    applicant = Applicant(follower.name, (follower.peer_url,))
     assert "upgrade that member" in fetch(
-        cluster.leader().peer_url + PLEA, Plea(claimant, "earlier version").encoded()
+        cluster.leader().peer_url + ID_REQUEST, IdRequest(applicant, "earlier version").encoded()
     )
     cluster_id = follower.client.status().header.cluster_id
-    plea = Plea(
-        claimant._replace(lost_id=cluster.id_of(follower), cluster_id=cluster_id), "outdated"
+    id_request = IdRequest(
+        applicant._replace(lost_id=cluster.id_of(follower), cluster_id=cluster_id), "outdated"
     ).encoded()
-    until(lambda: "does not reach" in fetch(cluster.leader().peer_url + PLEA, plea), "a refusal", SECONDS)
+    until(
+        lambda: "does not reach" in fetch(cluster.leader().peer_url + ID_REQUEST, id_request),
+        "a refusal",
+        SECONDS,
+    )
     assert {each.ID for each in follower.client.members().members} == ids
 
 

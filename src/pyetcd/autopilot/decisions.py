@@ -9,7 +9,7 @@ A cluster is never worse off with the autopilot. In doubt it does what etcd does
    forced directory is never given up for the cluster that it left (`conflict`).
 3. Nobody founds beside a cluster that serves (`empty_start`, and `joining` without the flag). Members that
    began empty never displace a sound copy with history that they lack (`conflict`, `cluster.incarnation`).
-4. A member pleads only if a new copy fits on its disk, and confirms its plea only after it has written and
+4. A member asks only if a new copy fits on its disk, and confirms its request only after it has written and
    synced there (`rejoining`). The healthy voters without it must be a quorum with equal hashes (`objection`).
    It moves its data aside only once they list a successor (`successor`), and never runs under an ID that has
    served.
@@ -32,7 +32,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from pyetcd._quorum import quorum_of
-from pyetcd.cluster.claim import Claimant
+from pyetcd.cluster.claim import Applicant
 from pyetcd.cluster.heirs import descends, is_replacement, replacement_ids
 from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.members import Member
@@ -131,29 +131,29 @@ UNMOUNTED = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
 NOBODY = "no member with data answers; start them, or check --initial-cluster and the peers' certificates"
 
 
-def own_lists(claimant: Claimant, lists: Sequence[ClusterInfo], founded: int = 0) -> list[ClusterInfo]:
-    """Return the member lists that belong to the claimant's cluster and have history.
+def own_lists(applicant: Applicant, lists: Sequence[ClusterInfo], founded: int = 0) -> list[ClusterInfo]:
+    """Return the member lists that belong to the applicant's cluster and have history.
 
-    `founded` is the ID of the cluster that the claimant's flags would found.
+    `founded` is the ID of the cluster that the applicant's flags would found.
     """
     running = [info for info in lists if info.has_history]
-    if claimant.lost_id:
-        return [info for info in running if info.id == claimant.cluster_id]
-    return [info for info in running if info.id == founded or info.has_token(claimant.token)]
+    if applicant.lost_id:
+        return [info for info in running if info.id == applicant.cluster_id]
+    return [info for info in running if info.id == founded or info.has_token(applicant.token)]
 
 
-def doubt(claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
-    """Return why the peers' lists do not prove which cluster is the claimant's, or an empty string."""
+def doubt(applicant: Applicant, lists: Sequence[ClusterInfo]) -> str:
+    """Return why the peers' lists do not prove which cluster is the applicant's, or an empty string."""
     ids = sorted({f"{info.id:x}" for info in lists})
     if not any(info.has_history for info in lists):
         return NOBODY
-    if not own_lists(claimant, lists):
-        if claimant.lost_id:
-            own = f"its own is {claimant.cluster_id:x}"
+    if not own_lists(applicant, lists):
+        if applicant.lost_id:
+            own = f"its own is {applicant.cluster_id:x}"
         else:
             own = "they do not show its token"
         return f"the peers are in cluster {ids[0]}, but {own}; check --initial-cluster and its token"
-    if not claimant.lost_id and len(ids) > 1:
+    if not applicant.lost_id and len(ids) > 1:
         return f"the peers are in different clusters ({', '.join(ids)}); correct --initial-cluster"
     return ""
 
@@ -189,32 +189,32 @@ def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: DataOwner | None
     return compatible or same
 
 
-def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
-    """Return why healing the claimant would undo what a person has done, or an empty string."""
-    old, name = claimant.among(members), unmarked(claimant.name)
-    if old is None and any(unmarked(each.name) == name or each.id == claimant.lost_id for each in members):
-        return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
-    if old is not None and claimant.lost_id and descends(old.id, claimant.lost_id):
+def unwanted(applicant: Applicant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
+    """Return why healing the applicant would undo what a person has done, or an empty string."""
+    old, name = applicant.among(members), unmarked(applicant.name)
+    if old is None and any(unmarked(each.name) == name or each.id == applicant.lost_id for each in members):
+        return f"a member named {applicant.name} has other peer URLs; correct them with etcdctl member update"
+    if old is not None and applicant.lost_id and descends(old.id, applicant.lost_id):
         return ""
-    if old is None and claimant.given_up and not replacement_ids(claimant.given_up) & removed:
+    if old is None and applicant.given_up and not replacement_ids(applicant.given_up) & removed:
         return ""
-    if claimant.has_data and (old is None or claimant.lost_id):
+    if applicant.has_data and (old is None or applicant.lost_id):
         return "it has been removed from the cluster; to bring it back, move its data and its log aside"
     if old is not None and old.has_served and unmarked(old.name) != name:
         return f"its peer URL belongs to the member {old.name}; remove that member, or correct the flags"
     return ""
 
 
-def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) -> ClusterInfo | None:
-    """Return a member list in which an unused ID awaits the claimant. `lists` has one from each peer.
+def successor(applicant: Applicant, lists: Sequence[ClusterInfo], has_data: bool) -> ClusterInfo | None:
+    """Return a member list in which an unused ID awaits the applicant. `lists` has one from each peer.
 
     One list may be stale. So data is given up only for a learner that most voters report, and with
     `has_data` the lists must be those of different voters.
     """
     served = {member.id for info in lists for member in info.members if member.has_served}
     for info in lists:
-        own = claimant.among(info.members)
-        if own is None or own.id in served or own.id in (claimant.lost_id, claimant.given_up):
+        own = applicant.among(info.members)
+        if own is None or own.id in served or own.id in (applicant.lost_id, applicant.given_up):
             continue
         witnesses = sum(own in other.members for other in lists)
         if not has_data or (own.is_learner and witnesses >= _quorum(info.members)):
@@ -230,23 +230,23 @@ class Start(Enum):
     ASK = auto()  # not before the leader has given it an ID
 
 
-def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: ClusterInfo | None) -> Start:
+def empty_start(applicant: Applicant, lists: Sequence[ClusterInfo], founding: ClusterInfo | None) -> Start:
     """Decide how a member without data starts. `founding` is the cluster that its flags would found."""
     founded = 0 if founding is None else founding.id
-    running = own_lists(claimant, lists, founded)
-    awaiting = successor(claimant, running, has_data=False)
+    running = own_lists(applicant, lists, founded)
+    awaiting = successor(applicant, running, has_data=False)
     if founding is not None:
         if not running:
             return Start.AS_FLAGGED
         if awaiting is not None:
-            own = claimant.among(awaiting.members)
+            own = applicant.among(awaiting.members)
             if own is not None and founding.member(own.id):
                 return Start.AS_FLAGGED  # a founder that starts late
-    if awaiting is not None and not doubt(claimant, lists):
+    if awaiting is not None and not doubt(applicant, lists):
         return Start.JOIN
     # An operator may have added it, perhaps under another spelling of its URL. etcd's own checks tell.
     is_expected = any(not member.has_served for info in lists for member in info.members)
-    if founding is None and is_expected and not claimant.lost_id:
+    if founding is None and is_expected and not applicant.lost_id:
         return Start.AS_FLAGGED
     return Start.ASK
 
@@ -271,44 +271,45 @@ class Step(Enum):
     ASK = auto()  # or say why it cannot
 
 
-def next_step(claimant: Claimant, wait: Wait) -> Step:
+def next_step(applicant: Applicant, wait: Wait) -> Step:
     """Decide what a waiting member does while no successor is listed for it."""
-    is_listed = any(info.member(claimant.lost_id) for info in wait.lists)
+    is_listed = any(info.member(applicant.lost_id) for info in wait.lists)
     if wait.is_removed and (wait.is_refused or is_listed or not wait.lists):
         return Step.STAY_REMOVED
     if wait.refused_seconds >= REFUSED_SECONDS:
         return Step.GIVE_UP
-    if wait.lacks_files and not claimant.given_up and wait.lists and wait.seconds < MOUNT_SECONDS:
+    if wait.lacks_files and not applicant.given_up and wait.lists and wait.seconds < MOUNT_SECONDS:
         return Step.AWAIT_VOLUME
     return Step.ASK
 
 
-def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:
-    """Return why a leader with this cluster and token does not know the claimant, or an empty string."""
-    if claimant.cluster_id != cluster_id:
+def stranger(applicant: Applicant, cluster_id: int, token: str) -> str:
+    """Return why a leader with this cluster and token does not know the applicant, or an empty string."""
+    if applicant.cluster_id != cluster_id:
         return "its plea does not name this cluster; upgrade that member, or run etcdctl member replace"
-    if claimant.lost_id or claimant.token == token:
+    if applicant.lost_id or applicant.token == token:
         return ""
     return "the leader has another --initial-cluster-token"
 
 
-def unvouched(claimant: Claimant, members: Sequence[Member]) -> str:
-    """Return why a claimant without a certificate may not join a cluster with users, or an empty string.
+def unvouched(applicant: Applicant, members: Sequence[Member]) -> str:
+    """Return why an applicant without a certificate may not join a cluster with users, or an empty string.
 
-    Anybody can invent what a plea says. But only the process at a listed peer URL can confirm one for it.
+    Anybody can invent what a request says. But only the process at a listed peer URL can confirm one for it.
     """
-    if claimant.among(members) is not None:
+    if applicant.among(members) is not None:
         return ""
-    urls = ",".join(claimant.peer_urls)
-    command = shlex.join(("etcdctl", "member", "add", claimant.name, "--learner", f"--peer-urls={urls}"))
+    urls = ",".join(applicant.peer_urls)
+    command = shlex.join(("etcdctl", "member", "add", applicant.name, "--learner", f"--peer-urls={urls}"))
     return f"authentication is on, and the peer port requires no certificate, so root must run {command}"
 
 
-def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:
-    """Return why the claimant may not be given a new ID now, or an empty string if it may."""
-    old = claimant.among(members)
+def objection(applicant: Applicant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:
+    """Return why the applicant may not be given a new ID now, or an empty string if it may."""
+    old = applicant.among(members)
     others = [member for member in members if member is not old]
-    if old and old.is_learner and not old.has_served and old.id not in (claimant.lost_id, claimant.given_up):
+    former_ids = applicant.lost_id, applicant.given_up
+    if old and old.is_learner and not old.has_served and old.id not in former_ids:
         return f"it has been added as the learner {old.hex_id}, and has yet to join"
     count = sum(member.id in healthy and not member.is_learner for member in others)
     if count < _quorum(members):

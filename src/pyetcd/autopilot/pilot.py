@@ -12,7 +12,7 @@ from pyetcd.autopilot.alarms import clear_alarms
 from pyetcd.autopilot.gate import Gate
 from pyetcd.autopilot.leadership import leave_slow_disks
 from pyetcd.autopilot.logbook import Action, Logbook
-from pyetcd.autopilot.pleas import Plea
+from pyetcd.autopilot.pleas import IdRequest
 from pyetcd.autopilot.rejoining import Rejoining
 from pyetcd.autopilot.replacing import Replacing
 from pyetcd.autopilot.space import Space
@@ -81,7 +81,7 @@ class Autopilot:
             member.background.spawn(chore)
 
     def stop(self) -> None:
-        """Let go of the member, so that no plea reaches it during the next start."""
+        """Let go of the member, so that no request reaches it during the next start."""
         self._gate = None
         self._replacing = None
         self.logbook.refusals.known.clear()
@@ -110,10 +110,10 @@ class Autopilot:
             return pleas.text(pleas.OFF, "this member needs healing too")
         if request.method == "GET":
             return pleas.text(pleas.OK, "the autopilot runs")
-        if request.target == pleas.PLEA:
-            plea = Plea.decoded(request.body)
-            if plea is not None:
-                return await self._replacing.answer(plea)
+        if request.target == pleas.ID_REQUEST:
+            id_request = IdRequest.decoded(request.body)
+            if id_request is not None:
+                return await self._replacing.answer(id_request)
         return pleas.text(400, "the body is not a valid plea")
 
     async def _renew_for_ever(self, renew: Renew) -> None:

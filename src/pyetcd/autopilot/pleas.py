@@ -1,13 +1,13 @@
 """The peer requests by which a member asks the leader for a new ID.
 
     GET  /pyetcd/autopilot/          200 if the member can heal others, and 410 if it waits without data
-    POST /pyetcd/autopilot/plea      from the claimant. The leader says what it is doing or waiting for.
-    POST /pyetcd/autopilot/confirm   from the leader, to the claimant's peer URL, with the plea's secret
+    POST /pyetcd/autopilot/plea      from the applicant. The leader says what it is doing or waiting for.
+    POST /pyetcd/autopilot/confirm   from the leader, to the applicant's peer URL, with the request's secret
     GET  /pyetcd/autopilot/fitness   from the leader to a learner: 425 and the reason if it must not vote yet
 
 As for all peer requests, the port's TLS decides who may send them. No user is involved, so without a
-certificate a plea achieves less (`decisions.unvouched`). The confirmation proves that the plea comes from the
-process at that URL, and that it still stands. So no late or mistaken plea removes a member that is well.
+certificate a request achieves less (`decisions.unvouched`). The confirmation proves that it comes from the
+process at that URL, and that it still stands. So no late or mistaken request removes a member that is well.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pyetcd.cluster.claim import Claimant, claimant_of
+from pyetcd.cluster.claim import Applicant, applicant_of
 from pyetcd.net.urls import UrlError, parse_url
 from pyetcd.peer.calls import AUTOPILOT, Requests
 from pyetcd.peer.port import Response
 from pyetcd.peer.replies import TEXT
 from pyetcd.peer.wire import Unreachable
 
-PLEA: Final = AUTOPILOT + "plea"
+ID_REQUEST: Final = AUTOPILOT + "plea"
 CONFIRM: Final = AUTOPILOT + "confirm"
 FITNESS: Final = AUTOPILOT + "fitness"
 ANSWER_SECONDS = 2.0
@@ -42,47 +42,49 @@ WITHOUT_AUTOPILOT: Final = (OFF, 404)  # the second is Go's answer
 CONFIRMED: Final = (OK, "confirmed")
 
 
-class Plea(NamedTuple):
+class IdRequest(NamedTuple):
     """A request for a new member ID. The leader sends `secret` back to have the request confirmed."""
 
-    claimant: Claimant
+    applicant: Applicant
     secret: str
 
     def encoded(self) -> bytes:
-        return json.dumps({**self.claimant.fields(), "secret": self.secret}).encode()
+        return json.dumps({**self.applicant.fields(), "secret": self.secret}).encode()
 
     @staticmethod
-    def decoded(body: bytes) -> Plea | None:
-        """Parse a request's body, or return None if it is not a plea."""
+    def decoded(body: bytes) -> IdRequest | None:
+        """Parse a request's body, or return None if it is not valid."""
         with suppress(ValueError, RecursionError):
             fields = json.loads(body)
             match fields:
                 case {"secret": str(secret)} if secret.isascii():
-                    claimant = claimant_of(fields)
-                    if claimant is not None:
-                        return Plea(claimant, secret)
+                    applicant = applicant_of(fields)
+                    if applicant is not None:
+                        return IdRequest(applicant, secret)
         return None
 
     async def send(self, requests: Requests, urls: Iterable[str]) -> str:
-        """Send the plea until a peer accepts it, and return the most informative answer.
+        """Send the request until a peer accepts it, and return the most informative answer.
 
         The peers are asked one after the other, so that only one of them takes the leadership.
         """
         answers: dict[int, str] = {}
         for url in urls:
-            status, answer = await ask(requests, url, "POST", PLEA, body=self.encoded())
+            status, answer = await ask(requests, url, "POST", ID_REQUEST, body=self.encoded())
             answers[status] = answer
             if status == OK:
                 break
-        command = shlex.join(("etcdctl", "member", "replace", self.claimant.name))
+        command = shlex.join(("etcdctl", "member", "replace", self.applicant.name))
         unable = f"no member that answers runs the autopilot; run {command}"
         return answers.get(OK) or answers.get(NOT_LEADER) or unable
 
 
-async def is_confirmed(requests: Requests, urls: Iterable[str], plea: Plea) -> bool:
-    """Ask the claimant to confirm its plea, and return whether it did so at one of its peer URLs."""
+async def is_confirmed(requests: Requests, urls: Iterable[str], id_request: IdRequest) -> bool:
+    """Ask the applicant to confirm its request, and return whether it did so at one of its peer URLs."""
     for url in urls:
-        answer = await ask(requests, url, "POST", CONFIRM, body=plea.secret.encode(), seconds=CONFIRM_SECONDS)
+        answer = await ask(
+            requests, url, "POST", CONFIRM, body=id_request.secret.encode(), seconds=CONFIRM_SECONDS
+        )
         if answer == CONFIRMED:
             return True
     return False

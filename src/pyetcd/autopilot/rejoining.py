@@ -2,9 +2,9 @@
 
 The process may be killed at any step, because each leaves something from which the next start goes on:
 
-1. The member requests a new ID, in a *plea* (`pleas`). Its data is untouched, and stays so while the others
+1. The member requests a new ID (`pleas`). Its data is untouched, and stays so while the others
    have no quorum, or while a second copy would not fit beside it.
-2. Before it confirms the plea, it tries its disk and records its claim (`cluster.claim`). From then on it
+2. Before it confirms the request, it tries its disk and records its claim (`cluster.claim`). From then on it
    never runs under its old ID, and knows that the removal of that ID is no operator's decision.
 3. Once the others list its successor, it moves the log aside, and last the directory with the marks.
 4. It starts without data, joins under the unused ID, and deletes the claim once it has published itself.
@@ -29,12 +29,12 @@ from typing import TYPE_CHECKING
 from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.decisions import Start, Step, Wait
 from pyetcd.autopilot.logbook import Action, Logbook
-from pyetcd.autopilot.pleas import Plea
+from pyetcd.autopilot.pleas import IdRequest
 from pyetcd.cluster import datadir, side_files
 from pyetcd.cluster._standing.errors import may_be_healed
 from pyetcd.cluster._standing.table import TABLE, Healing, Standing
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
-from pyetcd.cluster.claim import Claimant, ClaimFile
+from pyetcd.cluster.claim import Applicant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
 from pyetcd.cluster.heirs import is_replacement
 from pyetcd.cluster.identity import DataOwner, has_only_founded, salvage_identity
@@ -54,7 +54,7 @@ from pyetcd.storage.threads import in_thread
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
 
-ASK_SECONDS = 0.5  # between two pleas
+ASK_SECONDS = 0.5  # between two requests
 LIST_SECONDS = 1.5  # a peer may first have entries to apply
 KEPT_MAX = 5  # directories that have been moved aside; a disk that spoils more needs a person
 
@@ -88,11 +88,11 @@ class Rejoining:
         self._unix = unix
         self._secret = chance.randbytes(16).hex()
         urls = tuple(url.text for url in config.initial_advertise_peer_urls)
-        self._own = Claimant(config.name, urls, token=config.initial_cluster_token)
+        self._own = Applicant(config.name, urls, token=config.initial_cluster_token)
         self._claims = ClaimFile(files, self._data_dir, self._own)
         self._data_error: BaseException | None = None  # why the data cannot be used
         self._overview: object = None  # of the directory to which that refers, while the member waits
-        self._pending_claim: Claimant | None = None  # what it records if the leader takes up its plea
+        self._pending_claim: Applicant | None = None  # what it records if the leader takes up its request
         self._beginning: Beginning | None = None  # for the next start
         self._should_restart = False
         self._has_run = False  # since the latest start
@@ -178,7 +178,7 @@ class Rejoining:
             if isinstance(self._data_error, Forgotten) and healing is not Healing.AT_ONCE:
                 # Its ID may have acknowledged entries in the cluster that it is going to join.
                 used_identity = salvage_identity(files, data_dir)
-            self._claims.write(self._claims.claimant(used_identity))
+            self._claims.write(self._claims.applicant(used_identity))
             self._move_aside()
             self._has_had_data = False
         return True
@@ -211,12 +211,12 @@ class Rejoining:
         clock = asyncio.get_running_loop().time
         began_at = wanted_at = clock()
         while self.stop_code is None and self._is_directory_unchanged():
-            claimant = self._claims.claimant(data)
-            voters, doubt = await self._find_voters(claimant, initial, data)
+            applicant = self._claims.applicant(data)
+            voters, doubt = await self._find_voters(applicant, initial, data)
             lists = list(voters.values())
-            if data is not None and lists and await self._move_aside_for_successor(data, claimant, lists):
+            if data is not None and lists and await self._move_aside_for_successor(data, applicant, lists):
                 return
-            refusal = self._refusal(data, claimant, lists)
+            refusal = self._refusal(data, applicant, lists)
             if not refusal:
                 wanted_at = clock()
             wait = Wait(
@@ -227,27 +227,27 @@ class Rejoining:
                 refused_seconds=clock() - wanted_at,
                 seconds=clock() - began_at,
             )
-            match decisions.next_step(claimant, wait):
+            match decisions.next_step(applicant, wait):
                 case Step.STAY_REMOVED:
                     raise Interrupted
                 case Step.GIVE_UP:
                     raise DataDirError(f"{error}. The autopilot does not heal this member: {refusal}")
                 case Step.AWAIT_VOLUME:
-                    await self._request_new_id(claimant, voters, refusal or decisions.UNMOUNTED)
+                    await self._request_new_id(applicant, voters, refusal or decisions.UNMOUNTED)
                 case Step.ASK:
-                    await self._request_new_id(claimant, voters, refusal or doubt)
+                    await self._request_new_id(applicant, voters, refusal or doubt)
             await asyncio.sleep(ASK_SECONDS)
             if data is None and self._is_directory_unchanged() and await self._try_to_begin(initial):
                 return
 
     async def _find_voters(
-        self, claimant: Claimant, initial: Initial, data: DataOwner | None
+        self, applicant: Applicant, initial: Initial, data: DataOwner | None
     ) -> tuple[dict[str, ClusterInfo], str]:
         """Return the member lists of its cluster's voters by peer URL, or none and why that is in doubt."""
         lists = await self._calls.lists(self._peer_urls(initial), LIST_SECONDS)
-        if doubt := decisions.doubt(claimant, lists):
+        if doubt := decisions.doubt(applicant, lists):
             return {}, doubt
-        return await self._lists_of_voters(decisions.own_lists(claimant, lists), data), ""
+        return await self._lists_of_voters(decisions.own_lists(applicant, lists), data), ""
 
     def _is_directory_unchanged(self) -> bool:
         return self._overview is None or self._overview == datadir.overview(self._files, self._data_dir)
@@ -255,12 +255,12 @@ class Rejoining:
     async def _try_to_begin(self, initial: Initial) -> bool:
         """Ask the peers how this member, which has no data, may begin. Return whether it can do so now."""
         config = self._config
-        claimant = self._claims.claimant(None)
+        applicant = self._claims.applicant(None)
         has_claim = self._claims.read() is not None
         peers = self._peer_urls(initial)
         lists_by_url = await self._calls.lists_by_url(peers, LIST_SECONDS)
         lists = list(lists_by_url.values())
-        running = decisions.own_lists(claimant, lists)
+        running = decisions.own_lists(applicant, lists)
         silent = [url for url in peers if url not in lists_by_url]
 
         may_found = config.is_new_cluster and not self._has_had_data
@@ -269,9 +269,9 @@ class Rejoining:
         founding = None
         if may_found:
             founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token))
-        start = decisions.empty_start(claimant, lists, founding)
+        start = decisions.empty_start(applicant, lists, founding)
         if may_found and start is not Start.AS_FLAGGED:
-            self._claims.write(claimant)
+            self._claims.write(applicant)
 
         try:
             if start is Start.AS_FLAGGED and (may_found or not config.is_new_cluster):
@@ -279,19 +279,19 @@ class Rejoining:
                     config, self._files, self._wire, self._executor, initial=initial
                 )
             elif start is Start.JOIN:
-                await self._join_as_successor(claimant, running)
+                await self._join_as_successor(applicant, running)
         except BadCluster as error:
             if may_found and start is Start.AS_FLAGGED and not isinstance(error, AlreadyFounded):
                 raise
             self._logbook.note_lasting(Action.WAIT, f"waiting to join the cluster: {error}")
         return self._beginning is not None
 
-    async def _join_as_successor(self, claimant: Claimant, lists: Sequence[ClusterInfo]) -> None:
+    async def _join_as_successor(self, applicant: Applicant, lists: Sequence[ClusterInfo]) -> None:
         """Prepare a start under the unused ID that awaits this member, if any. Raises BadCluster."""
-        info = decisions.successor(claimant, lists, has_data=False)
+        info = decisions.successor(applicant, lists, has_data=False)
         if info is None:
             return
-        own = claimant.among(info.members)
+        own = applicant.among(info.members)
         assert own is not None, "the list awaits it"
         self._beginning = await join_listed(
             config=self._config,
@@ -315,35 +315,35 @@ class Rejoining:
         answers = await self._calls.lists_of(others, LIST_SECONDS)
         return decisions.kin(answers, lists[0].id, data)
 
-    def _refusal(self, data: DataOwner | None, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
+    def _refusal(self, data: DataOwner | None, applicant: Applicant, lists: Sequence[ClusterInfo]) -> str:
         """Return why this data must not be given up for the cluster of these lists, or an empty string."""
         if data is None or not lists:
             return ""
         conflict = decisions.conflict(data, lists)
         if conflict:
             return conflict
-        reasons = [decisions.unwanted(claimant, info.members) for info in lists]
+        reasons = [decisions.unwanted(applicant, info.members) for info in lists]
         if all(reasons):  # one list may be stale
             return reasons[0]
         return ""
 
     async def _move_aside_for_successor(
-        self, data: DataOwner, claimant: Claimant, lists: Sequence[ClusterInfo]
+        self, data: DataOwner, applicant: Applicant, lists: Sequence[ClusterInfo]
     ) -> bool:
         """Move the data aside if an unused ID awaits the member, and return whether it was moved.
 
         An ID that an operator has added is enough for damaged data, but not for sound data.
         """
         if isinstance(self._data_error, _Removed):
-            refusal = self._refusal(data, claimant, lists)
+            refusal = self._refusal(data, applicant, lists)
         else:
             refusal = decisions.conflict(data, lists)
-        if refusal or decisions.successor(claimant, lists, has_data=True) is None:
+        if refusal or decisions.successor(applicant, lists, has_data=True) is None:
             return False
         if not self._may_move_aside() or not self._is_directory_unchanged():
             return False
         self._pending_claim = None
-        await self._commit(claimant)
+        await self._commit(applicant)
         self._move_aside()
         return True
 
@@ -357,7 +357,9 @@ class Rejoining:
         if path:
             self._logbook.note(Action.MOVE_ASIDE, f"moved the data to {path}, because of this: {why}")
 
-    async def _request_new_id(self, claimant: Claimant, voters: Mapping[str, ClusterInfo], why: str) -> None:
+    async def _request_new_id(
+        self, applicant: Applicant, voters: Mapping[str, ClusterInfo], why: str
+    ) -> None:
         """Ask these voters for a new ID unless there is a reason `why` not to. Log what it waits for."""
         if not self._may_move_aside():
             why = f"{KEPT_MAX} old directories are in {self._data_dir.path}; check the disk, then delete some"
@@ -373,7 +375,7 @@ class Rejoining:
         elif why:
             self._pending_claim = None
         else:
-            why = await self._send_plea(claimant, voters)
+            why = await self._send_id_request(applicant, voters)
         sentence = f"waiting to heal this member ({self._data_error or 'it has no data'}): {why}"
         self._logbook.note_lasting(Action.WAIT, sentence, topic)
 
@@ -390,13 +392,13 @@ class Rejoining:
             )
         return advice
 
-    async def _send_plea(self, claimant: Claimant, voters: Mapping[str, ClusterInfo]) -> str:
-        """Prepare the claim that `confirm` records, send the plea, and return the answer."""
+    async def _send_id_request(self, applicant: Applicant, voters: Mapping[str, ClusterInfo]) -> str:
+        """Prepare the claim that `confirm` records, send the request, and return the answer."""
         lists = list(voters.values())
-        claimant = claimant._replace(cluster_id=lists[0].id)
-        listed = claimant.among([member for info in lists for member in info.members])
-        self._pending_claim = claimant.giving_up(listed)
-        return await Plea(claimant, self._secret).send(self._wire, voters)
+        applicant = applicant._replace(cluster_id=lists[0].id)
+        listed = applicant.among([member for info in lists for member in info.members])
+        self._pending_claim = applicant.giving_up(listed)
+        return await IdRequest(applicant, self._secret).send(self._wire, voters)
 
     def _missing_bytes(self, lists: Sequence[ClusterInfo]) -> int:
         """Return how much more free space a healing needs. Any of these voters may send its database."""
@@ -418,7 +420,7 @@ class Rejoining:
         return pleas.text(status, AWAITS_HEALING)
 
     async def confirm(self, request: HttpRequest, meta: Meta) -> Response:
-        """Answer `pleas.CONFIRM`: if the plea is this member's and still stands, record the claim."""
+        """Answer `pleas.CONFIRM`: if the request is this member's and still stands, record the claim."""
         is_its_own = request.method == "POST" and hmac.compare_digest(request.body, self._secret.encode())
         try:
             if self._pending_claim is None or not is_its_own or not self._is_directory_unchanged():
@@ -432,10 +434,10 @@ class Rejoining:
     def _wait_for_disk(self, error: Exception) -> None:
         self._logbook.note_lasting(Action.WAIT, f"cannot heal this member until its disk works: {error}")
 
-    async def _commit(self, claimant: Claimant) -> None:
+    async def _commit(self, applicant: Applicant) -> None:
         """Check that the disk works, and write the claim durably."""
         async with self._claim_lock:
-            await in_thread(self._executor, lambda: self._claims.commit(claimant, self._marker_text()))
+            await in_thread(self._executor, lambda: self._claims.commit(applicant, self._marker_text()))
 
     def _marker_text(self) -> str:
         return "" if self._data_error is None else side_files.text_to_store(self._data_error)
@@ -486,9 +488,9 @@ class Rejoining:
         cluster, data = member.cluster, member.incarnation_guard.identity
         voters = await self._lists_of_voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
         try:
-            claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
-            refusal = self._refusal(data, claimant, list(voters.values()))
-            await self._request_new_id(claimant, voters, refusal)
+            applicant = await in_thread(self._executor, partial(self._claims.applicant, data))
+            refusal = self._refusal(data, applicant, list(voters.values()))
+            await self._request_new_id(applicant, voters, refusal)
         except OSError as error:
             self._pending_claim = None
             self._wait_for_disk(error)

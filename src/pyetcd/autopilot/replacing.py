@@ -4,12 +4,12 @@ A replacement has these steps, and `decisions` is asked before each that changes
 
 1. A linearizable read shows that this member leads a quorum.
 2. The other voters compute their hashes. Go members do so only while the alarm CORRUPT stops them anyway.
-3. The claimant confirms its plea, and durably gives up its old ID.
+3. The applicant confirms its request, and durably gives up its old ID.
 4. The old ID is removed.
 5. A learner is added with the same peer URLs. Its ID (`cluster.heirs`) says whether it is meant to vote.
 
-Nothing is stored between the steps but the member list. If the leader dies, the claimant asks the next. After
-step 4 that one takes it for a newcomer, for which root may have to vouch (`decisions.unvouched`).
+Nothing is stored between the steps but the member list. If the leader dies, the applicant asks the next.
+After step 4 that one takes it for a newcomer, for which root may have to vouch (`decisions.unvouched`).
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from contextlib import suppress
 from pyetcd._quorum.verdict import agreeing_with
 from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.logbook import Action, Logbook
-from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster.claim import Claimant
+from pyetcd.autopilot.pleas import IdRequest
+from pyetcd.cluster.claim import Applicant
 from pyetcd.cluster.heirs import is_meant_to_vote, replacement_id, replacement_ids
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import member_id
@@ -40,17 +40,17 @@ from pyetcd.proto.errors import EtcdError
 
 REST_SECONDS = 1.0  # after a failed attempt, and three times its duration, because hashing is work
 LEADING_SECONDS = 10.0  # between two attempts to take the leadership
-ADDITIONS_MAX = 3  # for one claimant within ADDITIONS_SECONDS
+ADDITIONS_MAX = 3  # for one applicant within ADDITIONS_SECONDS
 ADDITIONS_SECONDS = 600.0
 WORKING = "the leader is checking the other members"
 
 
 class _Objection(Exception):
-    """A replacement cannot go on. The text says what the claimant waits for."""
+    """A replacement cannot go on. The text says what the applicant waits for."""
 
 
 class Replacing:
-    """Answers the pleas that reach one member, and promotes learners, also for `--auto-promote-learners`."""
+    """Answers requests for a new ID, and promotes learners, also for `--auto-promote-learners`."""
 
     def __init__(
         self,
@@ -86,16 +86,16 @@ class Replacing:
         if self._member.config.autopilot:
             yield self._remove_abandoned()
 
-    async def answer(self, plea: Plea) -> Response:
-        """Say what the claimant waits for, and start its replacement if nothing speaks against it."""
-        why = self._objection(plea.claimant, self._connected())
+    async def answer(self, id_request: IdRequest) -> Response:
+        """Say what the applicant waits for, and start its replacement if nothing speaks against it."""
+        why = self._objection(id_request.applicant, self._connected())
         if not self._node.is_leader:
             if not why and await self._lead_if_needed():
                 return pleas.text(pleas.OK, "a member that can heal it is taking the leadership")
             return pleas.text(pleas.NOT_LEADER, why or "no member that runs the autopilot leads")
         if not why and not self._is_busy and self._clock() >= self._next_attempt_at:
             self._is_busy = True
-            self._member.background.spawn(self._attempt(plea))
+            self._member.background.spawn(self._attempt(id_request))
         return pleas.text(pleas.OK, why or self._last_outcome)
 
     async def _lead_if_needed(self) -> bool:
@@ -134,7 +134,7 @@ class Replacing:
 
     async def _as_healer(self, voter: Listed) -> Candidate:
         """Describe a voter. It counts as healthy if it is fit to lead, and runs the autopilot."""
-        seconds = pleas.ANSWER_SECONDS / 4  # the claimant is waiting
+        seconds = pleas.ANSWER_SECONDS / 4  # the applicant is waiting
         can_heal = False
         if voter.peer_urls and not await self._member.calls.why_unfit_to_lead(voter, seconds):
             url = self._member.calls.urls_of(voter)[0]
@@ -171,19 +171,19 @@ class Replacing:
             agreeing |= survey.go_voters - (cached.keys() - agreeing_with(own, cached))
         return voters & agreeing & self._members_with_entry(index)
 
-    def _objection(self, claimant: Claimant, healthy: Set[int]) -> str:
-        """Return why the claimant may not be replaced now, or an empty string."""
+    def _objection(self, applicant: Applicant, healthy: Set[int]) -> str:
+        """Return why the applicant may not be replaced now, or an empty string."""
         since = self._clock() - ADDITIONS_SECONDS
         recent = [urls for added_at, urls in self._additions if added_at > since]
-        if recent.count(claimant.peer_urls) >= ADDITIONS_MAX:
+        if recent.count(applicant.peer_urls) >= ADDITIONS_MAX:
             return f"it has been healed {ADDITIONS_MAX} times within {ADDITIONS_SECONDS / 60:.0f} minutes"
         cluster = self._cluster
         config = self._member.config
         return (
-            decisions.stranger(claimant, cluster.cluster_id, config.initial_cluster_token)
-            or decisions.unwanted(claimant, cluster.list(), cluster.removed)
-            or (decisions.unvouched(claimant, self._vouched_for()) if self._needs_root() else "")
-            or decisions.objection(claimant, cluster.list(), healthy, config.max_learners)
+            decisions.stranger(applicant, cluster.cluster_id, config.initial_cluster_token)
+            or decisions.unwanted(applicant, cluster.list(), cluster.removed)
+            or (decisions.unvouched(applicant, self._vouched_for()) if self._needs_root() else "")
+            or decisions.objection(applicant, cluster.list(), healthy, config.max_learners)
         )
 
     def _needs_root(self) -> bool:
@@ -201,11 +201,11 @@ class Replacing:
 
     # Replacing
 
-    async def _attempt(self, plea: Plea) -> None:
-        """Try a replacement once, and keep the outcome for the answer to the next plea."""
+    async def _attempt(self, id_request: IdRequest) -> None:
+        """Try a replacement once, and keep the outcome for the answer to the next request."""
         began = self._clock()
         try:
-            await self._replace(plea)
+            await self._replace(id_request)
             self._last_outcome = WORKING
         except EtcdError as error:
             self._last_outcome = error.message
@@ -215,47 +215,47 @@ class Replacing:
             self._is_busy = False
             self._next_attempt_at = self._clock() + REST_SECONDS + 3 * min(self._clock() - began, 10.0)
 
-    async def _replace(self, plea: Plea) -> None:
+    async def _replace(self, id_request: IdRequest) -> None:
         """Take the steps that the module's docstring lists. Raise _Objection if one is not safe."""
-        claimant = plea.claimant
+        applicant = id_request.applicant
         changes = self._member.reconfiguration
         await self._member.read_barrier()
-        old = claimant.among(self._cluster.list())
-        known = claimant.among(self._vouched_for())
-        urls = claimant.peer_urls if known is None else known.peer_urls or ()
+        old = applicant.among(self._cluster.list())
+        known = applicant.among(self._vouched_for())
+        urls = applicant.peer_urls if known is None else known.peer_urls or ()
         healthy = await self._agreeing_voters(without=0 if old is None else old.id)
-        self._check_still_safe(claimant, healthy, listed_as=old)
-        if not await pleas.is_confirmed(self._requests, urls, plea):
+        self._check_still_safe(applicant, healthy, listed_as=old)
+        if not await pleas.is_confirmed(self._requests, urls, id_request):
             raise _Objection(f"the leader does not reach this member at {', '.join(urls)}")
         if old is not None:
-            self._check_still_safe(claimant, healthy, listed_as=old)
+            self._check_still_safe(applicant, healthy, listed_as=old)
             await changes.remove(old.id)
             self._unfinished = (old, len(self._cluster.removed))
-            sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
+            sentence = f"removed member {old.hex_id} ({applicant.name}), because it has no usable data"
             self._logbook.note(Action.REMOVE, sentence)
-            claimant = claimant.giving_up(old)
-        self._check_still_safe(claimant, healthy, listed_as=None)
-        new = Listed(self._new_id(claimant), urls, is_learner=True)
+            applicant = applicant.giving_up(old)
+        self._check_still_safe(applicant, healthy, listed_as=None)
+        new = Listed(self._new_id(applicant), urls, is_learner=True)
         await changes.add_member(new)
         self._unfinished = None
-        self._additions.append((self._clock(), claimant.peer_urls))
-        sentence = f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
+        self._additions.append((self._clock(), applicant.peer_urls))
+        sentence = f"added {applicant.name} as learner {new.hex_id}, because it asked to join"
         self._logbook.note(Action.ADD, sentence)
 
-    def _check_still_safe(self, claimant: Claimant, healthy: Set[int], listed_as: Listed | None) -> None:
-        """Raise _Objection unless this member leads, lists the claimant as expected, and may replace it."""
-        if not self._node.is_leader or claimant.among(self._cluster.list()) != listed_as:
+    def _check_still_safe(self, applicant: Applicant, healthy: Set[int], listed_as: Listed | None) -> None:
+        """Raise _Objection unless this member leads, lists the applicant as expected, and may replace it."""
+        if not self._node.is_leader or applicant.among(self._cluster.list()) != listed_as:
             raise _Objection("the cluster has changed meanwhile")
-        why = self._objection(claimant, healthy & self._connected())
+        why = self._objection(applicant, healthy & self._connected())
         if why:
             raise _Objection(why)
 
-    def _new_id(self, claimant: Claimant) -> int:
-        """Derive an ID that the cluster has never used from the one that the claimant has given up."""
-        former = claimant.given_up or member_id(claimant.peer_urls, "", int(self._unix()))
+    def _new_id(self, applicant: Applicant) -> int:
+        """Derive an ID that the cluster has never used from the one that the applicant has given up."""
+        former = applicant.given_up or member_id(applicant.peer_urls, "", int(self._unix()))
         while replacement_ids(former) & {*self._cluster.removed, *self._cluster.members}:
             former = replacement_id(former, False)
-        return replacement_id(former, claimant.was_voter or self._promotes_all)
+        return replacement_id(former, applicant.was_voter or self._promotes_all)
 
     async def _remove_abandoned(self) -> None:
         """Keep removing the learners that the autopilot has added, and that never start."""

@@ -18,7 +18,7 @@ from pyetcd.storage.files import Files
 _FIELDS: Final = ("name", "peerURLs", "lostID", "clusterID", "token", "hasData", "givenUp", "wasVoter")
 
 
-class Claimant(NamedTuple):
+class Applicant(NamedTuple):
     """A member without usable data. An ID that it cannot tell is 0."""
 
     name: str
@@ -34,8 +34,8 @@ class Claimant(NamedTuple):
         """Return the member that has one of its peer URLs."""
         return next((each for each in members if set(each.peer_urls or ()) & set(self.peer_urls)), None)
 
-    def giving_up(self, listed: Member | None) -> Claimant:
-        """Return the claimant once it has agreed to the removal of this member."""
+    def giving_up(self, listed: Member | None) -> Applicant:
+        """Return the applicant once it has agreed to the removal of this member."""
         if listed is None:
             return self
         was_voter = not listed.is_learner or is_meant_to_vote(listed.id)
@@ -45,9 +45,9 @@ class Claimant(NamedTuple):
         return dict(zip(_FIELDS, self, strict=True))
 
 
-def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
-    """Read `Claimant.fields`, or return None. Earlier versions wrote only the first three."""
-    match {**Claimant("", ()).fields(), **fields}:
+def applicant_of(fields: Mapping[str, object]) -> Applicant | None:
+    """Read `Applicant.fields`, or return None. Earlier versions wrote only the first three."""
+    match {**Applicant("", ()).fields(), **fields}:
         case {
             "name": str(name),
             "peerURLs": [_, *_] as urls,
@@ -60,7 +60,7 @@ def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
         } if 0 <= lost_id < 1 << 64 and 0 <= given_up < 1 << 64:
             with suppress(UrlError):
                 texts = tuple(url.text for url in parse_urls([str(url) for url in urls]))
-                return Claimant(
+                return Applicant(
                     name=name,
                     peer_urls=texts,
                     lost_id=lost_id,
@@ -76,33 +76,33 @@ def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
 class ClaimFile:
     """The file `seen-cluster` of the member whose flags give `own`. The methods block, and raise OSError."""
 
-    def __init__(self, files: Files, data_dir: DataDir, own: Claimant) -> None:
+    def __init__(self, files: Files, data_dir: DataDir, own: Applicant) -> None:
         self._files = files
         self._data_dir = data_dir
         self._own = own
 
-    def read(self) -> Claimant | None:
+    def read(self) -> Applicant | None:
         """Return None if there is no file, or if it was written under another token."""
         if not self._files.exists(self._data_dir.seen_cluster):
             return None
         try:
-            noted = claimant_of(json.loads(self._files.read(self._data_dir.seen_cluster))) or self._own
+            noted = applicant_of(json.loads(self._files.read(self._data_dir.seen_cluster))) or self._own
         except (ValueError, TypeError):  # earlier versions wrote a sentence
             return self._own
         is_own = noted.token == self._own.token
         return noted._replace(name=self._own.name, peer_urls=self._own.peer_urls) if is_own else None
 
-    def claimant(self, data: DataOwner | None) -> Claimant:
+    def applicant(self, data: DataOwner | None) -> Applicant:
         """Return what the member claims with this data. The file counts only if it is about that data."""
-        claimant = self.read() or self._own
-        if data is not None and data.member_id and not descends(claimant.given_up, data.member_id):
-            claimant = self._own._replace(lost_id=data.member_id, cluster_id=data.cluster_id)
-        return claimant._replace(has_data=data is not None)
+        applicant = self.read() or self._own
+        if data is not None and data.member_id and not descends(applicant.given_up, data.member_id):
+            applicant = self._own._replace(lost_id=data.member_id, cluster_id=data.cluster_id)
+        return applicant._replace(has_data=data is not None)
 
-    def write(self, claimant: Claimant) -> None:
-        datadir.note_seen_cluster(self._files, self._data_dir, json.dumps(claimant.fields()))
+    def write(self, applicant: Applicant) -> None:
+        datadir.note_seen_cluster(self._files, self._data_dir, json.dumps(applicant.fields()))
 
-    def commit(self, claimant: Claimant, why: str) -> None:
+    def commit(self, applicant: Applicant, why: str) -> None:
         """Prove that the disk works, then record the claim. With a reason `why`, the data is marked unusable.
 
         Raises DataDirError too.
@@ -111,7 +111,7 @@ class ClaimFile:
         datadir.check_durable(files, data_dir)
         if why and files.exists(data_dir.member):
             side_files.bar(files, data_dir, why)
-        self.write(claimant)
+        self.write(applicant)
 
     def delete(self) -> None:
         datadir.clear_note(self._files, self._data_dir.seen_cluster)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from pyetcd.autopilot.pleas import Plea
+from pyetcd.autopilot.pleas import IdRequest
 from pyetcd.autopilot.space import Space
 from pyetcd.member.admin.auto_defrag import AutoDefrag
 from tests.simulator.world.cluster import Watched
@@ -20,7 +20,7 @@ Work = Callable[..., Awaitable[Any]]
 
 
 def install() -> None:
-    Plea.send = _needing(3, "asks to be healed", Plea.send)
+    IdRequest.send = _needing(3, "asks to be healed", IdRequest.send)
     Space._defragment = _needing(1, "defragments", Space._defragment)
     AutoDefrag._run_and_rest = _needing(1, "defragments", AutoDefrag._run_and_rest)
 

@@ -12,7 +12,7 @@ IMAGINED = (
         "the autopilot moves data aside before the removal",
         (
             "autopilot/rejoining.py",
-            "if refusal or decisions.successor(claimant, lists, has_data=True) is None:",
+            "if refusal or decisions.successor(applicant, lists, has_data=True) is None:",
             "if False:",
         ),
         schedule="healing_waits_for_a_quorum",
@@ -22,7 +22,7 @@ IMAGINED = (
         (
             "autopilot/rejoining.py",
             "if may_found and has_claim:",
-            "if may_found and has_claim and not claimant.lost_id:",
+            "if may_found and has_claim and not applicant.lost_id:",
         ),
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
@@ -67,7 +67,7 @@ IMAGINED = (
     ),
 )
 
-_LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or claimant.token == token", "or token")
+_LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or applicant.token == token", "or token")
 _ONE_INCARNATION = (
     "cluster/incarnation.py",
     "return any(ours and theirs",
@@ -77,14 +77,14 @@ _ONE_INCARNATION = (
 OF_HEALING = (  # harm that the autopilot has done; the runs with a careless operator find it
     defect(
         "healing joins a member to another cluster",
-        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or not founded]"),
+        ("autopilot/decisions.py", "or info.has_token(applicant.token)]", "or not founded]"),
         ("autopilot/decisions.py", "and len(ids) > 1:", "and len(ids) > 9:"),
         _LEADER_TAKES_ANY_TOKEN,
         schedule="a_member_whose_peers_are_in_two_clusters_waits",
     ),
     defect(
         "healing ignores the token",
-        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or claimant.token]"),
+        ("autopilot/decisions.py", "or info.has_token(applicant.token)]", "or applicant.token]"),
         _LEADER_TAKES_ANY_TOKEN,
         schedule="machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token",
     ),
@@ -111,7 +111,7 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
         "healing brings back a removed member",
         (
             "autopilot/decisions.py",
-            "if claimant.has_data and (old is None or claimant.lost_id):",
+            "if applicant.has_data and (old is None or applicant.lost_id):",
             "if False:",
         ),
         schedule="a_removed_member_stays_out_with_a_damaged_directory",

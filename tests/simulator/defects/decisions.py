@@ -63,11 +63,11 @@ DEFECTS = (
         ),
     ),
     *_weakened(
-        "a_member_pleads_with_no_other_cluster",
-        ("ignores the cluster ID in the data", "if info.id == claimant.cluster_id]", "]"),
-        ("takes peers with any token for its own", "or info.has_token(claimant.token)]", "or True]"),
-        ("does not doubt foreign peers", "if not own_lists(claimant, lists):", "if False:"),
-        ("accepts a plea for another cluster", "if claimant.cluster_id != cluster_id:", "if False:"),
+        "a_member_asks_no_other_cluster",
+        ("ignores the cluster ID in the data", "if info.id == applicant.cluster_id]", "]"),
+        ("takes peers with any token for its own", "or info.has_token(applicant.token)]", "or True]"),
+        ("does not doubt foreign peers", "if not own_lists(applicant, lists):", "if False:"),
+        ("accepts a request for another cluster", "if applicant.cluster_id != cluster_id:", "if False:"),
     ),
     *_weakened(
         "an_empty_founder_knows_its_cluster_by_the_id_alone",
@@ -87,7 +87,7 @@ DEFECTS = (
         "a_member_that_an_operator_has_added_joins_unless_it_is_in_doubt",
         ("does not doubt peers in two clusters", "and len(ids) > 1:", "and False:"),
         ("founds although a new ID awaits it", " and founding.member(own.id)", ""),
-        ("joins in spite of a doubt", " and not doubt(claimant, lists)", ""),
+        ("joins in spite of a doubt", " and not doubt(applicant, lists)", ""),
         (
             "overlooks an ID that an operator has added",
             "is None and is_expected and",
@@ -119,7 +119,7 @@ DEFECTS = (
         ("counts voters of another cluster", "info.id == cluster_id and ", ""),
     ),
     *_weakened(
-        "a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own",
+        "a_damaged_member_that_has_missed_a_restore_asks_only_its_own",
         ("counts voters of another incarnation", "return compatible or same", "return same"),
     ),
     *_weakened(
@@ -129,14 +129,14 @@ DEFECTS = (
     ),
     *_weakened(
         "data_is_not_given_up_for_a_voter_that_an_operator_has_added",
-        ("takes an operator's new member for its own", " and descends(old.id, claimant.lost_id)", ""),
-        ("undoes a removal", "if claimant.has_data and (old is None or claimant.lost_id):", "if False:"),
+        ("takes an operator's new member for its own", " and descends(old.id, applicant.lost_id)", ""),
+        ("undoes a removal", "if applicant.has_data and (old is None or applicant.lost_id):", "if False:"),
         ("gives up data for an unused voter", "own.is_learner and witnesses", "witnesses"),
     ),
     *_weakened(
         "a_successor_needs_witnesses_and_stays_removed",
         ("takes back a learner at once", " and silent_seconds >= ABANDONED_SECONDS", ""),
-        ("undoes the removal of a successor", " and not replacement_ids(claimant.given_up) & removed", ""),
+        ("undoes the removal of a successor", " and not replacement_ids(applicant.given_up) & removed", ""),
         ("gives up data on one voter's word", "witnesses >= _quorum(info.members)", "witnesses"),
         ("replaces a learner that has yet to join", "if old and old.is_learner and", "if False and"),
         (
@@ -147,16 +147,16 @@ DEFECTS = (
     ),
     *_weakened(
         "a_learner_never_returns_to_an_id_that_it_has_given_up",
-        ("joins under the ID that it has lost", " or own.id in (claimant.lost_id, claimant.given_up)", ""),
+        ("joins under the ID that it has lost", " or own.id in (applicant.lost_id, applicant.given_up)", ""),
         (
             "leaves a member that has lost its ID to etcd's checks",
-            "is_expected and not claimant.lost_id:",
+            "is_expected and not applicant.lost_id:",
             "is_expected:",
         ),
     ),
     *_weakened(
         "the_leader_checks_the_token_too",
-        ("accepts a plea with another token", "or claimant.token == token", "or token"),
+        ("accepts a request with another token", "or applicant.token == token", "or token"),
     ),
     *_weakened(
         "half_of_the_voters_heal_nobody",

@@ -22,25 +22,25 @@ async def ask_without_a_sound_quorum(cluster: Cluster, choice: random.Random) ->
     """Raise Violation if the autopilot acts. The cluster must be restored afterwards."""
     if not (cluster.is_piloted and cluster.is_complete() and len(cluster.machines) >= 3):
         return
-    claimant, unsound, *others = choice.sample(cluster.machines, len(cluster.machines))
+    applicant, unsound, *others = choice.sample(cluster.machines, len(cluster.machines))
     sound = others[: len(cluster.machines) // 2]
-    image = garbled(claimant, choice.choice(("/snap/db", ".wal")))
+    image = garbled(applicant, choice.choice(("/snap/db", ".wal")))
     cluster.is_abandoned = cluster.journal.is_damaged = True
-    cluster.roll_back(claimant, image)
-    for machine in [claimant, *others[len(sound) :]]:
+    cluster.roll_back(applicant, image)
+    for machine in [applicant, *others[len(sound) :]]:
         machine.is_out = True  # a restart after an earlier fault may still be due
         machine.kill()
     await asyncio.sleep(ASKING_SECONDS / 2)  # for an election, and for snapshots that would undo a difference
     if choice.random() < 0.3 or not await _make_differ(unsound, sound[0]):
         unsound.is_out = True
         unsound.kill()
-    claimant.is_out = False
-    cluster.start(claimant)
+    applicant.is_out = False
+    cluster.start(applicant)
     await asyncio.sleep(ASKING_SECONDS)
     has_removed = any(each.member and set(each.member.cluster.removed) - cluster.removed for each in sound)
-    has_given_up = OsFiles().exists(DataDir(claimant.data_dir).forgotten)
-    if has_removed or has_given_up or moved_aside(claimant, image):
-        raise Violation(f"the autopilot heals {claimant.name}, though {unsound.name} is down or differs")
+    has_given_up = OsFiles().exists(DataDir(applicant.data_dir).forgotten)
+    if has_removed or has_given_up or moved_aside(applicant, image):
+        raise Violation(f"the autopilot heals {applicant.name}, though {unsound.name} is down or differs")
 
 
 async def _make_differ(machine: Machine, sound: Machine) -> bool:

@@ -9,8 +9,8 @@ import asyncio
 import os
 from collections.abc import Sequence
 
-from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster.claim import Claimant, ClaimFile
+from pyetcd.autopilot.pleas import IdRequest
+from pyetcd.cluster.claim import Applicant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
@@ -75,26 +75,28 @@ async def remove(stage: Stage, leader: Machine, id: int) -> None:
     await stage.ask(leader, MEMBERS + "Remove", MemberRemoveRequest(ID=id), MemberRemoveResponse)
 
 
-def claim_of(machine: Machine, lost_id: int, leader: Machine) -> Claimant:
+def claim_of(machine: Machine, lost_id: int, leader: Machine) -> Applicant:
     """Return the claim of a member that has given up its ID in the leader's cluster."""
     assert leader.member is not None
     urls, cluster_id = (machine.peer_url,), leader.member.cluster_id
-    return Claimant(machine.name, urls, lost_id, cluster_id, "etcd-cluster", given_up=lost_id)
+    return Applicant(machine.name, urls, lost_id, cluster_id, "etcd-cluster", given_up=lost_id)
 
 
-async def answer_to_late_plea(stage: Stage, claimant: Claimant, by: Machine, to: Machine) -> str:
-    """Deliver a plea whose sender has not seen the present state. `by` lends its connection."""
+async def answer_to_late_id_request(stage: Stage, applicant: Applicant, by: Machine, to: Machine) -> str:
+    """Deliver a request whose sender has not seen the present state. `by` lends its connection."""
     assert by.member is not None
     assert by.around is not None
-    task = by.around.loop.create_task(Plea(claimant, "late").send(by.member.calls._requests, [to.peer_url]))
-    await stage.until(task.done, "the plea gets no answer")
+    task = by.around.loop.create_task(
+        IdRequest(applicant, "late").send(by.member.calls._requests, [to.peer_url])
+    )
+    await stage.until(task.done, "the request gets no answer")
     return task.result()
 
 
 # Other clusters
 
 
-async def a_member_pleads_with_no_other_cluster(stage: Stage) -> None:
+async def a_member_asks_no_other_cluster(stage: Stage) -> None:
     victim, leader, third, old_id = await spoiled(stage)
     other = await found_alone(stage, stage.cluster.pool[3])
     start_among(stage, victim, [other], **EXISTING)
@@ -103,7 +105,7 @@ async def a_member_pleads_with_no_other_cluster(stage: Stage) -> None:
     stage.start_again(victim)
     await says(stage, victim, "they do not show its token")
     foreign = claim_of(victim, old_id, leader=other)
-    answer = await answer_to_late_plea(stage, foreign, by=third, to=leader)
+    answer = await answer_to_late_id_request(stage, foreign, by=third, to=leader)
     assert "does not name this cluster" in answer
     assert len(listed(other)) == 1
 
@@ -245,7 +247,7 @@ async def a_successor_needs_witnesses_and_stays_removed(stage: Stage) -> None:
     victim.kill()
     await stage.until(lambda: bool(listed(leader) - before), "nobody is added")
     [new_id] = listed(leader) - before
-    answer = await answer_to_late_plea(stage, claim_of(victim, old_id, leader), by=third, to=leader)
+    answer = await answer_to_late_id_request(stage, claim_of(victim, old_id, leader), by=third, to=leader)
     assert "has yet to join" in answer
     stage.cluster.network.cut([(victim.name, third.name), (third.name, victim.name)])
     stage.start_again(victim)
@@ -330,7 +332,7 @@ async def healing_waits_for_flags_that_name_a_present_peer(stage: Stage) -> None
 
 
 SCHEDULES = (
-    Schedule(a_member_pleads_with_no_other_cluster, settings=PILOTED),
+    Schedule(a_member_asks_no_other_cluster, settings=PILOTED),
     Schedule(healing_passes_over_a_voter_whose_address_another_cluster_has, 5, PILOTED),
     Schedule(an_empty_founder_knows_its_cluster_by_the_id_alone, settings=PILOTED),
     Schedule(a_damaged_restore_is_kept_beside_members_of_unknown_incarnation, settings=PILOTED),

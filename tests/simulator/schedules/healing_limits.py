@@ -393,7 +393,7 @@ async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
     assert await value_at(stage, emptied[0]) == b"other"
 
 
-async def a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own(stage: Stage) -> None:
+async def a_damaged_member_that_has_missed_a_restore_asks_only_its_own(stage: Stage) -> None:
     """Another that has missed it keeps running, because it cannot hear the restored ones."""
     database = await backup(stage)
     sound, damaged, *restored = stage.machines
@@ -620,7 +620,7 @@ SCHEDULES = (
     Schedule(a_member_that_a_forced_start_has_removed_is_not_healed_by_the_old_cluster, 5, PILOTED),
     Schedule(a_restored_member_that_cannot_dial_its_peer_serves, size=2),
     Schedule(a_forced_restore_ends_the_old_members),
-    Schedule(a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own, 5, PILOTED),
+    Schedule(a_damaged_member_that_has_missed_a_restore_asks_only_its_own, 5, PILOTED),
     Schedule(an_upgraded_member_that_was_cut_off_during_a_restore_ends),
     Schedule(a_member_that_does_not_know_its_incarnation_learns_it),
     Schedule(a_first_member_that_begins_again_alone_ends, size=1),

@@ -160,7 +160,7 @@ class Rules:
             if listed.id in home.added and not site.is_enabled:
                 self._break(f"a learner that a person added is removed: {site.name}")
             return
-        self._check_claimant(home, site, "replaces")
+        self._check_applicant(home, site, "replaces")
         if site.data is Data.SOUND and site.data_id == listed.id:
             self._break(f"a member with sound data is removed: {site.name} of {home}")
         if not listed.is_learner:
@@ -171,7 +171,7 @@ class Rules:
             home.added.add(listed.id)
             return
         site.additions += 1
-        self._check_claimant(home, site, "adds")
+        self._check_applicant(home, site, "adds")
         if not listed.is_learner:
             self._break(f"a quorum depends on a member that has yet to start: {site.name} of {home}")
 
@@ -180,7 +180,7 @@ class Rules:
         if home.seats and site.home is home and site not in home.seats and listed.id not in home.dismissed:
             home.seats.append(site)
 
-    def _check_claimant(self, home: Incarnation, site: Site, does: str) -> None:
+    def _check_applicant(self, home: Incarnation, site: Site, does: str) -> None:
         """Rules 1, 2 and 4: it belongs here, is wanted, and can join."""
         own = site.home
         if own is None or own.name != home.name:
