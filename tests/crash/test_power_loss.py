@@ -21,7 +21,8 @@ from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.bootstrap.opening import CannotOpen, open_member
+from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.opening import open_member
 from pyetcd.member.member import Member
 from pyetcd.member.replication import retention
 from pyetcd.mvcc.answer import Answer, finish
@@ -117,7 +118,7 @@ async def running(
     failures: list[BaseException] = []
     appender = PowerAppender(files, loop, chance)
     executor = ThreadPoolExecutor(2)
-    opened = open_member(config, files, executor, appender, chance, segment_bytes=SEGMENT_BYTES)
+    opened = open_member(config, files, executor, appender, chance, cluster=None, segment_bytes=SEGMENT_BYTES)
     wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)  # a member without others dials nobody
     member = build_member(config, opened, int(loop.time() * 1000), wire, failures.append)
     appender.on_news = member.turn.run

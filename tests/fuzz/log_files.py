@@ -13,7 +13,7 @@ from pyetcd.proto.splice import field_bytes, field_varint
 from pyetcd.raft import Entry
 from pyetcd.raft.codec import entry_head
 from pyetcd.storage import snap
-from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError, read_only
+from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError
 from pyetcd.storage.wal.frames import (
     CRC,
     ENTRY,
@@ -28,7 +28,7 @@ from pyetcd.storage.wal.segments import segment_name
 from pyetcd.storage.wal.tail import SECTOR_BYTES
 from tests.fuzz.target import Target
 from tests.storage.wal_disk import MemoryFiles
-from tests.support.direct_storage import DirectAppender
+from tests.support.direct_storage import DirectAppender, open_wal
 
 SEPARATOR = b"\xfe\xfe"
 NEXT_SEGMENT, AS_IT_IS, LOST_SECTOR, OVERWRITE, SNAP_FILE, STEPS = range(6, 12)  # below: a kind of record
@@ -94,7 +94,7 @@ def _run(recipe: bytes) -> None:
     try:
         wal, replay = _open(files)
     except WalError:
-        assert {name: files.read(f"{DIRECTORY}/{name}") for name in files.listdir(DIRECTORY)} == segments
+        assert _contents(files) == segments
         return
     indexes = range(replay.marker.index + 1, replay.last_index + 1)
     assert [entry.index for entry in replay.entries] == list(indexes)
@@ -102,10 +102,17 @@ def _run(recipe: bytes) -> None:
     added = [LogEntry(1, replay.last_index + 1, 0, b"new")] if replay.last_index < INDEX_MAX else []
     wal.save(None, added, sync=True)
     wal.close()
-    again = read_only(files, DIRECTORY, entry=LogEntry)
+    written = _contents(files)
+    wal, again = _open(files)
+    wal.close()
+    assert _contents(files) == written, "nothing is left to repair"
     assert (again.marker, again.hard_state) == (replay.marker, replay.hard_state)
-    assert (again.entries, again.cut_at) == (replay.entries + added, None)
+    assert again.entries == replay.entries + added
+
+
+def _contents(files: MemoryFiles) -> dict[str, bytes]:
+    return {name: files.read(f"{DIRECTORY}/{name}") for name in files.listdir(DIRECTORY)}
 
 
 def _open(files: MemoryFiles) -> tuple[Wal, Replay[LogEntry]]:
-    return Wal.open(files, DIRECTORY, DirectAppender(files), entry=LogEntry, segment_bytes=4096)
+    return open_wal(files, DIRECTORY, DirectAppender(files), entry=LogEntry, segment_bytes=4096)

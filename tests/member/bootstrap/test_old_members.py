@@ -19,7 +19,7 @@ from pyetcd.cluster.datadir import DataDir, DataDirError
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
-from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import ConfState, Entry, EntryType
 from pyetcd.storage.backend import Backend
@@ -40,7 +40,7 @@ def members(directory: Path) -> Sequence[Member]:
         found = started.opened.cluster.list()
         assert started.opened.node.config.conf_state() == ids(found)
         started.stop()
-        backend = Backend.open(FILES, started.opened.place.database, None)
+        backend = Backend.open(FILES, started.opened.data_dir.database, None)
         cluster, state = Membership(backend, 0, 0), json.loads(backend.get(META, CONF_STATE) or b"{}")
         cluster.read()
         backend.discard()

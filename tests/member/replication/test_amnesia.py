@@ -14,8 +14,8 @@ import pytest
 from pyetcd.cluster.datadir import DataDir, Forgotten, make_directory
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.side_files import check_not_barred
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.amnesia import CERTAIN_SECONDS, Amnesia
-from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import InvalidMessage, Message, MessageType
@@ -257,7 +257,9 @@ def test_the_answer_that_a_member_is_new_is_durable_before_it_takes_part(tmp_pat
 
     make_directory(UnsyncedFiles(), place.member)
     Path(place.unanswered).touch()
-    amnesia = Amnesia(Watched(), place, LOCAL, has_only_begun=True)
+    amnesia = Amnesia(
+        Watched(), place, LOCAL, has_only_begun=True, is_restored=False, stored_term=0, stored_index=0
+    )
     assert amnesia.on_peer_answer(False) is None
     assert synced == [(place.member, False, True)]
     assert not amnesia.is_unknown

@@ -33,6 +33,7 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
+from tests.support.direct_storage import open_wal
 from tests.support.member.rights import AllRights
 from tests.support.direct_storage import close_now
 
@@ -128,7 +129,7 @@ class SoleVoter:
         if fresh:
             self.wal = Wal.create(files or OsFiles(), path, metadata(MEMBER, 1), self.appender, **of_new_log)
         else:
-            self.wal, replay = Wal.open(OsFiles(), path, self.appender, entry=Entry)
+            self.wal, replay = open_wal(OsFiles(), path, self.appender, entry=Entry)
             assert replay.hard_state is not None
             found = replay.hard_state
             storage.set_hard_state(HardState(found.term, found.vote, found.commit))

@@ -103,7 +103,7 @@ class World:
                 on_removed=self._removed,
                 on_failure=self.failures.append,
             ),
-            Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True),
+            Amnesia(UnsyncedFiles(), DataDir(directory), LOCAL, True, False, stored_term=0, stored_index=0),
             ask_seconds=1.0,
             token="",
         )

@@ -35,7 +35,8 @@ from pyetcd.member.applying.quota import Admit, Quota
 from pyetcd.member.applying.state import Effect, LoadedDatabase, ReplicatedState
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
-from pyetcd.member.bootstrap.opening import CannotOpen, Opened
+from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.client_requests._lost_writes import LostWrites
 from pyetcd.member.client_requests.identity import Callers
 from pyetcd.member.client_requests.leader import Leader
@@ -193,7 +194,7 @@ class Parts:
         """Build the parts that talk to other members."""
         loop = self._loop
         advertised = [url.text for url in config.initial_advertise_peer_urls]
-        self.incoming = Incoming(opened.files, opened.place, opened.executor)
+        self.incoming = Incoming(opened.files, opened.data_dir, opened.executor)
         self.calls = Calls(wire, wire.url_order.rank)
         self.peers: Peers = Peers(
             cluster=self.cluster,

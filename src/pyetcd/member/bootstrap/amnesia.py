@@ -61,23 +61,23 @@ class Amnesia:
     def __init__(
         self,
         files: Files,
-        place: DataDir,
+        data_dir: DataDir,
         local_id: int,
         has_only_begun: bool,
-        is_restored: bool = False,
-        stored_term: int = 0,
-        stored_index: int = 0,
+        is_restored: bool,
+        stored_term: int,
+        stored_index: int,
     ) -> None:
         self.is_untried = stored_term > 0  # while set, call `note_sent` and `counts_on_lost_term`
         self._stored_term = stored_term
         self._stored_index = stored_index
         self._is_restored = is_restored
         self._files = files
-        self._data_dir = place
+        self._data_dir = data_dir
         self._local_id = local_id
         self.is_unknown = False  # nobody has said yet whether this member has served before
         self.is_in_doubt = False  # while set, check each message with `holds_back`
-        is_unanswered = has_only_begun and side_files.is_unanswered(files, place)
+        is_unanswered = has_only_begun and side_files.is_unanswered(files, data_dir)
         self._become(Standing.UNCONFIRMED if is_unanswered else Standing.SOUND)
         # The latest claim that this member has acknowledged more than its log holds.
         self._claim = ""
@@ -85,7 +85,7 @@ class Amnesia:
         self._claim_term = 0
         self._claimed_at = 0.0
         self._heartbeat_term_min = 0  # heartbeats of earlier terms are dropped
-        recorded = side_files.read_doubt(files, place)
+        recorded = side_files.read_doubt(files, data_dir)
         if recorded is not None:
             term, reason = recorded
             self._suspect_loss(term, reason, has_leader=False)
@@ -122,7 +122,7 @@ class Amnesia:
             )
             return OtherIncarnation(reason, self._data_dir)
         if has_served:
-            return self._confirm_loss(side_files.NEW_LOG)
+            return self._confirm_loss(Standing.WIPED, side_files.NEW_LOG)
         # Durably, or a power cut would bring the question back, and the answer would then be another.
         side_files.clear_notes(self._files, self._data_dir)
         self._become(Standing.SOUND)
@@ -136,7 +136,7 @@ class Amnesia:
         return FalseFounding(reason, self._data_dir)
 
     def on_commit_beyond_log(
-        self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
+        self, heartbeat: Message, last_index: int, now: float, has_leader: bool
     ) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the log."""
         return self._on_claim(heartbeat, f"entry {last_index}", now, has_leader)
@@ -153,7 +153,7 @@ class Amnesia:
         is_repeated = leader == self._claiming_leader and term == self._claim_term
         if is_repeated:
             if now - self._claimed_at >= CERTAIN_SECONDS:
-                return self._confirm_loss(self._claim)
+                return self._confirm_loss(Standing.BARRED, self._claim)
             return None
         self._claiming_leader = leader
         self._claimed_at = now
@@ -186,7 +186,7 @@ class Amnesia:
         if message.type is not MessageType.MsgHeartbeat or self.is_unknown or not self.is_in_doubt:
             return None
         if message.term > self._claim_term:
-            return self._confirm_loss(self._claim)
+            return self._confirm_loss(Standing.BARRED, self._claim)
         try:
             side_files.clear_doubted(self._files, self._data_dir)
         except OSError as error:  # the next heartbeat tries again
@@ -198,7 +198,7 @@ class Amnesia:
         self._become(Standing.SOUND)
         return None
 
-    def _confirm_loss(self, reason: str) -> Forgotten:
+    def _confirm_loss(self, standing: Standing, reason: str) -> Forgotten:
         """Mark the data directory as unusable, and return the error to exit with."""
         text = (
             f"member {self._local_id:x} has lost what it had acknowledged: {reason}. It must neither vote "
@@ -208,5 +208,5 @@ class Amnesia:
             side_files.bar(self._files, self._data_dir, text, overwrite=True)
         except OSError as error:  # the loss will be detected again
             _log.error(_NOT_MARKED, {"error": error})
-        advice = remedy(side_files.standing_of_bar(text), self._data_dir.path, f"{self._local_id:x}")
+        advice = remedy(standing, self._data_dir.path, f"{self._local_id:x}")
         return Forgotten(f"{text}. {advice}")

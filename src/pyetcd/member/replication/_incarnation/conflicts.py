@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from pyetcd import logs
 from pyetcd._quorum import quorum_of
 from pyetcd.cluster.datadir import DataDir, FalseFounding, OtherIncarnation
-from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.incarnation import Incarnation
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.side_files import GaveWay
@@ -57,7 +57,7 @@ class Conflicts:
         self, cluster: Membership, place: DataDir, now: float, on_failure: Callable[[BaseException], None]
     ) -> None:
         self.latest: dict[int, PeerState] = {}  # by member
-        self.disproved_births: set[int] = set()  # by this member's log
+        self.disproved_hashes: set[int] = set()  # by this member's log
         self._cluster = cluster
         self._place = place
         self._warned_at = now - WARN_SECONDS
@@ -77,10 +77,10 @@ class Conflicts:
         return bool(ids)
 
     def between(self, own: Incarnation, other: Incarnation) -> bool:
-        is_disproved = not own.birth and other.birth in self.disproved_births
+        is_disproved = not own.founding_hash and other.founding_hash in self.disproved_hashes
         return is_disproved or own.conflicts_with(other)
 
-    def resolve(self, own: Identity, stake: Stake, sender: int, peer: PeerState) -> Response:
+    def resolve(self, own: DataOwner, stake: Stake, sender: int, peer: PeerState) -> Response:
         """Act on the request of another incarnation's member, and return the response."""
         conflict = (
             f"this member's cluster was {own.incarnation.description}, but member {sender:x} belongs to one "
@@ -103,7 +103,7 @@ class Conflicts:
                 _log.warn("refusing a member of another incarnation of this cluster", fields)
         return CONFLICT
 
-    def _is_outvoted(self, own: Identity, latest: PeerState) -> bool:
+    def _is_outvoted(self, own: DataOwner, latest: PeerState) -> bool:
         """Return whether the recently refused members leave this one no quorum, or outnumber its cluster.
 
         Members with data and empty ones are counted apart. Only those of the same kind as `latest` count.
