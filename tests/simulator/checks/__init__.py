@@ -1,7 +1,8 @@
 """What must hold in a run. A check raises `Violation`.
 
-* `raft_rules`, `request_rules`, `pin_rules` and `space_rules` watch each step. `log_model` and
-  `durable_log` tell them what is on a disk, and `voters` who counts. `sightings` only notes rare states.
+* `raft_rules`, `request_rules`, `renewal_rules`, `pin_rules` and `space_rules` watch each step. `log_model`
+  and `durable_log` tell them what is on a disk, `voters` who counts, and `witness` what a member was asked
+  and has done. `sightings` only notes rare states.
 * `availability`, `autopilot_rules`, `shadow_rules`, `replica_rules` and `journal` watch the cluster and its
   logs.
 * `final` and `archive_history` judge a run after its last fault.

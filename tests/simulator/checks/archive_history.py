@@ -23,11 +23,15 @@ if TYPE_CHECKING:
 MOMENTS = 100
 ROUNDING_SECONDS = 0.001  # a time includes its whole millisecond
 FLOAT_SECONDS = 1e-6  # the precision of a Unix time
+OUTSIDE = "is outside the archive's window"
 NEAREST = re.compile(r"the nearest moments are revision (\d+) at \S+ and revision (\d+) at")
 
 
 def check(run: Run) -> None:
-    """Raise Violation unless the cluster has one timeline, in which any time is exact or refused."""
+    """Raise Violation unless the cluster has one timeline, in which any time is exact or refused.
+
+    The archive must have the last revision, and all of its bases.
+    """
     catalogs = run.cluster.archive.catalogs()
     if len(catalogs) > 1 + bool(run.plan.disaster):
         raise Violation(f"one cluster has the timelines {[each.timeline.name for each in catalogs]}")
@@ -45,12 +49,15 @@ def check(run: Run) -> None:
     moments += [
         each.invoked - ROUNDING_SECONDS for each in choice.sample(answered, min(len(answered), MOMENTS))
     ]
+    store = run.cluster.archive
+    based_at = min(at for name, at in store.stored_at.items() if name.endswith(".base"))
     for unix_ms in (int((EPOCH + each) * 1000) for each in moments):
         moment = unix_ms / 1000 - EPOCH
         before, after = moment - FLOAT_SECONDS, moment + ROUNDING_SECONDS + FLOAT_SECONDS
         least = max((revision for at, revision in known if at < before), default=0)
         unasked = (each.revision for each in answered if each.changed and each.invoked > after)
-        _check_moment(catalogs, unix_ms, least, min(unasked, default=math.inf) - 1)
+        most = min(unasked, default=math.inf) - 1
+        _check_moment(catalogs, unix_ms, least, most, is_due=based_at < before and most < math.inf)
 
 
 def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
@@ -71,13 +78,13 @@ def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
         )
 
 
-def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float) -> None:
+def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float, *, is_due: bool) -> None:
+    """A moment `is_due` if a base was stored before it, and a write was asked for after it."""
     moment = unix_ms / 1000 - EPOCH
     try:
         low = high = find(catalogs, unix_ms=unix_ms).revision
     except ArchiveError as error:
-        windows = [window for catalog in catalogs for window in catalog.windows()]
-        if not windows[0].start.unix_ms <= unix_ms <= windows[-1].end.unix_ms:
+        if OUTSIDE in str(error) and not is_due:
             return
         if (nearest := NEAREST.search(str(error))) is None:
             raise Violation(f"the archive refuses {moment:.3f} without the revisions: {error}") from None

@@ -3,12 +3,14 @@
 * Each healthy voter or replica accepts writes whenever a majority of voters and the network are healthy. A
   probe keeps writing through them, and none may fail for `PATIENCE_SECONDS` on end. That time begins anew
   when an operator removes the leader, because each such removal costs an election and the writes under way.
-* A lease that has expired at a settled leader ends, even if nothing else is written.
+* A lease ends at a settled leader, even if nothing else is written. Its time is counted here, from its
+  grant, its last renewal on the wire, or the leader's first entry. A leader that calls it expired gets less.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
 
 from pyetcd.cluster.members import Member
@@ -111,17 +113,26 @@ class Availability:
     def _check_leases(self) -> None:
         leader, now = self._cluster.leader(), self._around.world.now
         member = leader.member if leader is not None and leader in self._able else None
-        if member is None or member.consensus.node.transferee:
+        if leader is None or member is None or member.consensus.node.transferee:
             self._settled = (None, now)
             return
-        if self._settled[0] != (member, member.consensus.node.term):
-            self._settled = ((member, member.consensus.node.term), now)
-        patience = member.config.request_timeout_seconds + 3.0  # a lost revocation waits for that timeout
-        lessor = member.state.lessor
-        if now - self._settled[1] > patience and (ids := finish(lessor.ids_by_expiry())):
-            lease = lessor.lookup(ids[0])
-            if lease is not None and lessor.remaining_seconds(lease) < -patience:
-                raise Violation(f"a lease does not end: {lease.id} is {patience} s overdue at {now:.3f}")
+        witnesses, election_seconds = self._cluster.witnesses, self._cluster.election_seconds
+        term = member.consensus.node.term
+        reign = (member, term, witnesses.of[leader.name].applied_term == term)
+        if self._settled[0] != reign:
+            self._settled = (reign, now)
+        since, lessor = self._settled[1], member.state.lessor
+        timeout = 5.0 + 2 * election_seconds  # of a request; a lost revocation waits for that long
+        patience = timeout + 3.0
+        if now - since <= patience or not reign[2]:
+            return
+        for id in finish(lessor.ids_by_expiry()):
+            ttl = max(witnesses.lease_seconds[id], math.ceil(1.5 * election_seconds))
+            # A new leader adds an election timeout, and a renewal that waits holds all leases.
+            end = max(since + election_seconds, witnesses.lease_asked_at[id]) + ttl + timeout
+            lease = lessor.lookup(id)
+            if now - end > patience or (lease is not None and lessor.remaining_seconds(lease) < -patience):
+                raise Violation(f"a lease does not end: {id} is {patience} s overdue at {now:.3f}")
 
 
 def _voters(members: Sequence[Member]) -> list[int]:

@@ -7,7 +7,8 @@ by raft's code. The rules:
 * A start reads exactly what its files hold (`log_model`), which is a log that the member has had since its
   last sync. Terms never fall along a log.
 * A term never falls, and a member casts one vote in it, also across restarts.
-* A vote, a request for votes or an acknowledgement leaves only once it is durable.
+* A vote, a request for votes or an acknowledgement leaves only once it is durable. What is acknowledged is
+  the entry that the term's leader has sent.
 * A leader has the durable votes of a quorum, and all entries that were committed in earlier terms.
 * A commit index never falls. A new one is durable on a quorum of voters, and its entry is of the leader's
   term. None of these voters ever replaces that entry, or starts without it.
@@ -19,7 +20,8 @@ by raft's code. The rules:
 * A read index covers all that was committed before it was asked for. Its leader has committed in its term,
   and a quorum has answered a heartbeat since the question. The member that has asked counts too, unless it
   was in a later term.
-* A read runs only after the answer to its own round or a later one, and once that index is applied.
+* A read runs only after the answer to its own round or a later one, and once that index is applied. Only a
+  renewal need not wait for the second.
 
 Only faults are excused. A member whose disk was wiped or rolled back is not held to its past. A forced start,
 a restore and a new founding begin a new history. The founders' first entries count as committed.
@@ -35,6 +37,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from pyetcd.member._stranding import PROBE
+from pyetcd.member.leasing.renewals import _Waiting
 from pyetcd.member.member import Member
 from pyetcd.raft import Entry, Message, MessageType, ReadState
 from pyetcd.storage.backend import CommitTimes
@@ -47,8 +50,8 @@ from tests.simulator.checks.log_model import (
     misreading,
     position,
 )
-from tests.simulator.checks.request_rules import request_in
 from tests.simulator.checks.voters import Voters, removed_by
+from tests.simulator.checks.witness import request_in
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.surroundings import current
 
@@ -56,6 +59,7 @@ Fail = Callable[[str], None]  # takes what the member does wrong
 
 _HEARTBEAT = MessageType.MsgHeartbeat
 _HEARTBEAT_ANSWER = MessageType.MsgHeartbeatResp
+_APPEND = MessageType.MsgApp
 _APPEND_ANSWER = MessageType.MsgAppResp
 _READ_REQUEST = MessageType.MsgReadIndex
 _READ_ANSWER = MessageType.MsgReadIndexResp
@@ -98,6 +102,7 @@ class _History:
     entries: dict[int, Fingerprint] = field(default_factory=dict)  # by index
     acknowledged: dict[int, int] = field(default_factory=dict)  # by member: the highest index, on any disk
     commits: dict[int, int] = field(default_factory=dict)  # by term: the last committed index
+    sent: dict[tuple[int, int], int] = field(default_factory=dict)  # by leader's term and index: entry's term
 
 
 class RaftRules:
@@ -113,7 +118,7 @@ class RaftRules:
         self._latest.clear()
         self._joined.clear()
 
-    def watch(self, member: Member, has_lost_data: bool, fail: Fail) -> None:
+    def watch(self, member: Member, has_lost_data: bool, fail: Fail) -> Watcher:
         """Check a member from now on. Call it in its process, before it starts."""
         opened, ids = member._opened, (member.cluster_id, member.id)
         node, storage = opened.node, opened.storage
@@ -134,7 +139,7 @@ class RaftRules:
         opened.wal._appender = log
         if is_new or has_lost_data or member.id not in history.members:
             history.members[member.id] = _Past(log)
-        _Watcher(member, history, log, fail)
+        return Watcher(member, history, log, fail)
 
 
 def _enter_found(log: Log, is_forced: bool) -> None:
@@ -149,7 +154,7 @@ def _listed(ids: frozenset[int] | list[int]) -> str:
     return " ".join(f"{id:x}" for id in sorted(ids)) or "none"
 
 
-class _Watcher:
+class Watcher:
     """Checks one start of a member. It puts itself between the member's parts, which keep it alive."""
 
     def __init__(self, member: Member, history: _History, log: DurableLog, fail: Fail) -> None:
@@ -241,13 +246,18 @@ class _Watcher:
         """The index of the last entry that it has applied, or of a later snapshot."""
         return max(self._applied, self._consensus.begun_anew_at)
 
-    def _voters(self, index: int = 0) -> frozenset[int]:
+    def voters(self, index: int = 0) -> frozenset[int]:
         """Return the voters as of what it has applied, or as of a later `index`."""
         return self._history.voters.at(max(self._reached, index))
 
+    def commit_of_its_reign(self) -> int:
+        """Return the last index that was committed in the last term that it has led, or before."""
+        self._look()
+        return max((index for of, index in self._history.commits.items() if of <= self._led_term), default=0)
+
     def _lacks_quorum(self, ids: list[int], index: int = 0) -> str:
-        """Describe how these members fall short of a majority of `_voters(index)`, if they do."""
-        voters = self._voters(index)
+        """Describe how these members fall short of a majority of `voters(index)`, if they do."""
+        voters = self.voters(index)
         is_lacking = 2 * len(voters.intersection(ids)) <= len(voters)
         return f"only {_listed(ids)} of the voters {_listed(voters)}" if is_lacking else ""
 
@@ -325,8 +335,11 @@ class _Watcher:
                 self._past.answered[message.term] = self._history.moment
             elif type is _HEARTBEAT:
                 self._check_heartbeat(message)
-                is_alone = self._applied < self._commit and len(self._voters()) == 1
-                enter(State.SOLE_VOTER_LAGS, is_alone and len(self._voters(self._commit)) > 1)
+                is_alone = self._applied < self._commit and len(self.voters()) == 1
+                enter(State.SOLE_VOTER_LAGS, is_alone and len(self.voters(self._commit)) > 1)
+            elif type is _APPEND:
+                self._history.sent[message.term, message.index] = message.log_term
+                self._history.sent |= {(message.term, each.index): each.term for each in message.entries}
             elif type is _APPEND_ANSWER and not message.reject:
                 self._check_acknowledgement(message.index, message.term)
                 acknowledged = self._history.acknowledged
@@ -343,7 +356,7 @@ class _Watcher:
                 self._check_vote(message.term, message.to)
         self._send(messages)
         if any(each.type is _READ_REQUEST and each.term for each in messages):  # the sending has bound it
-            enter(State.PAIR_IS_NO_QUORUM if len(self._voters()) > 3 else State.PAIR_IS_QUORUM)
+            enter(State.PAIR_IS_NO_QUORUM if len(self.voters()) > 3 else State.PAIR_IS_QUORUM)
 
     def _check_heartbeat(self, message: Message) -> None:
         """Its receiver would take a commit index beyond its log for proof of lost entries."""
@@ -358,12 +371,12 @@ class _Watcher:
             self._fail(f"votes twice in term {term}: for {self._past.votes[term]:x} and {candidate:x}")
 
     def _check_acknowledgement(self, index: int, term: int) -> None:
-        """A later term's leader may have replaced the entry since, and a later snapshot hides its term."""
-        log, raft = self._synced, self._raft
+        """A later term's leader may have replaced the entry since. One that was not sent is committed."""
+        log, history = self._synced, self._history
         self._log.catch_up()
-        of = raft.log.term_or_zero(index)
+        of = history.sent.get((term, index)) or history.entries.get(index, (0,))[0]
         is_held = log.holds(index, of) if of else index <= log.last_index
-        if log.term < term or (raft.term == term and not is_held):
+        if log.term < term or (self._raft.term == term and not is_held):
             durable = f"term {log.term} and entry {log.last_index}"
             self._fail(f"acknowledges what is not durable, entry {index} in term {term}; it has {durable}")
 
@@ -372,7 +385,7 @@ class _Watcher:
     def _note_question(self, context: bytes) -> _Question:
         history = self._history
         history.moment += 1
-        question = _Question(history.moment, history.commit, self._voters(), self._id, self._raft.term)
+        question = _Question(history.moment, history.commit, self.voters(), self._id, self._raft.term)
         self._past.questions[context] = question
         return question
 
@@ -385,12 +398,13 @@ class _Watcher:
         round = self._reads._unconfirmed[-1]
         if round.contexts == [context]:  # not a repetition
             for read in round.reads:
-                read.run = partial(self._reading, question, read.needs_entries, read.run)
+                is_renewal = isinstance(getattr(read.fail, "__self__", None), _Waiting)
+                read.run = partial(self._reading, question, not is_renewal, read.run)
         self._ask(context)
 
     def _reading(self, question: _Question, needs_entries: bool, run: Callable[[], object]) -> None:
         """Check a read that has waited for a round. `question` is that round's first."""
-        if not (self._reads.are_current and self._voters() - self._leaving == {self._id}):
+        if not (self._reads.are_current and self.voters() - self._leaving == {self._id}):
             if self._answered_moment < question.moment:
                 self._fail("runs a read without an answer to its round or a later one")
             if needs_entries and min(self._reads._applied(), self._reached) < question.commit:

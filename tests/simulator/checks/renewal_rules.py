@@ -1,63 +1,132 @@
 """Asserts the rules for forwarded renewals at the leader's peer port, in every run.
 
-* A leader confirms no renewal of a lease whose revocation it had committed when the renewal arrived.
-* A leader that may have been replaced confirms none before it has heard from another member.
+* A leader confirms no renewal ahead of a revocation that was committed when the renewal arrived, in its term
+  or an earlier one.
+* It confirms one only if a quorum has answered a heartbeat that left at most an election timeout before the
+  renewal arrived. While it hands over, the heartbeat must have left afterwards.
+
+The heartbeats and their answers are timed here, as they leave. `raft_rules` says what is committed, and who
+counts.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
-from google.protobuf.message import DecodeError
-
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import LEASES
-from pyetcd.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers
-from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
+from pyetcd.peer.lease_batch import decode_numbers
+from pyetcd.raft import Entry, Message, MessageType
+from tests.simulator.checks.raft_rules import Watcher
+from tests.simulator.checks.witness import renewals_in, request_in
+from tests.simulator.world.surroundings import current
 from tests.simulator.world.wire import Request
+
+FLOAT_SECONDS = 1e-6  # the precision of a member's clock
 
 
 class _Arrival(NamedTuple):
     request: Request
-    committed_index: int
-    is_certain: bool
-    answered_round: int  # of heartbeats, by a quorum
-    term: int
+    at: float
+    commit: int
+    hands_over: bool
 
 
-def watch_renewals(member: Member, fail: Callable[[str], None]) -> None:
-    """Check a member from now on. Call it before it starts."""
-    node, handle = member.consensus.node, member.transport.handle
-    arrivals: dict[int, _Arrival] = {}
+class RenewalRules:
+    """The rules for the members of one `Cluster`."""
 
-    def arriving(call: int, request: Request, meta: object) -> bool:
-        if request.target in (LEASES, LEASE_BATCH, LEASE_BATCH + MAY_WAIT) and node.is_leader:
-            state = node.committed_index, member.is_certain, node.answered_round(), node.term
-            arrivals[call] = _Arrival(request, *state)
-        return handle(call, request, meta)
+    def __init__(self) -> None:
+        self._latest: dict[tuple[int, int], _Renewing] = {}  # by cluster ID and member ID
 
-    def replying(call: int, status: int, body: bytes) -> None:
-        arrival = arrivals.pop(call, None)
+    def watch(self, member: Member, raft: Watcher | None, fail: Callable[[str], None]) -> None:
+        """Check a member from now on. Call it in its process, before it starts. Without `raft`, only its
+        answers to heartbeats count."""
+        send = member.consensus._send
+
+        def sending(messages: list[Message]) -> None:
+            for message in messages:
+                is_answer = message.type is MessageType.MsgHeartbeatResp
+                if is_answer and (leader := self._latest.get((member.cluster_id, message.to))):
+                    leader.answered(message)
+            send(messages)
+
+        member.consensus._send = sending
+        if raft is not None:
+            self._latest[member.cluster_id, member.id] = _Renewing(member, raft, fail)
+
+
+class _Renewing:
+    """Checks one start of a member. Times are the world's."""
+
+    def __init__(self, member: Member, raft: Watcher, fail: Callable[[str], None]) -> None:
+        consensus, around = member.consensus, current()
+        self._member = member
+        self._node = consensus.node
+        self._raft = raft
+        self._fail = fail
+        self._world = around.world
+        self._election_seconds = member.config.election_timeout_ms / 1000 / around.machine.clock_rate
+        self._arrivals: dict[int, _Arrival] = {}  # by call
+        self._sent_at: dict[tuple[int, bytes], float] = {}  # the first heartbeat of each term and context
+        self._answered: dict[
+            int, float
+        ] = {}  # by member: when the latest heartbeat left that it has answered
+        self._confirmed_at = -math.inf  # when the latest left that a quorum has answered
+        self._send, consensus._send = consensus._send, self._sending
+        self._apply, consensus._apply = consensus._apply, self._applying
+        self._handle, member.transport.handle = member.transport.handle, self._arriving
+        member.transport._wire.server.on_http_reply = self._replying
+
+    def _sending(self, messages: list[Message]) -> None:
+        for message in messages:
+            if message.type is MessageType.MsgHeartbeat:
+                self._sent_at.setdefault((message.term, message.context), self._now())
+        self._send(messages)
+
+    def _now(self) -> float:
+        return self._world.now + self._world.spent
+
+    def answered(self, answer: Message) -> None:
+        sent_at = self._sent_at.get((answer.term, answer.context), -math.inf)
+        self._answered[answer.from_] = max(self._answered.get(answer.from_, -math.inf), sent_at)
+
+    def _applying(self, entry: Entry) -> bool:
+        if entry.type:  # what the former voters have confirmed stands
+            self._count_answers()
+        return self._apply(entry)
+
+    def _count_answers(self) -> None:
+        answered = self._answered | {self._member.id: self._now()}
+        times = sorted((answered.get(id, -math.inf) for id in self._raft.voters()), reverse=True)
+        if times:
+            self._confirmed_at = max(self._confirmed_at, times[len(times) // 2])
+
+    def _arriving(self, call: int, request: Request, meta: object) -> bool:
+        if renewals_in(request):
+            state = self._world.now, self._raft.commit_of_its_reign(), bool(self._node.transferee)
+            self._arrivals[call] = _Arrival(request, *state)
+        return self._handle(call, request, meta)
+
+    def _replying(self, call: int, status: int, body: bytes) -> None:
+        arrival = self._arrivals.pop(call, None)
         if arrival is None or status != 200:
             return
-        has_news = (node.answered_round(), node.term) != (arrival.answered_round, arrival.term)
+        self._count_answers()
+        trusted_seconds = 0.0 if arrival.hands_over and self._node.transferee else self._election_seconds
         for lease in _confirmed(arrival.request, body):
-            if not arrival.is_certain and not has_news:
-                fail(f"confirms a forwarded renewal of {lease} at once, though it may have been replaced")
-            if index := _unapplied_revocation(member, lease, arrival.committed_index):
-                fail(f"confirms a forwarded renewal of {lease} behind its committed revocation at {index}")
-
-    member.transport.handle = arriving
-    member.transport._wire.server.on_http_reply = replying
+            if self._confirmed_at + trusted_seconds + FLOAT_SECONDS < arrival.at:
+                self._fail(f"confirms a forwarded renewal of {lease}, though it may have been replaced")
+            if index := _unapplied_revocation(self._member, lease, arrival.commit):
+                self._fail(f"confirms a forwarded renewal of {lease} behind its revocation at {index}")
 
 
 def _confirmed(request: Request, response: bytes) -> list[int]:
     """Return the leases that a successful response has renewed."""
     if request.target == LEASES:
-        return [LeaseKeepAliveRequest.FromString(request.body).ID]
-    pairs = zip(decode_numbers(request.body), decode_numbers(response), strict=True)
+        return list(renewals_in(request))
+    pairs = zip(renewals_in(request), decode_numbers(response), strict=True)
     return [lease for lease, ttl in pairs if ttl > 0]
 
 
@@ -66,10 +135,7 @@ def _unapplied_revocation(member: Member, lease: int, last_index: int) -> int:
     if member.applied_index >= last_index:
         return 0
     for entry in member.consensus.node.entries_after(member.applied_index):
-        try:
-            request = InternalRaftRequest.FromString(b"" if entry.type else entry.data)
-        except DecodeError:  # a stray entry
-            continue
+        request = request_in(entry)
         if (
             entry.index <= last_index
             and request.HasField("lease_revoke")

@@ -1,7 +1,8 @@
 """Asserts the rules for repeated writes at every step, in every run.
 
 * No request is applied at two places of the log.
-* A member sends a bound proposal only while its caller waits.
+* A member sends a bound proposal only while its caller waits. For a put, the wire knows that. Other writes
+  may be the member's own, so they are only held against its waiters.
 * A bound proposal never reaches a process without the gate SeamlessFailover, which stands for Go etcd here.
 * A store is compacted only at a revision that an entry has named. The model of the store relies on that.
 """
@@ -10,29 +11,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from google.protobuf.message import DecodeError
-
 from pyetcd.member.member import Member
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
-from pyetcd.raft import Entry, Message, MessageType
+from pyetcd.raft import Entry, Message
 from tests.simulator.checks.log_model import FOUNDING_TERM
+from tests.simulator.checks.witness import Witness, is_bound, request_in
 from tests.simulator.loads.locks import LOCK
 from tests.simulator.rare_states import State, enter
 
 ID_MIN = 1 << 21  # the entries of `stray_messages` have a lower ID or none, and do repeat
-
-
-def request_in(entry: Entry) -> InternalRaftRequest:
-    """Return an entry's request, or an empty one if it has none."""
-    try:
-        return InternalRaftRequest.FromString(b"" if entry.type else entry.data)
-    except DecodeError:
-        return InternalRaftRequest()
-
-
-def _is_bound(message: Message) -> bool:
-    return message.type is MessageType.MsgProp and message.term != 0
 
 
 class RequestRules:
@@ -42,7 +30,7 @@ class RequestRules:
         self._applied_at: dict[tuple[int, int], int] = {}  # the index, by a request's ID and hash
         self._compactions: set[int] = set()  # their revisions
 
-    def watch(self, member: Member, fail: Callable[[str], None]) -> None:
+    def watch(self, member: Member, witness: Witness, fail: Callable[[str], None]) -> None:
         """Check a member from now on. Call it before it starts."""
         consensus, peers = member.consensus, member.peers
         apply, send, forward = consensus._apply, consensus._send, peers._forward
@@ -64,18 +52,23 @@ class RequestRules:
             self._note(request)
             return apply(entry)
 
+        def has_no_caller(entry: Entry) -> bool:
+            request = request_in(entry)
+            is_given_up = request.HasField("put") and witness.is_given_up(request.put)
+            return is_given_up or member._waiters.find(entry.data) is None
+
         def sending(messages: list[Message]) -> None:
-            entries = [entry for each in messages if _is_bound(each) for entry in each.entries]
+            entries = [entry for each in messages if is_bound(each) for entry in each.entries]
             for entry in entries:
                 term = consensus.node.term
                 enter(State.PROPOSED_AGAIN, bound_to.setdefault(hash(entry.data), term) < term)
             is_prompt = not consensus.node.restoring_index  # saving a snapshot holds raft's messages back
-            if is_prompt and any(member._waiters.find(entry.data) is None for entry in entries):
+            if is_prompt and any(map(has_no_caller, entries)):
                 fail("proposes a write whose caller has gone")
             send(messages)
 
         def receiving(proposal: Message) -> None:
-            if _is_bound(proposal) and not member.config.feature("SeamlessFailover"):
+            if is_bound(proposal) and not member.config.feature("SeamlessFailover"):
                 fail("gets a bound proposal, though it has not announced support")
             forward(proposal)
 

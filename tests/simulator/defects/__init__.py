@@ -24,6 +24,7 @@ from tests.simulator.defects import (
     stalls,
     storage,
     store,
+    wrong_accounts,
 )
 
 AREAS = (
@@ -45,5 +46,6 @@ AREAS = (
     stalls,
     storage,
     store,
+    wrong_accounts,
 )
 DEFECTS = tuple(defect for area in AREAS for defect in area.DEFECTS)

@@ -92,7 +92,7 @@ class Disaster:
         if cluster.is_piloted and self._random.random() < 0.7:
             await self._until_complete()
         survivor = await self._survivor()
-        revision = survivor.member.store.revision if survivor.member is not None else 0
+        revision = self._revision_of(survivor)
         stranding = None
         if cluster.is_piloted and cluster.is_complete():
             self.is_stopped, stranding = True, Stranding(cluster, survivor, self._random)
@@ -236,7 +236,7 @@ class Disaster:
     async def _snapshot(self) -> tuple[int, bytes]:
         """Return a snapshot, and a revision that it must hold."""
         machine = await self._survivor()
-        revision = machine.member.store.revision if machine.member is not None else 0
+        revision = self._revision_of(machine)
         stream = Stream(self._around, machine.client_address, "/etcdserverpb.Maintenance/Snapshot")
         stream.send(SnapshotRequest())
         stream.call.half_close()
@@ -252,6 +252,15 @@ class Disaster:
         return revision, b"".join(parts)
 
     # Steps of both
+
+    def _revision_of(self, machine: Machine) -> int:
+        """Return the latest revision that the writer was told for an entry which this member has applied, or
+        the one that the member claims if that is later."""
+        assert machine.member is not None, "it serves"
+        witnesses = self._cluster.witnesses
+        applied = witnesses.of[machine.name].applied
+        told = [revision for key, revision in self._written.items() if witnesses.put_at[key] <= applied]
+        return max([machine.member.store.revision, *told])
 
     async def _stop(self, machine: Machine) -> None:
         machine.is_out = True  # nothing restarts it

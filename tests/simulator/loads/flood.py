@@ -1,24 +1,29 @@
 """A greedy client: bursts of puts, lists and watches on one connection, many of them given up or not read.
 Beside it, a check of the bounds, and that a call which is read gets on beside those that are not.
 
+The bytes are counted on the wire, in the log and on the disk. A member's own account can only add to them.
+It is the only one of what jobs keep, and of proposals that are not bound.
+
 That light clients are served meanwhile is checked by `availability`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import struct
 from contextlib import suppress
+from pathlib import Path
 
 from google.protobuf.message import Message
 
 from pyetcd._native import Meta
-from pyetcd.member import response_budget
+from pyetcd.member import memory_shares, response_budget
 from pyetcd.member.member import Member
-from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import window
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, WatchRequest
 from tests.clusters.history import Violation
+from tests.simulator.checks.witness import Witness
 from tests.simulator.world.client import CallFailed, Stream, unary
 from tests.simulator.world.cluster import Cluster
 from tests.simulator.world.machine import Machine
@@ -37,6 +42,9 @@ READS = (
     (KV + "Txn", TxnRequest(success=[RequestOp(request_range=EVERYTHING)])),
     (KV + "RangeStream", EVERYTHING),
 )
+WINDOW_SHARE = 1 / 32  # of the memory budget
+LOST_HEARTBEATS = 9  # for which a follower surely counts what it has forwarded
+BOLT_META = struct.Struct("<24xI28xQ")  # of a meta page: the size of a page, and the number of pages
 UNQUEUED_BYTES = 16 << 10  # for revocations, checkpoints and changes of members, which do not queue
 
 
@@ -66,7 +74,7 @@ class Flood:
             await asyncio.sleep(POLL_SECONDS)
             for machine in self._cluster.machines:
                 if machine.member is not None:
-                    _check_pipeline(machine.name, machine.member)
+                    check_pipeline(machine.name, machine.member, self._cluster.witnesses.of[machine.name])
         burst.result()
 
     async def _read(self, machine: Machine) -> None:
@@ -78,8 +86,8 @@ class Flood:
             await asyncio.sleep(POLL_SECONDS)
             member, meta = machine.member, streams[0].call.meta
             if member is not None and meta is not None:
-                counts = member.store.counts  # the file may lack the latest puts
-                largest = max(largest, member.backend.size_bytes + counts.put_bytes + 50 * counts.puts)
+                put_bytes = self._cluster.witnesses.of[machine.name].put_bytes  # the file may lack the latest
+                largest = max(largest, _database_bytes(machine) + put_bytes)
                 _check_responses(machine.name, member, meta, largest)
         if chance.random() < 0.5:
             streams.append(self._open(machine, *chance.choice(READS)))
@@ -141,11 +149,26 @@ class Flood:
             await unary(self._around, address, KV + "Put", request, PutResponse, seconds, login)
 
 
-def _check_pipeline(name: str, member: Member) -> None:
-    node = member.consensus.node
-    used = node.unapplied_bytes if node.is_leader else member.consensus._window.used_bytes
-    widest = max(MemoryShares(member.config.effective_memory_budget_bytes).window, window.WINDOW_BYTES)
-    most = widest + window.WINDOW_BYTES + member.config.max_request_bytes + ENTRY_BYTES + UNQUEUED_BYTES
+def _database_bytes(machine: Machine) -> int:
+    """Return the size that the meta pages on its disk give, or 0 if its data has been moved aside."""
+    with suppress(FileNotFoundError), Path(machine.data_dir, "member/snap/db").open("rb") as file:
+        page_bytes, pages = BOLT_META.unpack(file.read(BOLT_META.size))
+        file.seek(page_bytes)
+        return page_bytes * max(pages, BOLT_META.unpack(file.read(BOLT_META.size))[1])
+    return 0
+
+
+def check_pipeline(name: str, member: Member, witness: Witness) -> None:
+    """Applying the entries of earlier terms makes room in a leader's window, though they have taken none."""
+    node, config = member.consensus.node, member.config
+    if node.is_leader:
+        used = max(witness.unapplied_bytes() - witness.inherited_bytes, node.unapplied_bytes)
+    else:
+        forwarded = witness.forwarded_bytes(LOST_HEARTBEATS * config.heartbeat_interval_ms / 1000)
+        used = max(forwarded, member.consensus._window.used_bytes)
+    share = min(int(WINDOW_SHARE * config.effective_memory_budget_bytes), memory_shares.WINDOW_BYTES_MAX)
+    widest = max(share, window.WINDOW_BYTES)
+    most = widest + window.WINDOW_BYTES + config.max_request_bytes + ENTRY_BYTES + UNQUEUED_BYTES
     if used > most:
         raise Violation(f"{name} has {used} bytes in raft's pipeline, and may have {most}")
 
@@ -156,7 +179,8 @@ def _check_responses(name: str, member: Member, meta: Meta, largest_bytes: int) 
     if budget.wire is None:  # it is starting again
         return
     held = budget.wire.unsent_bytes(meta) + budget.kept_by(meta)
-    room = max(budget.size_bytes, response_budget.LIGHT_BYTES)
+    share = int(memory_shares.RESPONSE_SHARE * member.config.effective_memory_budget_bytes)
+    room = max(share, response_budget.LIGHT_BYTES)
     most = room + 2 * response_budget.TURN_BYTES + 3 * largest_bytes
     if held > most:
         raise Violation(f"{name} holds {held} bytes of responses for one connection, and may hold {most}")

@@ -2,18 +2,21 @@
 
 No such request may fail inside the member, and a member that calls itself ready must be current, and
 without a long stall. The member measures its stalls, and `_Hangs` measures those of its log independently.
+A status must show each entry that its member has applied and synced, once it has had the time to notice.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from functools import partial
 from typing import NamedTuple
 
 from pyetcd._native import RESPONSE
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import StatusRequest, StatusResponse
 from tests.clusters.history import Violation
+from tests.simulator.checks.durable_log import DurableLog
 from tests.simulator.world.client import CallFailed, unary
 from tests.simulator.world.cluster import Cluster
 from tests.simulator.world.machine import Machine
@@ -122,19 +125,34 @@ class Monitor:
         ):
             raise Violation(f"{what}, though its disk has stalled all the while")
 
+    async def _noticed_index(self, machine: Machine, member: Member) -> int:
+        """Return an index that was applied and durable before the member's last tick, or 0.
+
+        Raft learns of a sync only in the term of the entry, and not amid a snapshot or a new segment.
+        """
+        witness, consensus = self._cluster.witnesses.of[machine.name], member.consensus
+        wal = member._opened.wal
+        log: DurableLog = wal._appender
+        log.catch_up()
+        index, term = min(witness.applied, log.synced.last_index), witness.applied_term
+        is_durable = index > log.synced.covered and log.synced.holds(index, term)
+        if not (machine.is_ready and is_durable and wal._cut is None):
+            return 0
+        seconds, loop = member.config.heartbeat_interval_ms / 1000, machine.around.loop
+        snapshot_index, has_ticked = consensus.begun_anew_at, []
+        loop.call_soon(loop.call_later, 2 * seconds, partial(has_ticked.append, True))
+        await asyncio.sleep(3 * seconds)
+        takes_snapshot = consensus.node.restoring_index or consensus.begun_anew_at != snapshot_index
+        is_steady = consensus.node.term == term and not (takes_snapshot or machine.is_closing)
+        return index if has_ticked and is_steady else 0
+
     async def _ask_for_ever(self) -> None:
         path = "/etcdserverpb.Maintenance/Status"
         while not self.is_stopped:
             await asyncio.sleep(4 * self._random.random())
             machine = self._random.choice(self._cluster.machines)
             address, member = machine.client_address, machine.member
-            synced = (
-                0
-                if member is None
-                else min(
-                    member.applied_index, member._stall_guard.synced_index, member.consensus.node.stable_index
-                )
-            )
+            synced = 0 if member is None else await self._noticed_index(machine, member)
             try:
                 status = await unary(self._around, address, path, StatusRequest(), StatusResponse, 3.0)
             except CallFailed:

@@ -36,4 +36,5 @@ MODULES = (
     "leader_priority",
     "sick_leaders",
     "disk_space",
+    "wrong_accounts",
 )

@@ -39,6 +39,7 @@ class SimulatedStore:
 
     def __init__(self) -> None:
         self.objects: dict[str, bytes] = {}
+        self.stored_at: dict[str, float] = {}  # when each was last written in full
         self.conflicts = 0
         self.reads = 0
         self.is_full = False
@@ -99,6 +100,7 @@ class SimulatedStore:
         if self.kills(name):
             self.objects[name], self.kills = data[: len(data) // 2], lambda name: False
             raise PowerCut
+        self.stored_at[name] = current().world.now
         if self.loses_answer(name):
             raise Unavailable(f"{TROUBLE}: the answer is lost")
         if self.repeats(name):

@@ -18,9 +18,10 @@ from tests.clusters.history import Violation
 from tests.simulator.checks.journal import Journal
 from tests.simulator.checks.pin_rules import watch_pins
 from tests.simulator.checks.raft_rules import RaftRules
-from tests.simulator.checks.renewal_rules import watch_renewals
+from tests.simulator.checks.renewal_rules import RenewalRules
 from tests.simulator.checks.request_rules import RequestRules
 from tests.simulator.checks.sightings import watch_states
+from tests.simulator.checks.witness import Witnesses
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.archive_store import SimulatedStore
 from tests.simulator.world.clock import World
@@ -38,20 +39,18 @@ PILOTED_LOSSES_MAX = 2  # of one machine; the autopilot gives it only three new 
 class Watched(Machine):
     """A machine of a `Cluster`. Its members are checked at every step."""
 
-    def __init__(
-        self, world: World, network: Network, name: str, root: Path, rules: RaftRules, requests: RequestRules
-    ) -> None:
-        super().__init__(world, network, name, root)
-        self._rules = rules
-        self._requests = requests
+    def __init__(self, cluster: Cluster, name: str, root: Path) -> None:
+        super().__init__(cluster.world, cluster.network, name, root)
+        self._cluster = cluster
         self.is_replaced: Callable[[], bool] = lambda: False  # another member leads in a later term
 
     def watch(self, member: Running) -> None:
-        if self._rules.has_one_history:
-            self._rules.watch(member, self.has_lost_data, self._fail)
-        self._requests.watch(member, self._fail)
+        cluster, raft = self._cluster, None
+        if cluster.rules.has_one_history:
+            raft = cluster.rules.watch(member, self.has_lost_data, self._fail)
+        cluster.requests.watch(member, cluster.witnesses.watch(member), self._fail)
+        cluster.renewals.watch(member, raft, self._fail)
         watch_pins(member, self._fail)
-        watch_renewals(member, self._fail)
         watch_states(self, member, self.is_replaced)
 
     def _fail(self, what: str) -> None:
@@ -78,10 +77,11 @@ class Cluster:
         self.archive = SimulatedStore()
         self.journal = Journal(world, self._was_removed)
         self.rules = RaftRules()
-        requests = RequestRules()
+        self.requests = RequestRules()
+        self.renewals = RenewalRules()
+        self.witnesses = Witnesses()
         self.pool: list[Machine] = [
-            Watched(world, self.network, f"10.0.0.{at}", root / f"machine-{at}", self.rules, requests)
-            for at in range(1, MACHINES + 1)
+            Watched(self, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, MACHINES + 1)
         ]
         self.machines = self.pool[:size]
         self.roster: Sequence[Member] = ()  # the newest member list that anybody has applied

@@ -61,6 +61,7 @@ class Surroundings(Process):
         self.slow_syncs_end = 0.0  # a thread's syncs stay slow though the disk has recovered meanwhile
         self.servers: list[Server] = []
         self.on_line = on_line
+        self.on_request: Callable[[Server, int, str, bytes], object] = lambda server, call, method, data: None
         self.logs_aside = False
         self.metadata: Sequence[tuple[str, str]] = ()  # a client's credentials, sent with each call
         self.agent: Sequence[tuple[str, str]] = ()  # the headers by which its library is known

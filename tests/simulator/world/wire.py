@@ -152,6 +152,10 @@ class Server:
     def over(self, call: int) -> None:
         self._calls.pop(call, None)
 
+    def may_serve(self, call: int) -> bool:
+        """Return whether the process may take a call for open: it has not answered, nor learned of an end."""
+        return self.is_closed or call in self._calls or any(each[1] == call for each in self._events)
+
     def drain(self, max_events: int) -> list[tuple[Any, ...]]:
         """Return the queued events, dropping the first event of any call that is already cancelled."""
         if self._given_up:
@@ -668,6 +672,8 @@ class GrpcCall(Connection):
         if what == "cancel":
             self._tell_cancel(server)
         else:
+            if what == "message":
+                server.around.on_request(server, self._served, self._method, payload)
             server.tell(MESSAGE if what == "message" else HALF_CLOSE, self._served, payload=payload)
 
     def _opened(self, payload: bytes | None) -> None:
@@ -682,6 +688,8 @@ class GrpcCall(Connection):
         meta = self.meta = _meta(self.peer, self._address, tuple(self._metadata), self._timeout_seconds)
         if self.on_opened is not None:
             self.on_opened()
+        if payload is not None:
+            server.around.on_request(server, self._served, self._method, payload)
         server.tell(OPEN if payload is None else UNARY, self._served, place, payload, meta)
         if self._timeout_seconds is not None:
             self.network.world.after(self._timeout_seconds, self._timed_out, server)
