@@ -299,7 +299,7 @@ def a_daemon_thread_may_be_leaving_a_block_at_exit(endpoint):
 
 
 def exit_beside_a_holder(endpoint):
-    """Exit while a daemon thread is in its block. A second client has the lock of a thread that has ended."""
+    """Exit while a daemon thread is in its block. A second client's holder has ended, unlike its worker."""
     is_holding = threading.Event()
 
     def work():
@@ -309,7 +309,8 @@ def exit_beside_a_holder(endpoint):
 
     sys.client = pyetcd.connect(endpoint, timeout=60)
     sys.lock = sys.client.lock("ended", ttl=LONG)
-    ended = threading.Thread(target=sys.lock.acquire)
+    worker = threading.Thread(target=lambda: sys.lock.wait_lost(), daemon=True)
+    ended = threading.Thread(target=lambda: (sys.lock.acquire(), worker.start()))
     ended.start()
     ended.join()
     threading.Thread(target=work, daemon=True).start()

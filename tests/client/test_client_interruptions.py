@@ -249,9 +249,10 @@ def test_real_signals_and_exits_leave_nothing(server, other, name):
     subprocess.run([sys.executable, program, name, server.client_url], check=True)
 
 
-def test_an_exit_releases_no_lock_whose_thread_still_runs(server, other):
+def test_an_exit_releases_no_lock_of_another_thread(server, other):
     program = Path(__file__).with_name("client_programs.py")
     subprocess.run([sys.executable, program, "exit_beside_a_holder", server.client_url], check=True)
-    [left] = other.list("")
-    assert left.key.startswith(b"running/")
-    other.leases.revoke(left.lease)
+    left = other.list("")
+    assert [each.key.partition(b"/")[0] for each in left] == [b"ended", b"running"]
+    for each in left:
+        other.leases.revoke(each.lease)

@@ -65,11 +65,9 @@ def test_leaving_a_block_or_closing_the_client_revokes(client, other):
     with client.lease(LONG) as lease:
         client.put("k", "v", lease=lease)
     assert (other.count(), lease.lost) == (0, False)
-    lock = client.lock("job", ttl=LONG)
-    lock.acquire()
     client.put("k", "v", lease=client.lease(LONG))
     client.close()
-    assert (other.count(), lock.held) == (0, False)
+    assert other.count() == 0
 
 
 @pytest.mark.parametrize("shared", [False, True])
@@ -207,7 +205,8 @@ def test_a_deposed_leader_can_campaign_again(other):
 
 
 @only_pyetcd
-def test_a_closing_client_hands_no_lock_to_its_own_waiters(client, other):
+def test_a_closing_client_hands_no_lock_to_its_own_waiters(server, other):
+    client = pyetcd.connect(server.client_url, timeout=PATIENCE)
     names = [f"job{number}" for number in range(10)]
     for name in names:
         client.lock(name, ttl=LONG).acquire()

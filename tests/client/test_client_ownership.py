@@ -15,10 +15,10 @@ class Lock:
 
 
 def attempts(letters):
-    """A capital is a block, and `d` is reserved. `x` has no slot."""
-    made = {letter: Attempt("task", None) for letter in letters}
+    """A capital is a block, and `a` is sole. `x` has no slot."""
+    made = {letter: Attempt("task", None, is_block=letter.isupper()) for letter in letters}
     for letter, attempt in made.items():
-        attempt.is_block, attempt.is_reserved = letter.isupper(), letter in "dD"
+        attempt.is_sole = letter in "aA"
     return made
 
 
@@ -46,8 +46,8 @@ def test_a_call_means_the_callers_slot_or_for_a_stranger_the_only_one(slots, cal
     made = attempts(slots + "x")
     slots, caller = [made[each] for each in slots], caller and [made[each] for each in caller]
     assert _ownership.meant(slots, caller) == [made[each] for each in meant]
-    assert _ownership.released(slots, caller, by_block=False) is made.get(released)
-    assert _ownership.released(slots, caller, by_block=True) is made.get(left)
+    assert _ownership.released(slots, caller, slots[-2:], by_block=False) is made.get(released)
+    assert _ownership.released(slots, caller, slots[-2:], by_block=True) is made.get(left)
 
 
 def test_a_block_is_the_first_that_its_task_has_entered_since():
@@ -69,9 +69,9 @@ def test_a_child_inherits_only_the_latest_attempt_and_gives_back_none():
 
 
 def test_a_context_keeps_nothing_of_a_lock_that_is_gone():
-    attempt = Attempt("task", None)
+    attempt = Attempt("task", None, is_block=False)
     _ownership.remember(Lock(), [attempt])
     attempt = ref(attempt)
-    _ownership.remember(Lock(), [Attempt("task", None)])
+    _ownership.remember(Lock(), [Attempt("task", None, is_block=False)])
     gc.collect()
     assert attempt() is None

@@ -5,7 +5,7 @@ import gc
 import inspect
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from unittest import mock
 
 import pytest
@@ -114,8 +114,51 @@ def test_a_thread_that_has_released_means_no_later_holder(other, kind):
     lock.release()
     revision = in_new_thread(lock.acquire)
     assert (lock.held, in_new_thread(getattr, lock, "revision")) == (False, revision)
-    in_new_thread(lock.release)
-    assert not keys(other)
+    with pytest.raises(RuntimeError, match="not acquired"):
+        lock.release()
+
+
+@each_kind
+def test_one_caller_hands_its_acquisitions_over_until_a_second_has_tried(other, elsewhere, kind):
+    lock = shared(other, kind)
+    for _ in range(3):
+        lock.acquire()
+        in_new_thread(lock.release)
+        assert not keys(other)
+    elsewhere(lock.acquire)
+    elsewhere(lock.release)
+    for _ in range(2):
+        lock.acquire()
+        with pytest.raises(RuntimeError, match="on_behalf_of"):  # its `try` may have raised before `acquire`
+            in_new_thread(lambda: lock.held and lock.release())
+        lock.release()
+
+
+@each_kind
+@pytest.mark.parametrize("has_won", [False, True])
+def test_a_task_that_has_tried_in_a_thread_releases_no_later_holder(other, kind, has_won):
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        with nullcontext() if has_won else shared(other, kind):
+            assert await asyncio.to_thread(lock.try_acquire) == has_won
+        if has_won:
+            lock.release()
+        await asyncio.create_task(asyncio.to_thread(lock.acquire))
+        with pytest.raises(RuntimeError, match="on_behalf_of"):
+            lock.release()
+
+    lock = shared(other, kind)
+    asyncio.run(main())
+    assert len(keys(other)) == 1
+
+
+def test_a_job_that_has_failed_in_a_pool_releases_no_later_job(other, elsewhere):
+    lock = other.lock("job", ttl=LONG)
+    with other.lock("job", ttl=LONG):
+        assert not elsewhere(lock.try_acquire)
+    elsewhere(lock.acquire)
+    with pytest.raises(RuntimeError, match="on_behalf_of"):
+        lock.release()
 
 
 def test_a_nested_attempt_that_fails_is_not_held_and_takes_nothing_away(other):
@@ -318,6 +361,36 @@ def test_closing_tells_a_holder_that_may_be_at_work_and_keeps_its_key(client, ot
     assert "closed while it was in use" in str(told.result(PATIENCE))
 
 
+@pytest.mark.parametrize(("closer", "left"), [("holder", 0), ("child", 1), ("stranger", 1)])
+def test_only_the_task_that_has_acquired_releases_by_closing(server, other, closer, left):
+    async def hold():
+        await lock.acquire()
+        if closer != "stranger":
+            await (client.close() if closer == "holder" else asyncio.create_task(client.close()))
+        return asyncio.create_task(lock.wait_lost(PATIENCE))
+
+    async def main():
+        worker = await asyncio.create_task(hold())
+        await client.close()
+        assert await worker
+
+    client = pyetcd.connect_async(server.client_url, timeout=PATIENCE)
+    lock = client.lock("job", ttl=LONG)
+    asyncio.run(main())
+    assert len(keys(other)) == left
+
+
+def test_closing_in_the_thread_that_has_acquired_for_a_task_keeps_the_key(server, other):
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        await asyncio.to_thread(client.lock("job", ttl=LONG).acquire)
+        await asyncio.to_thread(client.close)
+
+    client = pyetcd.connect(server.client_url, timeout=PATIENCE)
+    asyncio.run(main())
+    assert len(keys(other)) == 1
+
+
 def test_a_nested_acquisition_does_not_hide_a_loss(other, elsewhere):
     semaphore = other.semaphore("pool", 3, ttl=LONG)
     elsewhere(semaphore.acquire)
@@ -411,19 +484,6 @@ def test_a_block_calls_the_acquire_of_a_subclass(other):
 
     with Counted(other, "lock", "", LONG, None, None) as lock:
         assert (calls, keys(other)) == ([None], {lock.key})
-    assert not keys(other)
-
-
-def test_a_block_calls_the_try_acquire_of_a_subclass(other):
-    calls = []
-
-    class Counted(pyetcd.Lock):
-        def try_acquire(self, timeout=0):
-            calls.append(timeout)
-            return super().try_acquire(timeout)
-
-    with Counted(other, "lock", "", LONG, PATIENCE, None) as lock:
-        assert (calls, keys(other)) == ([PATIENCE], {lock.key})
         with pytest.raises(RuntimeError, match="`with` block"):
             lock.release()
     assert not keys(other)

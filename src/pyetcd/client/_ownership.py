@@ -16,14 +16,13 @@ from weakref import ref
 class Attempt:
     """One call that acquires. It does not refer to its lock, which a context must not keep alive."""
 
-    def __init__(self, task: object, name: object) -> None:
+    def __init__(self, task: object, name: object, *, is_block: bool) -> None:
         self.task, self.name, self.asked_at = task, name, monotonic_ns()
-        self.is_block = False  # only the end of a `with` block releases it
+        self.is_block = is_block  # only the end of a `with` block releases it
         self.has_won = False
         self.is_known_lost = False  # its caller has seen the loss
         self.is_over = False  # it has failed, or was released
-        # No stranger releases it: it has a name, or one may be cleaning up after a failure or a loss.
-        self.is_reserved = name is not None
+        self.is_sole = False  # its caller has made all earlier attempts, and each has won and was released
 
 
 # A caller is its attempts, the latest last. A stranger, which has neither tried nor given a name, is None.
@@ -50,15 +49,22 @@ def meant(slots: Collection[Attempt], caller: Caller) -> list[Attempt]:
     return list(slots) if caller is None else [each for each in caller if each in slots][-1:]
 
 
-def released(slots: Collection[Attempt], caller: Caller, *, by_block: bool) -> Attempt | None:
+def is_sole(recent: Sequence[Attempt], attempt: Attempt, caller: Caller) -> bool:
+    """Return `is_sole` of a new attempt. `recent` has the lock's last two, which normally end with it."""
+    own = [each for each in caller or () if each.task is attempt.task and each.is_sole]
+    is_clear = all(each in own and each.has_won and each.is_over for each in recent[:-1])
+    return is_clear and recent[-1] is attempt and attempt.name is None
+
+
+def released(
+    slots: Collection[Attempt], caller: Caller, recent: Sequence[Attempt], *, by_block: bool
+) -> Attempt | None:
     """Return the slot that `release` ends, or with `by_block`, an `__exit__` that no `entered` slot fits."""
-    blocks = [each for each in slots if each.is_block]
-    if caller is not None:
-        own = [each for each in caller if each in slots and (by_block or not each.is_block)]
-        return max(reversed(own), key=lambda each: each.is_block, default=None)
-    if by_block and len(blocks) == 1:
-        return blocks[0]
-    return next((each for each in slots if len(slots) == 1 and not (blocks or each.is_reserved)), None)
+    if caller is None:  # after any other history, it may be cleaning up for an attempt that it cannot recall
+        blocks = [each for each in slots if each.is_block and by_block]
+        caller = blocks if len(blocks) == 1 else [each for each in recent[-1:] if each.is_sole]
+    own = [each for each in caller if each in slots and (by_block or not each.is_block)]
+    return max(reversed(own), key=lambda each: each.is_block, default=None)
 
 
 def entered(slots: Collection[Attempt], task: object, since: int) -> Attempt | None:

@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from threading import current_thread
 
 from pyetcd.client import errors, txn
-from pyetcd.client._ownership import Attempt
+from pyetcd.client._ownership import Attempt, recall
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio._feed import Feed
 from pyetcd.client.aio._owned import Finally
@@ -74,11 +75,10 @@ class Claim(AsyncLease):
         return False
 
     @property
-    def has_running_holder(self) -> bool:
-        """Whether a thread or task other than the caller holds the lock, and still runs."""
-        if self._attempt is None or self._ended.is_set():
-            return False
-        return self._attempt.task is not runtime.current_task() and not runtime.has_ended(self._attempt.task)
+    def is_held_elsewhere(self) -> bool:
+        """Whether another thread or task has acquired the lock. Its work may outlive it."""
+        task = self._attempt.task if self._attempt and not self._ended.is_set() else None
+        return task not in (None, runtime.current_task(), current_thread())
 
     def hold(self, on_lost: OnLost | None, attempt: Attempt) -> None:
         self._on_lost, self._attempt = on_lost, attempt
@@ -178,10 +178,10 @@ class Claim(AsyncLease):
             self._contest.leftover = self
 
     def _abandon(self) -> None:
-        """Report a loss to a holder that may be at work, and leave it the rest of the TTL to stop."""
+        """Unless the closer itself holds the lock, report a loss, and leave the rest of the TTL to stop."""
         attempt = None if self._ended.is_set() or self._connection.is_exiting else self._attempt
-        # Any thread may be working in a block, or for a name.
-        if attempt and (attempt.is_block or attempt.name is not None or self.has_running_holder):
+        is_own = attempt and attempt in recall(self._contest, attempt.task) and not self.is_held_elsewhere
+        if attempt and (attempt.is_block or not is_own):
             self._is_left_to_expire = True
             self._lose("its client was closed while it was in use")
         super()._abandon()

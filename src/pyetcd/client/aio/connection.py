@@ -156,9 +156,9 @@ class Connection:
     def forget(self, resource: Resource) -> None:
         self._resources.pop(id(resource), None)
 
-    def has_running_holder(self) -> bool:
-        """Return whether a thread other than the caller still runs, and holds a lock of this client."""
-        return any(getattr(each, "has_running_holder", False) for each in self._adopted())
+    def has_other_holder(self) -> bool:
+        """Return whether a lock of this client is held that another thread has acquired."""
+        return any(getattr(each, "is_held_elsewhere", False) for each in self._adopted())
 
     def _adopted(self) -> list[Resource]:
         # Unlike iteration, `valuerefs` is safe while other threads add resources.
@@ -453,7 +453,7 @@ async def _close_all() -> None:
     forks.notice()  # while all connections are still listed
     while _connections:
         connection = _connections.pop()
-        if not connection.has_running_holder():  # else its leases expire after the process has ended
+        if not connection.has_other_holder():  # else its leases expire after the process has ended
             connection.is_exiting = True  # a block that is still open will never go on
             await connection.close()
 

@@ -316,15 +316,6 @@ def current_task() -> object:
         return threading.current_thread()
 
 
-def has_ended(task: object) -> bool:
-    """Return whether a task or thread is no longer at work. The loop's own thread only waits for its task."""
-    import asyncio
-
-    if isinstance(task, threading.Thread):
-        return task is threading.current_thread() or not task.is_alive()
-    return isinstance(task, asyncio.Task) and task.done()
-
-
 def is_cancellation(error: BaseException) -> bool:
     """Return whether `error` is an interruption that occurs only at a wait."""
     import asyncio

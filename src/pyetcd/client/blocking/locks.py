@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import os
+from collections import deque
 from collections.abc import Callable, Generator, Hashable
 from copy import copy
 from functools import partial
@@ -17,7 +18,6 @@ from pyetcd.client import _ownership, errors, forks, txn
 from pyetcd.client._ownership import Attempt, Caller
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking._contest import ENQUEUE as ENQUEUE
 from pyetcd.client.blocking._contest import Claim, Contender, Contest
 from pyetcd.client.blocking._owned import Finally
 from pyetcd.client.blocking._turns import Turn
@@ -28,7 +28,7 @@ from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.results import KeyValue
 from pyetcd.proto.errors import CANCELED_CODE
 
-_UNCLEAR = "has several users: call from the one that acquired it, or name that with `on_behalf_of`"
+_UNCLEAR = "may have several users: call from the one that acquired it, or name it with `on_behalf_of`"
 
 
 class _Slot(Contender):
@@ -109,6 +109,7 @@ class Lock:
         self._timeout = to_wait(timeout)
         self._on_lost = to_callback(on_lost)
         self._slots: dict[Attempt, tuple[_Slot, Claim]] = {}  # the oldest is first
+        self._recent: deque[Attempt] = deque(maxlen=2)
         self._queues: dict[int, list[Turn]] = {}  # by process, because a fork copies the contenders
 
     @property
@@ -166,21 +167,15 @@ class Lock:
         for as long, and then raises Unavailable. So does a cluster that this client has never reached.
         Raise Cancelled after a call of `cancel`. With `blocking=False`, this is `try_acquire()`.
         """
-        is_replaced = type(self).try_acquire is not Lock.try_acquire  # a subclass relies on being called
-        return self._acquire([] if is_replaced else self._begin(), timeout, blocking)
-
-    def _acquire(self, attempts: list[Attempt], timeout: float | None, blocking: bool) -> int:
         if not blocking and timeout is not None:
             raise ValueError("acquire takes no timeout with blocking=False")
-        if timeout is None:
-            timeout = self._timeout if blocking else 0
-        if attempts:
-            revision = self._win(attempts, timeout)
-        else:
-            revision = self.try_acquire(timeout) and self.revision
-        if blocking and not revision:
-            raise self._contest.timeout_error(timeout)
-        return revision if blocking else revision > 0
+        return self._acquire(self._begin(), timeout) if blocking else self.try_acquire()
+
+    def _acquire(self, attempts: list[Attempt], timeout: float | None) -> int:
+        timeout = self._timeout if timeout is None else timeout
+        if revision := self._win(attempts, timeout):
+            return revision
+        raise self._contest.timeout_error(timeout)
 
     @runtime.eager
     def try_acquire(self, timeout: float | None = 0) -> bool:
@@ -205,13 +200,13 @@ class Lock:
         return release(self)
 
     def __enter__(self) -> Self:
-        if (type(self).acquire, type(self).try_acquire) != (Lock.acquire, Lock.try_acquire):
-            self.acquire()  # a subclass relies on being called
+        if type(self).acquire is Lock.acquire:
+            self._acquire(self._begin(is_block=True), None)
+        else:  # a subclass relies on being called
+            self.acquire()
             if (slot := self._slot_to_release(self._caller())) is None:
                 raise self._refusal()
             slot.attempt.is_block = True
-        elif not self._win(self._begin(), self._timeout, is_block=True):
-            raise self._contest.timeout_error(self._timeout)
         return self
 
     __exit__ = _exit_block
@@ -240,19 +235,21 @@ class Lock:
         attempts, task = self._caller() or (), runtime.current_task()
         return [each for each in attempts if (self._name or each.task is task) and not each.is_over]
 
-    def _begin(self) -> list[Attempt]:
+    def _begin(self, *, is_block: bool = False) -> list[Attempt]:
         """Return the caller's attempts with a new one. This runs in the caller, also under `wait_for`."""
-        return self._remember([*self._unfinished(), Attempt(runtime.current_task(), self._name)])
+        self._recent.append(attempt := Attempt(runtime.current_task(), self._name, is_block=is_block))
+        attempt.is_sole = _ownership.is_sole(list(self._recent), attempt, self._caller())
+        return self._remember([*self._unfinished(), attempt])
 
     def _remember(self, attempts: list[Attempt]) -> list[Attempt]:
         if self._name is None:
             _ownership.remember(self._contest, attempts)
         return attempts
 
-    def _win(self, attempts: list[Attempt], timeout: float | None, *, is_block: bool = False) -> int:
+    def _win(self, attempts: list[Attempt], timeout: float | None) -> int:
         """Take a slot for the last of the caller's attempts. Return its revision, or 0 after `timeout`."""
         *earlier, attempt = self._remember(attempts)  # another task may be running the call
-        attempt.is_block, slot = is_block, _Slot(self, attempt)
+        slot = _Slot(self, attempt)
         deadline = CancellableDeadline(to_wait(timeout), slot.is_cancelled)
         try:
             slot.join()
@@ -262,35 +259,29 @@ class Lock:
                 self._slots[attempt], attempt.has_won = (slot, claim), True
                 claim.hold(self._on_lost and partial(self._report_loss, self._on_lost, attempt), attempt)
                 if slot.decide():
-                    self._forget_replaced(earlier, attempt)
+                    self._forget_replaced(earlier)
                     return claim.revision
             if slot.error is not None:
                 raise slot.error
-            return self._give_up(slot)
+            slot.withdraw()
+            attempt.is_over = True
+            return 0
         except BaseException:
             with Finally(slot.drop):
-                self._give_up(slot)
+                self._slots.pop(attempt, None)
+                attempt.has_won = False
+                slot.withdraw()
             raise
 
-    def _give_up(self, slot: _Slot) -> int:
-        self._slots.pop(slot.attempt, None)
-        slot.attempt.has_won, slot.attempt.is_over = False, True
-        for each in self._contenders():
-            each.attempt.is_reserved = True
-        slot.withdraw()
-        return 0
-
-    def _forget_replaced(self, earlier: list[Attempt], winner: Attempt) -> None:
+    def _forget_replaced(self, earlier: list[Attempt]) -> None:
         """Forget what a fork has copied, and the lock that the winner had lost. A semaphore's slots nest.
 
         A winner that has not seen its loss may be a pool's thread, whose earlier job is still at work.
         """
-        for attempt, (_, claim) in self._slots.copy().items():
+        for attempt, (slot, claim) in self._slots.copy().items():
             is_replaced = self._is_exclusive and attempt in earlier and (attempt.is_known_lost or self._name)
             if (is_replaced or claim._inherited) and not attempt.is_block:
-                winner.is_reserved |= not claim._inherited
-                attempt.is_over = True
-                self._slots.pop(attempt, None)
+                slot.drop()
 
     def _depose_lost(self, earlier: list[Attempt]) -> None:
         """End the turns of lost holders outside a block. Raise RuntimeError for a wait for oneself."""
@@ -318,12 +309,9 @@ class Lock:
         raise RuntimeError(f"{self._contest.title} {_UNCLEAR if claims else 'is not acquired'}")
 
     def _slot_to_release(self, caller: Caller, *, by_block: bool = False) -> _Slot | None:
-        attempt = _ownership.released(slots := self._slots.copy(), caller, by_block=by_block)
-        # A stranger may have given up waiting for a thread that still acquires for it.
-        is_unclear = caller is None and any(not each.attempt.has_won for each in self._contenders())
-        if attempt is None or (is_unclear and not by_block and not slots[attempt][1].lost):
-            return None
-        return slots[attempt][0]
+        slots = self._slots.copy()
+        attempt = _ownership.released(slots, caller, list(self._recent), by_block=by_block)
+        return slots[attempt][0] if attempt else None
 
     def _slot_of_block(self, task: object, since: int) -> _Slot | None:
         # A class that has replaced `__exit__` may have looked up ours long ago, for all its blocks.

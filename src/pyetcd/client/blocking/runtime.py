@@ -329,10 +329,6 @@ def current_task() -> object:
     return _green.spawned_greenlet() or threading.current_thread()
 
 
-def has_ended(task: object) -> bool:
-    return not task.is_alive() if isinstance(task, threading.Thread) else getattr(task, "dead", False)
-
-
 def is_cancellation(error: BaseException) -> bool:
     """Return whether `error` is an interruption that occurs only at a wait. Threads have none."""
     return False
