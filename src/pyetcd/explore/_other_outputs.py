@@ -1,4 +1,4 @@
-"""Recognises outputs of etcd that are no export. An import would take their fields for nested settings."""
+"""Recognises outputs that are no export. An import would take their fields for nested settings."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ _V2_ADVICE = "convert it into a mapping of keys to values"
 _LIST_ADVICE = "convert it into a mapping of keys to values, as with `jq from_entries`"
 _V2_DUMP = "a response of etcd's v2 API"
 _RECORD = {"key", "value", "createrevision", "modrevision", "version", "lease"}
+_CONSUL_RECORD = {"key", "flags", "value"}
 _HEADER = {"clusterid", "memberid", "revision", "raftterm"}
 _WRAPPERS = {"result", "error", "rangeresponse", "responserange"}  # of streams and transactions
 _REPORTS = {
@@ -36,6 +37,8 @@ def refuse_other_output(tree: Tree) -> None:
     """Raise Refused with the name of the output that a document is. It must not be an export."""
     if isinstance(tree, list) and tree:
         _refuse_list(_fields(tree[0]))
+    elif _fields(tree).keys() >= _CONSUL_RECORD and isinstance(_fields(tree)["flags"], Bare):
+        raise Refused("the file is a single record of Consul; put its records in a list, as with `jq -s`")
     elif name := _name_of(_fields(tree)):
         raise Refused(f"the file is {name}; {_V2_ADVICE if name == _V2_DUMP else _ADVICE}")
 
