@@ -1,8 +1,10 @@
-"""The admission policy against the deletions of Kubernetes 1.37's controller, which are imitated."""
+"""Rollouts after `kubectl scale`, and the admission policy against imitated deletions of Kubernetes 1.37."""
 
 from __future__ import annotations
 
 import json
+
+import pytest
 
 from tests.chart.helm import Refused
 from tests.chart.stage import BAD, Site
@@ -48,3 +50,19 @@ def test_a_pod_that_is_down_gets_a_revision_that_has_served(site: Site) -> None:
     site.crash("store-0")
     site.until(lambda: not site.pod("store-0").is_ready and site.ready_pods() == 2, "Kubernetes to notice")
     assert may_delete(site, "store-0", AS_CONTROLLER)
+
+
+def test_an_upgrade_after_kubectl_scale_needs_force_except_after_a_pause(site: Site) -> None:
+    site.apply({})
+    members = site.settle(3)
+    site.kubectl("scale", "statefulset/store", "--replicas=0")
+    site.until(lambda: not site.member_pods(), "the pause")
+    site.kubectl("scale", "statefulset/store", "--replicas=3")
+    site.apply({})
+    assert site.settle(3) == members
+    site.kubectl("scale", "statefulset/store", "--replicas=5")
+    site.settle(5)
+    with pytest.raises(Refused, match="conflict"):
+        site.apply({})
+    site.apply({}, "store", "--force-conflicts")
+    assert site.settle(3) == members
