@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from pyetcd.archive.expiry import expire_cluster
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.archive.stores import open_store
-from pyetcd.archive.tips import check_key, find_tips
+from pyetcd.archive.tips import check_key, find_tips, follow
 from pyetcd.cli.etcdctl.extensions import archive_source
 from pyetcd.config.server_config import ArchiveConfig
 from tests.archive.archive_tools import tool
@@ -182,10 +183,22 @@ def test_a_foreign_name_is_passed_over(bucket: GoogleServer, place: Objects, nam
     assert [catalog.sizes for catalog in read_catalogs(place)] == before
 
 
-def test_a_name_that_no_listing_can_pass_is_named(bucket: GoogleServer, place: Objects) -> None:
-    bucket.objects["etcd/nightly\t.db"] = b"foreign"
-    with pytest.raises(ArchiveError, match=r'"etcd/nightly\\t\.db" cannot be listed'):
+@pytest.mark.parametrize(
+    ("names", "shown"),
+    [(["nightly\t.db"], "nightly\\t.db"), (["a\x01"], "a\\u{1}"), (["/a", "z//b"], "z//b")],
+)
+def test_a_name_that_no_listing_can_pass_is_named_and_stops_no_known_timeline(
+    bucket: GoogleServer, place: Objects, names: list[str], shown: str
+) -> None:
+    made = live(Made(place), 1)
+    [tip], _ = find_tips(place, made.timeline.cluster_id)
+    bucket.objects |= {f"etcd/{name}": b"foreign" for name in names}
+    with pytest.raises(ArchiveError, match=re.escape(f'"etcd/{shown}" cannot be listed')):
         read_catalogs(place)
+    made.segment([put(b"key")])
+    followed = follow(tip)
+    assert followed is not None
+    assert followed.free == tip.free + 1
 
 
 def test_a_denied_object_is_missing_only_if_no_listing_has_it(bucket: GoogleServer, place: Objects) -> None:
