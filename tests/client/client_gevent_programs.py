@@ -42,7 +42,7 @@ def fork_while_a_reply_is_unread(endpoint):
             os._exit(0)
         gevent.monkey.get_original("os", "waitpid")(child, 0)  # so that the child's waiter runs first
         reply = waiter.get()
-        print("answered" if reply and reply[1] else "not answered")
+        print("answered" if reply and reply.message else "not answered")
 
 
 def import_in_several_threads(folder):

@@ -8,13 +8,11 @@ refuse requests while they have no leader, which makes those requests safe to se
 from __future__ import annotations
 
 import os
+from typing import NamedTuple
 
 from pyetcd.proto import errors as status
 from pyetcd.proto import retries
 from pyetcd.proto.splice import fields
-
-# An item of `Calls.drain`: call number, message, status code, status text, and whether nothing was sent.
-Reply = tuple[int, bytes | None, int, str, bool]
 
 PAUSE_SECONDS_MAX = 0.5
 STATUS = "/etcdserverpb.Maintenance/Status"
@@ -33,6 +31,15 @@ _NOT_PROPOSED = (
 )
 _INTERRUPTED = (status.CANCELED_CODE, status.DEADLINE_EXCEEDED_CODE, status.INTERNAL, status.UNAVAILABLE)
 _CONTEXT_ERRORS = (retries.TOO_LATE, "context canceled")  # older servers send these with the code Unknown
+
+
+class Reply(NamedTuple):
+    """An item of `Calls.drain` after its call's number: a message, or else the status that ends the call."""
+
+    message: bytes | None
+    code: int
+    text: str
+    unsent: bool
 
 
 class Probe:
@@ -61,9 +68,9 @@ class Rpc:
         self.repeatable = repeatable
 
 
-def failure(text: str, *, unsent: bool = False) -> Reply:
+def failure(text: str, code: int = status.UNAVAILABLE, *, unsent: bool = False) -> Reply:
     """Return the reply for a call that the client itself has given up."""
-    return 0, None, status.UNAVAILABLE, text, unsent
+    return Reply(None, code, text, unsent)
 
 
 def is_transient(code: int, text: str) -> bool:
@@ -88,19 +95,19 @@ def may_have_applied(code: int, text: str, unsent: bool) -> bool:
 
 def is_healthy(reply: Reply | None) -> bool:
     """Return whether a probe succeeded. A refusal such as "permission denied" counts as a response."""
-    return reply is not None and not is_transient(reply[2], reply[3])
+    return reply is not None and not is_transient(reply.code, reply.text)
 
 
 def is_electing(reply: Reply | None) -> bool:
     """Return whether a member has refused a probe because of an election."""
-    return reply is not None and reply[3] in (status.LEADER_CHANGED.message, status.NO_LEADER.message)
+    return reply is not None and reply.text in (status.LEADER_CHANGED.message, status.NO_LEADER.message)
 
 
 def has_applied_all(reply: Reply | None) -> bool:
     """Return whether a reply to STATUS shows that the member has no committed entry left to apply."""
-    if reply is None or reply[1] is None:
+    if reply is None or reply.message is None:
         return False
-    numbers = {number: value for number, _, value, _ in fields(reply[1])}
+    numbers = {number: value for number, _, value, _ in fields(reply.message)}
     return numbers.get(_APPLIED_FIELD, 0) >= numbers.get(_COMMITTED_FIELD, 0)
 
 

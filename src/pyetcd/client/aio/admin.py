@@ -169,7 +169,7 @@ class AsyncMaintenance:
             stream.half_close()
             while True:
                 reply = await stream.receive(connection.config.timeout)
-                _, message, code, text, _ = reply or failure("the snapshot stream has stalled")
+                message, code, text, _ = reply or failure("the snapshot stream has stalled")
                 if message is None:
                     break
                 blob = lite.decode("etcdserverpb.SnapshotResponse", message).data("blob")

@@ -81,7 +81,7 @@ class _Exchange(runtime.Stream):
 
     async def wait(self, seconds: float | None) -> Reply | None:
         reply = await self.receive(seconds)
-        if reply is not None and reply[1] is not None:
+        if reply is not None and reply.message is not None:
             # End the stream in order, or the server counts and logs it as a failure.
             self.half_close()
             await self.receive(END_SECONDS)
@@ -185,7 +185,7 @@ class Connection:
             if not rpc.repeatable:
                 reply = await self._refusal(endpoint, rpc.needs, deadline)
             reply = reply or await self.send(endpoint, rpc, request, token, deadline)
-            _, response, code, text, unsent = reply
+            response, code, text, unsent = reply
             if response is not None:
                 return remove_prefix(namespace, rpc.path, response)
             if policy.is_transient(code, text):
@@ -234,12 +234,16 @@ class Connection:
             probing = Rpc(needs.path, needs, repeatable=True)
             token = endpoint._token_for(needs)
             reply = await self.send(endpoint, probing, needs.request, token, deadline)
-            if token and reply[2] == UNAUTHENTICATED:  # it shows nothing about the member
-                return 0, None, reply[2], reply[3], True
+            if token and reply.code == UNAUTHENTICATED:  # it shows nothing about the member
+                return policy.failure(reply.text, reply.code, unsent=True)
             # A proxy may pass on etcd's methods but not the probe's.
-            if not (policy.is_healthy(reply) or policy.was_turned_away(reply[3])):
-                return 0, None, reply[2], reply[3], True
-        return (0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True) if deadline.passed() else None
+            if not (policy.is_healthy(reply) or policy.was_turned_away(reply.text)):
+                return policy.failure(reply.text, reply.code, unsent=True)
+        return (
+            policy.failure(retries.TOO_LATE, DEADLINE_EXCEEDED_CODE, unsent=True)
+            if deadline.passed()
+            else None
+        )
 
     async def send(
         self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline
@@ -260,7 +264,7 @@ class Connection:
                 if self.closed:
                     return policy.failure("the client is closed")
                 if rpc.repeatable and deadline.passed():  # it was cancelled
-                    return 0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, False
+                    return policy.failure(retries.TOO_LATE, DEADLINE_EXCEEDED_CODE)
                 if needs.needs_leader and endpoint.leader_changed_at > sent_at:
                     return policy.failure(LEADER_CHANGED.message)
                 failures = endpoint.failed_at if rpc.repeatable else endpoint.stalled_at
@@ -269,7 +273,7 @@ class Connection:
                 if rpc.repeatable and balancer.has_replaced(endpoint, channel):
                     return policy.failure("the member has not answered, and its connection was replaced")
                 if rpc.repeatable and token == self._held_token:
-                    return 0, None, UNAUTHENTICATED, INVALID_AUTH_TOKEN.message, False
+                    return policy.failure(INVALID_AUTH_TOKEN.message, UNAUTHENTICATED)
                 endpoint.token = token or endpoint.token
                 self._suspect_token(endpoint, token)
                 balancer.suspect(endpoint, needs)
@@ -278,14 +282,14 @@ class Connection:
                 reply = await call.wait(balancer.step_seconds * (1 if overdue else CHECK_STEPS))
         finally:
             call.close()
-        if reply[1] is not None:
+        if reply.message is not None:
             endpoint.replied_at, endpoint.has_answered = monotonic(), True
             if needs.needs_leader:
                 endpoint.had_leader_at = endpoint.replied_at
-        elif reply[2] == DEADLINE_EXCEEDED_CODE:
+        elif reply.code == DEADLINE_EXCEEDED_CODE:
             self._suspect_token(endpoint, token)
-        elif reply[3] == _RAW_OLD_REVISION:
-            reply = 0, None, AUTH_OLD_REVISION.code, AUTH_OLD_REVISION.message, False
+        elif reply.text == _RAW_OLD_REVISION:
+            reply = policy.failure(AUTH_OLD_REVISION.message, AUTH_OLD_REVISION.code)
         if self._cleanup_ends_at != NEVER and needs.needs_leader and policy.is_healthy(reply):
             self._cleanup_ends_at = NEVER
         return reply
@@ -336,7 +340,7 @@ class Connection:
             return ""
         rpc, request = Rpc(policy.HAS_QUORUM.path, repeatable=True), policy.HAS_QUORUM.request
         reply = await self.send(self.balancer.current, rpc, request, NO_LOGIN, deadline)
-        return "" if reply[3] == INVALID_AUTH_TOKEN.message else NO_LOGIN
+        return "" if reply.text == INVALID_AUTH_TOKEN.message else NO_LOGIN
 
     async def _password(self) -> str:
         """Return the current password. A failure counts as an outage, which watches and leases outlast."""

@@ -49,9 +49,9 @@ class _Reactor:
         self._wake.clear()
         while True:
             replies = self.calls.drain(DRAIN_MAX)
-            for reply in replies:
-                if inbox := self.inboxes.get(reply[0]):
-                    inbox.put(reply)
+            for item in replies:
+                if inbox := self.inboxes.get(item[0]):
+                    inbox.put(Reply._make(item[1:]))
             if len(replies) < DRAIN_MAX:  # a later reply rings again
                 return
 

@@ -260,7 +260,7 @@ class WatchStream:
         connection, deadline = self._connection, self._connection.deadline()
         for _ in range(2):
             token = await connection.token(deadline)
-            _, response, code, text, _ = await connection.send(self.endpoint, STATUS, b"", token, deadline)
+            response, code, text, _ = await connection.send(self.endpoint, STATUS, b"", token, deadline)
             if response is not None:
                 return lite.decode("etcdserverpb.StatusResponse", response).text("version")
             if not (policy.is_transient(code, text) or connection.refresh_credentials(token, text)):
@@ -339,11 +339,11 @@ class WatchStream:
                 is_silent = monotonic() - heard_at >= balancer.step_seconds
                 if is_silent and balancer.has_replaced(self.endpoint, self._channel):
                     return MOVED
-            elif reply[1] is None:
-                return self._failure(reply[2], reply[3])
+            elif reply.message is None:
+                return self._failure(reply.code, reply.text)
             else:
                 heard_at, self.endpoint.has_answered = monotonic(), True
-                response = remove_prefix(self._connection.config.namespace, WATCH, reply[1])
+                response = remove_prefix(self._connection.config.namespace, WATCH, reply.message)
                 self._sort(codec.WatchResponse(response))
 
     def _check_creations(self) -> errors.EtcdError | None:

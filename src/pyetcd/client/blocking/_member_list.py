@@ -115,7 +115,9 @@ class MemberFollower:
         }
         replies = self._ask_each([endpoints[address] for address in voters])
         reached = [
-            each for each, reply in replies if reply[1] and _cluster_id(reply[1]) == _cluster_id(listed)
+            each
+            for each, reply in replies
+            if reply.message and _cluster_id(reply.message) == _cluster_id(listed)
         ]
         if new := [each for each in reached if each not in present.values()]:
             foreign = set(new) - self._in_our_cluster(new)
@@ -153,7 +155,7 @@ class MemberFollower:
         listed = self._targets(learners)
         unlisted = [Endpoint(each, self._config) for at, each in named.items() if at not in listed | voters]
         replies = self._ask_each(unlisted)
-        refusing = [each.target for each, reply in replies if reply[3] == NOT_SUPPORTED_FOR_LEARNER.message]
+        refusing = [each.target for each, reply in replies if reply.text == NOT_SUPPORTED_FOR_LEARNER.message]
         return {address: each for address, each in named.items() if address in listed or each in refusing}
 
     def _in_our_cluster(self, endpoints: list[Endpoint]) -> set[Endpoint]:
@@ -164,7 +166,7 @@ class MemberFollower:
         replies = self._ask_each(endpoints, _TIME_TO_LIVE, _lease_request("TimeToLive", ID=lease))
         with suppress(errors.EtcdError):  # then it expires
             connection.call(_REVOKE, _lease_request("Revoke", ID=lease), connection.deadline())
-        return {each for each, reply in replies if reply[1] and _granted_ttl(reply[1]) > 0}
+        return {each for each, reply in replies if reply.message and _granted_ttl(reply.message) > 0}
 
     def _ask_each(
         self, endpoints: list[Endpoint], rpc: Rpc = MEMBER_LIST, request: bytes = b""
@@ -184,7 +186,7 @@ class MemberFollower:
                 replies = [
                     (each, reply) for each, call in calls.items() if (reply := call.wait(deadline.left()))
                 ]
-            refusals = [reply[3] for _, reply in replies if may_log_in and reply[1] is None]
+            refusals = [reply.text for _, reply in replies if may_log_in and reply.message is None]
             if not any(self._connection.refresh_credentials(token, each) for each in refusals):
                 break
         return replies

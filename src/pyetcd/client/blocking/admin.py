@@ -170,7 +170,7 @@ class Maintenance:
             stream.half_close()
             while True:
                 reply = stream.receive(connection.config.timeout)
-                _, message, code, text, _ = reply or failure("the snapshot stream has stalled")
+                message, code, text, _ = reply or failure("the snapshot stream has stalled")
                 if message is None:
                     break
                 blob = lite.decode("etcdserverpb.SnapshotResponse", message).data("blob")

@@ -271,7 +271,7 @@ class Balancer:
             send = probes.send
             token, own = suspect._token_for(probe), send(suspect)
             reply = own.wait(self.step_seconds)
-            if token and reply and retries.credentials_are_stale(reply[3], can_log_in=True):
+            if token and reply and retries.credentials_are_stale(reply.text, can_log_in=True):
                 suspect._refused_token = token
             if is_healthy(reply) or not self.can_fail_over:
                 return None

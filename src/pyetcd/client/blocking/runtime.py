@@ -131,9 +131,9 @@ class _Reactor:
         while self is _reactor:  # a greenlet, unlike a thread, survives a fork
             with self.lock:
                 while replies := poller.calls.drain(DRAIN_MAX):
-                    for reply in replies:
-                        if (inbox := self.inboxes.get(reply[0])) is not None:
-                            inbox.put(reply)
+                    for item in replies:
+                        if (inbox := self.inboxes.get(item[0])) is not None:
+                            inbox.put(Reply._make(item[1:]))
             poller.wait(1.0)
 
 
@@ -181,8 +181,8 @@ class Call:
     def wait(self, seconds: float | None) -> Reply | None:
         """Return the reply, or None after `seconds`."""
         while self._reply is None and self._poller.wait(seconds):
-            for reply in self._poller.calls.drain(DRAIN_MAX):
-                self._reply = reply
+            for item in self._poller.calls.drain(DRAIN_MAX):
+                self._reply = Reply._make(item[1:])
         return self._reply
 
     def close(self) -> None:
