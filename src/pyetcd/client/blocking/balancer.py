@@ -43,7 +43,7 @@ from pyetcd.client import causes, policy
 from pyetcd.client.blocking import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
-from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
+from pyetcd.client.policy import HAS_QUORUM, Probe, Reply, is_electing, is_healthy
 from pyetcd.net.dialing import Deadline, open_channel
 from pyetcd.net.endpoints import Target
 from pyetcd.proto import retries
@@ -162,15 +162,38 @@ class _Probes:
         self._deadline = deadline
         self._calls: dict[Endpoint, runtime.Call] = {}
 
-    def send(self, endpoint: Endpoint) -> runtime.Call:
-        if previous := self._calls.pop(endpoint, None):
-            previous.close()
-        call = self._calls[endpoint] = endpoint.probe(self._probe, self._deadline)
-        return call
+    def send(self, *endpoints: Endpoint) -> None:
+        for endpoint in endpoints:
+            if previous := self._calls.pop(endpoint, None):
+                previous.close()
+            self._calls[endpoint] = endpoint.probe(self._probe, self._deadline)
+
+    def reply(self, endpoint: Endpoint, seconds: float) -> Reply | None:
+        return self._calls[endpoint].wait(seconds)
+
+    def replies(self) -> dict[Endpoint, Reply | None]:
+        return {endpoint: call.wait(0) for endpoint, call in self._calls.items()}
 
     def close(self) -> None:
         for call in self._calls.values():
             call.close()
+
+
+def _judge(
+    replies: dict[Endpoint, Reply | None], suspect: Endpoint, *, ends_step: bool
+) -> tuple[Endpoint | None, list[Endpoint]]:
+    """Return another endpoint that has passed its probe, and the endpoints to probe again."""
+    others = {endpoint: reply for endpoint, reply in replies.items() if endpoint is not suspect}
+    better = next((endpoint for endpoint, reply in others.items() if is_healthy(reply)), None)
+    again = [endpoint for endpoint, reply in others.items() if ends_step and reply and not is_healthy(reply)]
+    if (better or ends_step) and is_electing(replies[suspect]):
+        again.append(suspect)
+    return better, again
+
+
+def _is_cleared(reply: Reply | None, passed_at: float, asked_at: float) -> bool:
+    """Return whether the suspect has passed its probe, or has served other calls while that is open."""
+    return is_healthy(reply) or (reply is None and passed_at > asked_at)
 
 
 class Balancer:
@@ -268,36 +291,29 @@ class Balancer:
         began_at, deadline, changed_at = monotonic(), Deadline(self._check_seconds), suspect.leader_changed_at
         poll_seconds = self.step_seconds / POLLS_PER_STEP
         with closing(_Probes(probe, deadline)) as probes:
-            send = probes.send
-            token, own = suspect._token_for(probe), send(suspect)
-            reply = own.wait(self.step_seconds)
+            token = suspect._token_for(probe)
+            probes.send(suspect)
+            reply = probes.reply(suspect, self.step_seconds)
             if token and reply and retries.credentials_are_stale(reply.text, can_log_in=True):
                 suspect._refused_token = token
             if is_healthy(reply) or not self.can_fail_over:
                 return None
-            others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
+            probes.send(*[endpoint for endpoint in self.endpoints if endpoint is not suspect])
             better, is_busy, polls = None, False, 0
             while better is None:
                 if self._has_one_address and polls % POLLS_PER_STEP == 0:
-                    twin = suspect.twin()
-                    others[twin] = send(twin)
+                    probes.send(suspect.twin())
                 runtime.sleep(poll_seconds)
                 if deadline.passed() or not self.can_fail_over:
                     return None
                 polls += 1
-                asks_again = polls % POLLS_PER_STEP == 0
-                for endpoint, call in list(others.items()):
-                    reply = call.wait(0)
-                    if is_healthy(reply):
-                        better = better or endpoint
-                    elif reply is not None and asks_again:
-                        others[endpoint] = send(endpoint)
-                if (better or asks_again) and is_electing(own.wait(0)):
-                    changed_at, own = monotonic(), send(suspect)
+                better, again = _judge(probes.replies(), suspect, ends_step=polls % POLLS_PER_STEP == 0)
+                if suspect in again:
+                    changed_at = monotonic()
+                probes.send(*again)
                 is_busy = better is not None and suspect.may_be_busy(self.step_seconds - poll_seconds)
-                verdict = own.wait(0)
-                serves_others = verdict is None and suspect.passed_at(probe) > max(began_at, changed_at)
-                if is_healthy(verdict) or serves_others:
+                reply = probes.reply(suspect, 0)
+                if _is_cleared(reply, suspect.passed_at(probe), max(began_at, changed_at)):
                     suspect.leader_changed_at = max(changed_at, suspect.leader_changed_at)
                     return None
             return better, is_busy
