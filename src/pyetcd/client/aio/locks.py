@@ -10,7 +10,6 @@ from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from copy import copy
 from functools import partial
-from time import monotonic_ns
 from typing import Any, Literal, Self, overload
 
 from pyetcd.client import _ownership, errors, forks, txn
@@ -19,6 +18,7 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.aio._contest import Claim, Contender, Contest
 from pyetcd.client.aio._owned import Finally
 from pyetcd.client.aio._turns import Turn
+from pyetcd.client.aio.block_exit import BlockExit
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import OnLost, to_callback
 from pyetcd.client.aio.observer import AsyncObserver
@@ -64,22 +64,6 @@ def _new_release(choose: Callable[[AsyncLock], _Slot | None]) -> Callable[..., A
                     return await entry[1]._leave_block(has_raised=kind is not None)
 
     return runtime.guarded(release, give_up)
-
-
-class _BlockExit:
-    """The `__aexit__` of a lock. Each lookup returns a method that knows who has looked it up, and when.
-
-    A `with` statement and an `ExitStack` look it up just before they enter. So it ends the right block, also
-    if generators interleave their blocks, or end them in another thread.
-    """
-
-    def __get__(self, lock: AsyncLock | None, kind: type | None = None) -> Any:
-        start = runtime.current_task(), monotonic_ns()
-        release: Any = _new_release(lambda lock: lock._slot_of_block(*start))
-        return release.__get__(lock, kind)
-
-
-_exit_block: Any = _BlockExit()
 
 
 class AsyncLock:
@@ -208,7 +192,7 @@ class AsyncLock:
             slot.attempt.is_block = True
         return self
 
-    __aexit__ = _exit_block
+    __aexit__: Any = BlockExit(lambda *start: _new_release(lambda lock: lock._slot_of_block(*start)))
 
     def _queue(self) -> list[Turn]:
         return self._queues.setdefault(os.getpid(), [])
@@ -316,7 +300,7 @@ class AsyncLock:
         # A class that has replaced `__aexit__` may have looked up ours long ago, for all its blocks.
         exits = [vars(each)["__aexit__"] for each in type(self).__mro__ if "__aexit__" in vars(each)]
         slots = self._slots.copy()
-        if exits[0] is _exit_block and (attempt := _ownership.entered(slots, task, since)):
+        if isinstance(exits[0], BlockExit) and (attempt := _ownership.entered(slots, task, since)):
             return slots[attempt][0]
         return self._slot_to_release(self._caller(), by_block=True)
 

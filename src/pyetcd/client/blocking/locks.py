@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Callable, Generator, Hashable
 from copy import copy
 from functools import partial
-from time import monotonic_ns
 from typing import Any, Literal, Self, overload
 
 from pyetcd.client import _ownership, errors, forks, txn
@@ -21,6 +20,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking._contest import Claim, Contender, Contest
 from pyetcd.client.blocking._owned import Finally
 from pyetcd.client.blocking._turns import Turn
+from pyetcd.client.blocking.block_exit import BlockExit
 from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import OnLost, to_callback
 from pyetcd.client.blocking.observer import Observer
@@ -65,22 +65,6 @@ def _new_release(choose: Callable[[Lock], _Slot | None]) -> Callable[..., Any]:
                     return entry[1]._leave_block(has_raised=kind is not None)
 
     return runtime.guarded(release, give_up)
-
-
-class _BlockExit:
-    """The `__exit__` of a lock. Each lookup returns a method that knows who has looked it up, and when.
-
-    A `with` statement and an `ExitStack` look it up just before they enter. So it ends the right block, also
-    if generators interleave their blocks, or end them in another thread.
-    """
-
-    def __get__(self, lock: Lock | None, kind: type | None = None) -> Any:
-        start = runtime.current_task(), monotonic_ns()
-        release: Any = _new_release(lambda lock: lock._slot_of_block(*start))
-        return release.__get__(lock, kind)
-
-
-_exit_block: Any = _BlockExit()
 
 
 class Lock:
@@ -209,7 +193,7 @@ class Lock:
             slot.attempt.is_block = True
         return self
 
-    __exit__ = _exit_block
+    __exit__: Any = BlockExit(lambda *start: _new_release(lambda lock: lock._slot_of_block(*start)))
 
     def _queue(self) -> list[Turn]:
         return self._queues.setdefault(os.getpid(), [])
@@ -317,7 +301,7 @@ class Lock:
         # A class that has replaced `__exit__` may have looked up ours long ago, for all its blocks.
         exits = [vars(each)["__exit__"] for each in type(self).__mro__ if "__exit__" in vars(each)]
         slots = self._slots.copy()
-        if exits[0] is _exit_block and (attempt := _ownership.entered(slots, task, since)):
+        if isinstance(exits[0], BlockExit) and (attempt := _ownership.entered(slots, task, since)):
             return slots[attempt][0]
         return self._slot_to_release(self._caller(), by_block=True)
 
