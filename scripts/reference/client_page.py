@@ -27,7 +27,7 @@ coroutines where they wait. Its classes have the same names after `Async`. `Data
 _BUILDERS = "when get put delete exists missing value version create_revision mod_revision lease_id"
 _LINE_MAX = 90
 _DEFAULTS = vars(client_module) | vars(admin)  # the constants that signatures name
-_EXPORTED = [getattr(pyetcd, name) for name in dir(pyetcd) if name[0].isupper() and name != "TYPE_CHECKING"]
+_EXPORTED = [getattr(pyetcd, name) for name in dir(pyetcd) if name[0].isupper()]
 SECTIONS = {
     "The client": [
         pyetcd.connect,

@@ -1,6 +1,5 @@
 """The examples run and type-check, and the generated and documented names match the source."""
 
-import ast
 import re
 import runpy
 import subprocess
@@ -19,6 +18,7 @@ EXAMPLES = runpy.run_path(str(ROOT / "scripts" / "client_examples.py"))
 def python(*arguments, cwd=ROOT):
     ran = subprocess.run([sys.executable, *arguments], cwd=cwd, capture_output=True, text=True)
     assert ran.returncode == 0, ran.stdout + ran.stderr
+    return ran.stdout
 
 
 @pytest.mark.parametrize("page", EXAMPLES["PAGES"], ids=attrgetter("name"))
@@ -44,7 +44,5 @@ def test_the_blocking_client_is_up_to_date():
 
 
 def test_type_checkers_and_programs_see_the_same_exports():
-    nodes = ast.walk(ast.parse(Path(pyetcd.__file__).read_text()))
-    declared = {node.asname for node in nodes if isinstance(node, ast.alias) and node.asname}
-    assert declared == {name for names in pyetcd._EXPORTS.values() for name in names}
-    assert all(getattr(pyetcd, name).__name__ == name for name in declared)
+    assert python("scripts/export_stub.py") == Path(pyetcd.__file__).with_suffix(".pyi").read_text()
+    assert all(getattr(pyetcd, name).__name__ == name for names in pyetcd._EXPORTS.values() for name in names)
