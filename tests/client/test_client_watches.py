@@ -7,7 +7,7 @@ import pytest
 
 import pyetcd
 from pyetcd.client.blocking.balancer import Balancer
-from pyetcd.client.blocking.watch import reports_progress_in_order
+from pyetcd.client.blocking.watch_stream import reports_progress_in_order
 from pyetcd.client.config import Config
 from pyetcd.client.txn import put, when
 from tests.client.client_harness import PATIENCE, only_pyetcd, prefer

@@ -107,7 +107,7 @@ def test_a_server_that_ended_unasked_is_distinguished_from_one_that_runs(tmp_pat
 
 
 @pytest.mark.clusters
-def test_the_session_fixtures_are_shared_also_under_the_plugins_former_name(tmp_path: Path) -> None:
+def test_the_session_fixtures_are_shared(tmp_path: Path) -> None:
     tests = """
 import pytest
 
@@ -116,7 +116,7 @@ def test_shared(etcd_session, etcd_cluster_session, expected):
     for shared in (etcd_session, etcd_cluster_session):
         assert shared.client(timeout=60).put("k", "v").revision == expected
 """
-    result = run(tmp_path, STEADY_LEADER + tests, "-p", "pyetcd.testing.pytest_plugin")
+    result = run(tmp_path, STEADY_LEADER + tests)
     assert "2 passed" in result.stdout, result.stdout
 
 

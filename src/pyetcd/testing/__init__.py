@@ -10,21 +10,9 @@
 Every wait has a deadline.
 """
 
-from pyetcd.server.launching import Setting, free_port
-from pyetcd.testing.channel import READY
+from pyetcd.server.launching import Setting
 from pyetcd.testing.clusters import Cluster, cluster
-from pyetcd.testing.process import LINES_KEPT, NotReady
-from pyetcd.testing.server import START_SECONDS, STOP_SECONDS, Server
+from pyetcd.testing.process import NotReady
+from pyetcd.testing.server import Server
 
-__all__ = [
-    "LINES_KEPT",
-    "READY",
-    "START_SECONDS",
-    "STOP_SECONDS",
-    "Cluster",
-    "NotReady",
-    "Server",
-    "Setting",
-    "cluster",
-    "free_port",
-]
+__all__ = ["Cluster", "NotReady", "Server", "Setting", "cluster"]

@@ -7,7 +7,6 @@ of its start under the tags PID, OPENED and READY.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from multiprocessing.connection import Connection
 from typing import Final, NamedTuple
 
 PID: Final = b"pid"
@@ -15,8 +14,6 @@ OPENED: Final = b"opened the data directory"
 READY: Final = b"ready to serve client requests"
 
 POLL_SECONDS: Final = 0.002
-
-Channel = Connection
 
 
 class Launch(NamedTuple):

@@ -7,13 +7,14 @@ import os
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
+from multiprocessing.connection import Connection
 
 from pyetcd import logs
 from pyetcd.member.member import Member
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
 from pyetcd.server.host import OwnProcess
-from pyetcd.testing.channel import OPENED, POLL_SECONDS, READY, Channel
+from pyetcd.testing.channel import OPENED, POLL_SECONDS, READY
 
 _log = logs.get("testing")
 
@@ -21,7 +22,7 @@ _log = logs.get("testing")
 class Control(OwnProcess):
     """The host of a member under test. Its public coroutines are the requests; they arrive after `opened`."""
 
-    def __init__(self, connection: Channel, cut_off: Sequence[str]) -> None:
+    def __init__(self, connection: Connection, cut_off: Sequence[str]) -> None:
         self._connection = connection
         self._cut_off_at_start = cut_off
         threading.Thread(target=self._receive, name="etcd-control", daemon=True).start()

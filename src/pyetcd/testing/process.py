@@ -22,9 +22,10 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from multiprocessing.connection import Connection
 from typing import Final
 
-from pyetcd.testing.channel import OPENED, PID, POLL_SECONDS, Channel, Launch
+from pyetcd.testing.channel import OPENED, PID, POLL_SECONDS, Launch
 
 LINES_KEPT: Final = 500
 _LOG_BYTES_MAX: Final = 4 << 20
@@ -54,7 +55,7 @@ class Process:
         ours, theirs = socket.socketpair()
         for end in (ours, theirs):
             end.setblocking(True)  # whatever the program's default timeout is
-        self._control: Final = Channel(ours.detach())
+        self._control: Final = Connection(ours.detach())
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
         try:
             with theirs:

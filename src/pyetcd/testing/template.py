@@ -7,6 +7,7 @@ import os
 import socket
 import sys
 import time
+from multiprocessing.connection import Connection
 from typing import NoReturn
 
 # `serve` imports these late. The template imports them once for all members.
@@ -16,7 +17,7 @@ import pyetcd.server.default_host
 import pyetcd.server.run  # noqa: F401
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
 from pyetcd.server.process import serve
-from pyetcd.testing.channel import PID, Channel, Launch
+from pyetcd.testing.channel import PID, Launch
 from pyetcd.testing.control import Control
 
 
@@ -42,7 +43,7 @@ def fork_members() -> None:
 def run_member() -> NoReturn:
     gc.freeze()  # a collection would copy the pages that are shared with the template
     gc.enable()
-    connection = Channel(0)
+    connection = Connection(0)
     launch: Launch = connection.recv()
     connection.send((PID, os.getpid()))
     os.chdir(launch.directory)

@@ -21,7 +21,6 @@ from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
-from pyetcd.client.aio.watch_stream import reports_progress_in_order as reports_progress_in_order
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger

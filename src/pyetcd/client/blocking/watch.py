@@ -23,7 +23,6 @@ from pyetcd.client.blocking._owned import Finally, Owned, drops_on_error
 from pyetcd.client.blocking._turns import Turn
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.watch_stream import MOVED, Subscription
-from pyetcd.client.blocking.watch_stream import reports_progress_in_order as reports_progress_in_order
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
