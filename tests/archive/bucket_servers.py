@@ -120,7 +120,9 @@ def seaweedfs(directory: Path) -> Iterator[BucketServer]:
         with suppress(OSError):
             urlopen(Request(folder, method="POST"), timeout=SECONDS).close()
         with suppress(ArchiveError):
-            open_store(f"s3://{BUCKET}/probe?endpoint={url}").create(f"a/{os.urandom(4).hex()}", [b"data"])
+            open_store(f"s3://{BUCKET}/probe?endpoint={url}", may_create=False).create(
+                f"a/{os.urandom(4).hex()}", [b"data"]
+            )
             return True
         return False
 

@@ -114,7 +114,9 @@ def test_a_time_without_a_zone_is_local_and_the_zone_is_named(history: History, 
 
 
 def test_a_range_is_read_as_of_a_revision(history: History) -> None:
-    records = read_range(str(history.place), b"key", b"kez", 5)
+    records = read_range(
+        str(history.place), b"key", b"kez", 5, key_file="", timeline="", advance=lambda *_: None
+    )
     assert [KeyValue.FromString(record).value for record in records] == [b"value4", b"value5"]
 
 
@@ -409,7 +411,9 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
             archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))
         for etcd in (first, second):
             timeline = archived(etcd.client_url, 7)["timeline"]
-            [record] = read_range(str(history.place), b"port", b"", 7, timeline=timeline)
+            [record] = read_range(
+                str(history.place), b"port", b"", 7, timeline=timeline, key_file="", advance=lambda *_: None
+            )
             assert KeyValue.FromString(record).value == b"%d" % etcd.port
             assert archived(etcd.client_url, etcd.put(b"own%d" % etcd.port, b""))["timeline"] == timeline
             said = tool(

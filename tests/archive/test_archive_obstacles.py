@@ -218,7 +218,7 @@ def test_a_key_file_is_read_again_when_it_changes(
     monkeypatch.delenv("GOOGLE_SERVICE_ACCOUNT_KEY")
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(path))
     path.write_text(service_account_key("former"))
-    store = open_store(location)
+    store = open_store(location, may_create=False)
     path.write_text("{")
     with pytest.raises(ArchiveError, match=r"AuthenticationRequired; a changed file .* not a JSON object"):
         store.folders()

@@ -112,7 +112,9 @@ def test_a_copy_that_has_taken_over_a_timeline_keeps_the_retention_of_its_bases(
 def test_after_an_unrecorded_restore_expire_needs_the_timeline_flag(place: Objects, tmp_path: Path) -> None:
     Made(place).segment([put(b"key")])
     live(Made(place, 2, unix=2000), 1)
-    assert len(read_range(str(tmp_path), b"key", b"", 2)) == 1
+    assert (
+        len(read_range(str(tmp_path), b"key", b"", 2, key_file="", timeline="", advance=lambda *_: None)) == 1
+    )
     assert f"in timeline {OLD}" in tool("etcdutl", "archive", "info", tmp_path, "--at=@1005")
     assert "--timeline" in tool("etcdutl", "archive", "expire", tmp_path, "--retention=1s", code=1)
 

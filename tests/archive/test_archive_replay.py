@@ -146,7 +146,9 @@ def test_a_revision_has_all_that_happened_before_the_next_one(tmp_path, shares_b
     scheduled = backend.get(schema.META, schema.SCHEDULED_COMPACT)
     backend.discard()
     assert (len(records), [name for name, _ in roles], scheduled) == (2, [b"last"], schema.revision_key(3))
-    assert len(read_range(str(tmp_path), b"a", b"z", 3)) == 2
+    assert (
+        len(read_range(str(tmp_path), b"a", b"z", 3, key_file="", timeline="", advance=lambda *_: None)) == 2
+    )
 
 
 @pytest.mark.parametrize("later_writes", [1, 2, 5])

@@ -40,16 +40,16 @@ def test_a_directory_never_overwrites(
 
     if not has_links:
         monkeypatch.setattr(os, "link", refuse)
-    check_store(open_store(str(tmp_path)))
+    check_store(open_store(str(tmp_path), may_create=False))
 
 
 def test_a_bucket_never_overwrites(bucket: str) -> None:
-    check_store(open_store(bucket))
+    check_store(open_store(bucket, may_create=False))
 
 
 def test_another_s3_server_never_overwrites(tmp_path: Path) -> None:
     with moto(tmp_path) as server:
-        check_store(open_store(server.new_place()))
+        check_store(open_store(server.new_place(), may_create=False))
 
 
 # Under a lock, moto does not take `x-amz-checksum-sha256` alone for a checksum.
@@ -62,7 +62,7 @@ def test_a_locked_object_is_only_hidden_and_returns_without_its_marker(cloud: Bu
     admin.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=lock)
     (rule,) = re.findall(r"(?s)```json\n(.*?)```", MANUAL.read_text())
     admin.put_bucket_lifecycle_configuration(Bucket="locked", LifecycleConfiguration=json.loads(rule))
-    store = open_store(f"s3://locked/etcd?endpoint={endpoint}")
+    store = open_store(f"s3://locked/etcd?endpoint={endpoint}", may_create=False)
     store.create("a/b", [b"data"])
     store.delete("a/b")
     assert store.sizes("a") == {}
@@ -93,7 +93,10 @@ def check_store(store: ObjectStore) -> None:
 
 def test_of_several_writers_of_one_name_exactly_one_wins(tmp_path: Path) -> None:
     with ThreadPoolExecutor(8) as threads:
-        writes = [threads.submit(Directory(str(tmp_path)).create, "a/b/c", [bytes([n])]) for n in range(8)]
+        writes = [
+            threads.submit(Directory(str(tmp_path), may_create=False).create, "a/b/c", [bytes([n])])
+            for n in range(8)
+        ]
     [winner] = [n for n, write in enumerate(writes) if not isinstance(write.exception(), Taken)]
     assert [path.read_bytes() for path in tmp_path.glob("a/b/*")] == [bytes([winner])]
 
@@ -108,7 +111,7 @@ def test_a_directory_that_disappears_is_not_created_again(tmp_path: Path) -> Non
 
 
 def test_the_disk_below_a_mount_point_is_not_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = Directory(str(tmp_path))
+    store = Directory(str(tmp_path), may_create=False)
     with monkeypatch.context() as mounted:
         mounted.setattr(stores, "_is_mount_point", lambda path: True)
         assert store.folders() == []
@@ -137,7 +140,7 @@ def test_a_mount_that_cannot_be_examined_is_not_taken_for_unmounted(monkeypatch:
     def fail(path: str) -> None:
         raise OSError(errno.EIO, "Input/output error")
 
-    store = Directory("/proc")
+    store = Directory("/proc", may_create=False)
     assert "self" in store.folders()
     with monkeypatch.context() as failing:
         failing.setattr(os, "stat", fail)
@@ -151,13 +154,13 @@ def test_a_full_disk_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(os, "pwritev", full)
     with pytest.raises(ArchiveError, match="No space left"):
-        Directory(str(tmp_path)).create("c", [b"data"])
+        Directory(str(tmp_path), may_create=False).create("c", [b"data"])
     assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("key", [b"", KEY], ids=["plain", "encrypted"])
 def test_a_truncated_changed_or_renamed_object_is_damaged(tmp_path: Path, key: bytes) -> None:
-    archive, path = Objects(Directory(str(tmp_path)), key), tmp_path / "name"
+    archive, path = Objects(Directory(str(tmp_path), may_create=False), key), tmp_path / "name"
     archive.create("name", b"header", b"body")
     assert archive.read("name") == (b"header", b"body")
     whole = path.read_bytes()
@@ -185,10 +188,10 @@ def test_a_truncated_changed_or_renamed_object_is_damaged(tmp_path: Path, key: b
 def test_a_wrong_key_or_version_is_named_and_is_no_damage(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, written: bytes, read: bytes, cause: str
 ) -> None:
-    Objects(Directory(str(tmp_path)), written).create("name", b"")
+    Objects(Directory(str(tmp_path), may_create=False), written).create("name", b"")
     monkeypatch.setattr(objects, "VERSION", 1 + (written == read))
     with pytest.raises(ArchiveError, match=cause) as raised:
-        Objects(Directory(str(tmp_path)), read).read("name")
+        Objects(Directory(str(tmp_path), may_create=False), read).read("name")
     assert raised.type is Unreadable
 
 
@@ -213,12 +216,12 @@ def test_a_bad_address_is_refused_with_its_cause(bucket: str) -> None:
         (bucket + "&sig=secret", "the options"),
     ):
         with pytest.raises(ArchiveError, match=cause) as raised:
-            open_store(place).folders()
+            open_store(place, may_create=False).folders()
         assert (raised.type, "secret" in str(raised.value)) == (ArchiveError, False)
 
 
 def test_a_server_gives_a_name_to_one_writer_and_lists_in_pages(bucket: str) -> None:
-    store, names = open_store(bucket), [f"a/log/{number:04d}" for number in range(1010)]
+    store, names = open_store(bucket, may_create=False), [f"a/log/{number:04d}" for number in range(1010)]
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(lambda name: store.create(name, [b"data"]), names))
         writes = [threads.submit(store.create, "a/one", [bytes([n])]) for n in range(8)]
@@ -256,19 +259,19 @@ def test_azure_takes_a_signature_or_a_connection_string(
     key = os.environ["AZURE_STORAGE_KEY"]
     monkeypatch.delenv("AZURE_STORAGE_KEY")
     monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", f"?{azure_signature()}\n")
-    check_store(open_store(cloud.new_place()))
+    check_store(open_store(cloud.new_place(), may_create=False))
     monkeypatch.setenv("AZURE_STORAGE_SAS_TOKEN", azure_signature("rl"))
     with pytest.raises(ArchiveError, match=r": AuthorizationPermissionMismatch$"):
-        open_store(cloud.new_place()).create("a", [b"data"])
+        open_store(cloud.new_place(), may_create=False).create("a", [b"data"])
     monkeypatch.delenv("AZURE_STORAGE_ACCOUNT")
     for fields in (f"AccountName=tests;AccountKey={key}", f"SharedAccessSignature={azure_signature()}"):
         monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", f"BlobEndpoint={cloud.url}/;{fields};")
-        check_store(open_store(cloud.new_place().partition("?")[0]))
+        check_store(open_store(cloud.new_place().partition("?")[0], may_create=False))
 
 
 @pytest.mark.parametrize("scheme", ["s3", "az", "gs"])
 def test_a_server_that_would_overwrite_is_refused(server: Scripted, scheme: str) -> None:
-    store = open_store(f"{scheme}://backups/etcd?endpoint={server.url}")
+    store = open_store(f"{scheme}://backups/etcd?endpoint={server.url}", may_create=False)
     for name in ("first", "second"):
         with pytest.raises(ArchiveError, match="lacks conditional writes"):
             store.create(name, [b"data"])
@@ -280,7 +283,7 @@ def test_an_archive_of_the_first_release_restores_after_a_copy_to_a_bucket_and_b
     bucket: str, tmp_path: Path, kind: str
 ) -> None:
     kept = Path(__file__).with_name("format1")
-    store, back = open_store(bucket), Directory(str(tmp_path / "back"), may_create=True)
+    store, back = open_store(bucket, may_create=False), Directory(str(tmp_path / "back"), may_create=True)
     for path in (kept / kind).glob("*/*/*"):
         store.create(str(path.relative_to(kept / kind)), [path.read_bytes()])
     [timeline] = store.folders()

@@ -133,7 +133,7 @@ def test_a_write_whose_answer_was_lost_is_no_conflict_but_another_writer_s_is(
 
 @pytest.mark.parametrize("key", [b"", KEY], ids=["plain", "encrypted"])
 def test_of_several_writers_of_the_same_content_exactly_one_wins(tmp_path: Path, key: bytes) -> None:
-    objects = Objects(Directory(str(tmp_path)), key)
+    objects = Objects(Directory(str(tmp_path), may_create=False), key)
     with ThreadPoolExecutor(8) as threads:
         writes = [threads.submit(objects.create, "a/b", b"header", b"body") for _ in range(8)]
     assert Counter(type(write.exception()) for write in writes) == {type(None): 1, Taken: 7}

@@ -53,7 +53,7 @@ class Status(Protocol):
     def succeeded(self, activity: str) -> None: ...
 
 
-async def outlast(attempt: Callable[[], Awaitable[object]], status: Status | None, activity: str) -> None:
+async def outlast(attempt: Callable[[], Awaitable[object]], status: Status, activity: str) -> None:
     """Repeat a member's work while its trouble may pass. Meanwhile `status` shows the activity as failing."""
     patience = Patience(asyncio.get_running_loop().time)
     has_failed = False
@@ -64,10 +64,9 @@ async def outlast(attempt: Callable[[], Awaitable[object]], status: Status | Non
         except Unavailable as error:
             pause_seconds = patience.pause_after(error)
             has_failed = True
-            if status:
-                status.failed(activity, error)
+            status.failed(activity, error)
         await asyncio.sleep(pause_seconds)
-    if status and has_failed:
+    if has_failed:
         status.succeeded(activity)
 
 

@@ -48,7 +48,7 @@ class BaseCopy:
             for name in self._parts:
                 await aside(self._tip.timeline.store.delete, name)
 
-    async def upload(self, moment: Moment, status: ArchiveStatus | None = None) -> Base:
+    async def upload(self, moment: Moment, status: ArchiveStatus) -> Base:
         """Store the parts, and return the description that completes the base."""
         config = self._member.config
         tip = self._tip
@@ -82,7 +82,7 @@ class BaseCopy:
                 )
         return base
 
-    async def _write(self, name: str, data: bytes, status: ArchiveStatus | None) -> None:
+    async def _write(self, name: str, data: bytes, status: ArchiveStatus) -> None:
         write = await aside(self._tip.timeline.prepare_part, name, data)
         await outlast(partial(aside, write), status, "base")
 

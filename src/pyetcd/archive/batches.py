@@ -46,7 +46,7 @@ class AppliedEntries:
         unix_ms: int,
         lengths: bytes,
         data: bytes,
-        doubt_ms: int = 0,
+        doubt_ms: int,
         has_former_order: bool = False,
     ) -> None:
         self.entry = entry

@@ -24,7 +24,7 @@ from pyetcd.cluster.incarnation import FOUNDED
 STEP: Final = 1_000_000_000  # far more revisions than a cluster makes without archiving them
 
 
-def raise_for(objects: Objects, source: str, restored: Moment, *, shared_id: int = 0) -> int:
+def raise_for(objects: Objects, source: str, restored: Moment, *, shared_id: int) -> int:
     """Return the amount to add to the revision of a state that was restored from the timeline `source`.
 
     `shared_id` is the new cluster's ID if it has several members. Raise ArchiveError if that cluster has

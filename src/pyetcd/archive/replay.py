@@ -319,9 +319,9 @@ def read_range(
     range_end: bytes,
     revision: int,
     *,
-    key_file: str = "",
-    timeline: str = "",
-    advance: Advance = _ignore_progress,
+    key_file: str,
+    timeline: str,
+    advance: Advance,
 ) -> list[bytes]:
     """Return a range's encoded KeyValue records as of `revision`, in key order. Raises ArchiveError."""
 

@@ -43,7 +43,7 @@ class ObjectStore(Protocol):
         """Remove an object if it exists. Raises Protected."""
 
 
-def open_store(place: str, *, may_create: bool = False) -> ObjectStore:
+def open_store(place: str, *, may_create: bool) -> ObjectStore:
     """Return the store for a directory or a bucket's address, without accessing it."""
     if place.startswith(("s3://", "az://", "gs://")):
         try:
@@ -81,7 +81,7 @@ class Directory:
     a directory that was a mount point must remain one.
     """
 
-    def __init__(self, path: str, may_create: bool = False) -> None:
+    def __init__(self, path: str, may_create: bool) -> None:
         self._root = os.path.abspath(path)
         self._may_create = may_create
         self._was_mounted = False

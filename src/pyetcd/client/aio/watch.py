@@ -48,7 +48,7 @@ class AsyncWatch(Owned):
         self,
         connection: Connection,
         span: tuple[bytes, bytes],
-        start_revision: int = 0,
+        start_revision: int,
         previous: bool = False,
         only: Literal["put", "delete"] | None = None,
     ) -> None:
@@ -222,7 +222,7 @@ class AsyncWatch(Owned):
             if former is not None:
                 former.close()
 
-        subscription = Subscription(self._connection, token, request, start, _joins_later=True)
+        subscription = Subscription(self._connection, token, request, start)
         with Finally(close_former):  # last, so that the stream stays open
             self._subscription, self._is_served = subscription, False
             self._first_revision, self._is_from_now = self._next_revision, from_now

@@ -64,15 +64,7 @@ def reports_progress_in_order(version: str) -> bool:
 class Subscription:
     """One watch's place on a stream."""
 
-    def __init__(
-        self,
-        connection: Connection,
-        token: str,
-        request: bytes,
-        start_revision: int = 0,
-        *,
-        _joins_later: bool = False,
-    ) -> None:
+    def __init__(self, connection: Connection, token: str, request: bytes, start_revision: int) -> None:
         self.request = request
         self.resume_at = start_revision  # no earlier event is still to come
         self.cluster_id: int | None = None  # until a member has created it
@@ -88,8 +80,6 @@ class Subscription:
         else:
             self.stream = _stream_for(connection, token)
         self.buffer = unread.Buffer(connection.unread)
-        if not _joins_later:
-            self.stream.order(self)
 
     def put(self, response: codec.WatchResponse, *, wake: bool = True) -> None:
         if response.canceled or response.compact_revision:
