@@ -46,9 +46,16 @@ def archived(client_url: str, revision: int = 1) -> dict[str, Any]:
     return report(client_url)
 
 
-def restored_hash(place: object, directory: Path, *flags: object) -> int:
+def restored_hash(location: object, directory: Path, *flags: object) -> int:
     """Restore into `directory`/data with the archive's revisions, and return the HashKV there."""
     tool(
-        "etcdutl", "snapshot", "restore", place, "--data-dir", directory / "data", "--bump-revision=0", *flags
+        "etcdutl",
+        "snapshot",
+        "restore",
+        location,
+        "--data-dir",
+        directory / "data",
+        "--bump-revision=0",
+        *flags,
     )
     return int(tool("etcdutl", "hashkv", directory / "data/member/snap/db").split(",")[0])

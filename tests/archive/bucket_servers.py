@@ -220,7 +220,7 @@ class Scripted(ThreadingHTTPServer):
         self.requests: list[tuple[str, Message]] = []
         self.targets: list[str] = []  # each request's path, and its body after a space
         self.url = f"http{'s' if tls else ''}://127.0.0.1:{self.server_port}"
-        self.place = f"s3://{BUCKET}/etcd?endpoint={self.url}"
+        self.location = f"s3://{BUCKET}/etcd?endpoint={self.url}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def server_close(self) -> None:

@@ -1,4 +1,4 @@
-"""A server for each kind of bucket, and a place on it."""
+"""A server for each kind of bucket, and a location on it."""
 
 from __future__ import annotations
 

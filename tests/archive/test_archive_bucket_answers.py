@@ -41,7 +41,7 @@ def test_a_write_is_repeated_when_the_server_asks_for_it(
     server: Scripted, first: list[tuple[int, bytes]]
 ) -> None:
     server.answers = [*first, STORED, EXISTS]
-    open_store(server.place, may_create=False).create("a", [b"data"])
+    open_store(server.location, may_create=False).create("a", [b"data"])
     writes = [headers for method, headers in server.requests if method == "PUT"]
     checksum = base64.b64encode(hashlib.sha256(b"data").digest()).decode()
     assert [(each["If-None-Match"], each["x-amz-checksum-sha256"]) for each in writes] == [
@@ -55,10 +55,10 @@ def test_a_conflict_counts_as_taken_only_if_the_object_is_there(
     monkeypatch.setattr(_buckets, "CONFLICT_PAUSES_SECONDS", (0.0,))
     server.answers = [CONFLICT, ABSENT] * 2
     with pytest.raises(ArchiveError, match=r"cannot write .*: ConditionalRequestConflict$"):
-        open_store(server.place, may_create=False).create("a", [b"data"])
+        open_store(server.location, may_create=False).create("a", [b"data"])
     server.answers = [CONFLICT, (200, b"theirs")]
     with pytest.raises(Taken):
-        open_store(server.place, may_create=False).create("a", [b"data"])
+        open_store(server.location, may_create=False).create("a", [b"data"])
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_only_the_answer_no_such_key_means_that_an_object_is_missing(
 ) -> None:
     server.answers = [answer]
     with pytest.raises(ArchiveError, match=f"^cannot read .*{cause}$") as raised:
-        open_store(server.place, may_create=False).read("a")
+        open_store(server.location, may_create=False).read("a")
     assert not isinstance(raised.value, Damaged)
 
 
@@ -97,9 +97,9 @@ def test_only_trouble_that_may_pass_counts_as_unavailable(
 
 def test_a_refused_connection_may_pass_only_if_the_server_was_there_before(server: Scripted) -> None:
     with Scripted() as gone:
-        known = open_store(gone.place, may_create=False)
+        known = open_store(gone.location, may_create=False)
         known.read("a")
-    for store, kind in ((known, Unavailable), (open_store(gone.place, may_create=False), ArchiveError)):
+    for store, kind in ((known, Unavailable), (open_store(gone.location, may_create=False), ArchiveError)):
         with pytest.raises(ArchiveError, match="Connection refused") as raised:
             store.read("a")
         assert raised.type is kind
@@ -125,12 +125,12 @@ def test_temporary_credentials_send_their_session_token(
     server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AWS_SESSION_TOKEN", "dummy-session")
-    open_store(server.place, may_create=False).read("a")
+    open_store(server.location, may_create=False).read("a")
     assert [headers["x-amz-security-token"] for _, headers in server.requests] == ["dummy-session"]
 
 
 def test_a_server_may_answer_a_range_with_the_whole_object(server: Scripted) -> None:
-    assert open_store(server.place, may_create=False).read("a", 2) == (b"da", 4)
+    assert open_store(server.location, may_create=False).read("a", 2) == (b"da", 4)
 
 
 @pytest.mark.parametrize("name", ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"])
@@ -140,8 +140,8 @@ def test_the_endpoint_in_the_url_overrides_the_environment(
     with Scripted() as other:
         other.answers = [(200, b"other")]
         monkeypatch.setenv(name, other.url)
-        assert open_store(server.place, may_create=False).read("a")[0] == b"data"
-        assert open_store(server.place.partition("?")[0], may_create=False).read("a")[0] == b"other"
+        assert open_store(server.location, may_create=False).read("a")[0] == b"data"
+        assert open_store(server.location.partition("?")[0], may_create=False).read("a")[0] == b"other"
 
 
 def test_a_failure_names_its_cause_and_no_key(
@@ -173,13 +173,13 @@ def test_a_private_authority_is_trusted_and_plain_http_needs_none(
 ) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", "/dev/null")
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path / "none"))
-    assert open_store(server.place, may_create=False).read("a")[0] == b"data"
+    assert open_store(server.location, may_create=False).read("a")[0] == b"data"
     for bundle, cause in (("", "no root certificates"), (tmp_path / "none", "No such"), ("/dev/null", "PEM")):
         monkeypatch.setenv("AWS_CA_BUNDLE", str(bundle))
         with pytest.raises(ArchiveError, match=cause):
-            open_store(secure.place, may_create=False)
+            open_store(secure.location, may_create=False)
     monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
-    assert open_store(secure.place, may_create=False).read("a")[0] == b"data"
+    assert open_store(secure.location, may_create=False).read("a")[0] == b"data"
 
 
 def test_a_bundle_of_authorities_is_read_again_when_it_changes(
@@ -188,7 +188,7 @@ def test_a_bundle_of_authorities_is_read_again_when_it_changes(
     (former := tmp_path / "former").mkdir()
     Authority(former)
     monkeypatch.setenv("AWS_CA_BUNDLE", str(former / "ca.pem"))
-    store = open_store(secure.place, may_create=False)
+    store = open_store(secure.location, may_create=False)
     with pytest.raises(ArchiveError, match="certificate"):
         store.read("a")
     (tmp_path / "ca.pem").replace(former / "ca.pem")
@@ -213,5 +213,5 @@ def test_an_unknown_error_is_passed_on_without_the_value_that_it_quotes(value: s
 def test_aws_may_throttle_with_the_status_400(server: Scripted, code: str, kind: type[ArchiveError]) -> None:
     server.answers = [refusal(400, code)]
     with pytest.raises(ArchiveError, match=f": {code}$") as raised:
-        open_store(server.place, may_create=False).read("a")
+        open_store(server.location, may_create=False).read("a")
     assert raised.type is kind

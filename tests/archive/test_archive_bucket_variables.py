@@ -36,7 +36,7 @@ def test_blanks_are_dropped_and_an_empty_token_is_none(
 ) -> None:
     for name in NAMES:
         monkeypatch.setenv(name, token if name == "AWS_SESSION_TOKEN" else "dummy\n")
-    open_store(server.place, may_create=False).read("a")
+    open_store(server.location, may_create=False).read("a")
     assert [headers.get("x-amz-security-token") for _, headers in server.requests] == [sent]
 
 
@@ -46,7 +46,7 @@ def test_a_variable_with_an_inner_line_break_is_refused_by_name(
 ) -> None:
     monkeypatch.setenv(name, "two\nlines")
     with pytest.raises(ArchiveError, match=f"^{name} contains a line break"):
-        open_store(server.place, may_create=False)
+        open_store(server.location, may_create=False)
 
 
 @pytest.mark.parametrize("empty", ["", "\n"])
@@ -60,14 +60,14 @@ def test_empty_variables_do_not_hide_a_role(
     monkeypatch.setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", str(tmp_path / "token"))
     keys = {"AccessKeyId": "role", "SecretAccessKey": "dummy", "Token": "dummy"}
     server.answers.insert(0, (200, json.dumps(keys | {"Expiration": "2100-01-01T00:00:00Z"}).encode()))
-    assert open_store(f"{server.place}&credentials=role", may_create=False).read("a") == (b"data", 4)
+    assert open_store(f"{server.location}&credentials=role", may_create=False).read("a") == (b"data", 4)
     _, headers = server.requests[-1]
     assert re.search(r"Credential=role/\d+/us-east-1/", headers["Authorization"])
 
 
-def settings_of(place: str) -> dict[str, Any]:
-    """Return what the library has accepted for this place. No request is sent."""
-    return dict(_buckets.Bucket(place)._store.config)
+def settings_of(location: str) -> dict[str, Any]:
+    """Return what the library has accepted for this location. No request is sent."""
+    return dict(_buckets.Bucket(location)._store.config)
 
 
 def test_empty_endpoints_leave_the_address_to_the_library(
@@ -83,9 +83,9 @@ def test_a_program_that_embeds_a_member_keeps_its_empty_variables(
 ) -> None:
     monkeypatch.setenv("AWS_PAGER", "")  # turns the pager of AWS's command off
     before = dict(os.environ)
-    open_store(server.place, may_create=False)
+    open_store(server.location, may_create=False)
     with pytest.raises(ArchiveError, match="region"):
-        open_store(f"{server.place}&region=no/name", may_create=False)
+        open_store(f"{server.location}&region=no/name", may_create=False)
     assert os.environ == before
 
 
@@ -118,5 +118,5 @@ def test_the_library_s_threads_do_not_grow_with_the_cores(server: Scripted) -> N
         "import os, sys; from pyetcd.archive.stores import open_store; open_store(sys.argv[1]).read('a'); "
         "print(len(os.listdir('/proc/self/task')), os.environ['TOKIO_WORKER_THREADS'])"
     )
-    said = tool("python", "-c", program, server.place, TOKIO_WORKER_THREADS="64")  # in place of the cores
+    said = tool("python", "-c", program, server.location, TOKIO_WORKER_THREADS="64")  # in place of the cores
     assert said.split() == [str(1 + _buckets.LIBRARY_THREADS), "64"]

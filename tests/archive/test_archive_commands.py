@@ -37,21 +37,21 @@ QUICK = {"archive_interval": "100ms", "unsafe_no_fsync": "true"}
 class History(NamedTuple):
     """An archive with bases at revisions 1 and 4, and a stopped member at revision 6."""
 
-    place: Path
+    location: Path
     data: Path
     ports: tuple[int, int]
     hashes: dict[int, int]
     times: dict[int, float]
 
     def catalog(self) -> Catalog:
-        return read_catalogs(open_objects(str(self.place)))[0]
+        return read_catalogs(open_objects(str(self.location)))[0]
 
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> History:
     directory = tmp_path_factory.mktemp("history")
     made = History(directory / "archive", directory / "data", (free_port(), free_port()), {}, {})
-    with closing(Etcd(directory, made.ports, archive=made.place, **QUICK)) as etcd:
+    with closing(Etcd(directory, made.ports, archive=made.location, **QUICK)) as etcd:
         archived(etcd.client_url)
         for revision in range(2, 7):
             assert etcd.put(b"key%d" % (revision % 2), b"value%d" % revision) == revision
@@ -76,7 +76,7 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> History:
 
 @pytest.fixture
 def history(original: History, tmp_path: Path) -> History:
-    return original._replace(place=shutil.copytree(original.place, tmp_path / "archive"))
+    return original._replace(location=shutil.copytree(original.location, tmp_path / "archive"))
 
 
 def flip_last_byte(path: Path) -> None:
@@ -85,21 +85,21 @@ def flip_last_byte(path: Path) -> None:
 
 
 def segment_with(history: History, value: bytes) -> Path:
-    return next(path for path in history.place.glob("*/log/*.segment") if value in path.read_bytes())
+    return next(path for path in history.location.glob("*/log/*.segment") if value in path.read_bytes())
 
 
 def refusal(history: History, *flags: object, code: int = 1) -> str:
-    target = history.place.with_name("refused")
-    said = tool("etcdutl", "snapshot", "restore", history.place, "--data-dir", target, *flags, code=code)
+    target = history.location.with_name("refused")
+    said = tool("etcdutl", "snapshot", "restore", history.location, "--data-dir", target, *flags, code=code)
     assert not target.exists()
     return said
 
 
 def test_restarts_continue_one_timeline_that_verifies(history: History) -> None:
-    [info] = json.loads(tool("etcdutl", "archive", "info", history.place, "-w", "json"))
+    [info] = json.loads(tool("etcdutl", "archive", "info", history.location, "-w", "json"))
     [window] = info["windows"]
     assert (window["from"]["revision"], window["to"]["revision"], info["gaps"]) == (1, 6, [])
-    said = tool("etcdutl", "archive", "verify", "--restore", history.place)
+    said = tool("etcdutl", "archive", "verify", "--restore", history.location)
     assert f"revision 6, hash {history.hashes[6]}\n" in said
     assert "compared and equal, the last at revision 6\n" in said
     assert sorted(path.name for path in history.data.glob("*/*")) == ["identity", "snap", "wal"]
@@ -107,15 +107,15 @@ def test_restarts_continue_one_timeline_that_verifies(history: History) -> None:
 
 def test_a_time_without_a_zone_is_local_and_the_zone_is_named(history: History, tmp_path: Path) -> None:
     local = datetime.fromtimestamp(history.times[3], timezone(timedelta(hours=9)))
-    said = tool("etcdutl", "archive", "info", history.place, "--at", f"{local:%F %T.%f}", TZ="JST-9")
+    said = tool("etcdutl", "archive", "info", history.location, "--at", f"{local:%F %T.%f}", TZ="JST-9")
     assert said.startswith("revision 3 at ")
     assert "JST (+0900)" in said
-    assert restored_hash(history.place, tmp_path, "--to-time", local) == history.hashes[3]
+    assert restored_hash(history.location, tmp_path, "--to-time", local) == history.hashes[3]
 
 
 def test_a_range_is_read_as_of_a_revision(history: History) -> None:
     records = read_range(
-        str(history.place), b"key", b"kez", 5, key_file="", timeline="", advance=lambda *_: None
+        str(history.location), b"key", b"kez", 5, key_file="", timeline="", advance=lambda *_: None
     )
     assert [KeyValue.FromString(record).value for record in records] == [b"value4", b"value5"]
 
@@ -143,11 +143,11 @@ def test_a_damaged_segment_makes_a_gap_until_the_next_base(history: History, tmp
     said = refusal(history, "--to-revision=3")
     assert re.search(r"gap of the archive; the nearest moments are revision 2 at \S+ and revision 4 at", said)
     assert f"{path.name} is damaged" in said
-    assert restored_hash(history.place, tmp_path, "--to-revision=5") == history.hashes[5]
-    assert f"{path.name} is damaged" in tool("etcdutl", "archive", "verify", history.place, code=1)
+    assert restored_hash(history.location, tmp_path, "--to-revision=5") == history.hashes[5]
+    assert f"{path.name} is damaged" in tool("etcdutl", "archive", "verify", history.location, code=1)
     path.unlink()
-    assert f"{path.name} is missing" in tool("etcdutl", "archive", "verify", history.place, code=1)
-    assert "gap         between revision 2 at" in tool("etcdutl", "archive", "info", history.place)
+    assert f"{path.name} is missing" in tool("etcdutl", "archive", "verify", history.location, code=1)
+    assert "gap         between revision 2 at" in tool("etcdutl", "archive", "info", history.location)
 
 
 def test_the_latest_state_is_never_silently_an_older_one(history: History) -> None:
@@ -157,9 +157,9 @@ def test_the_latest_state_is_never_silently_an_older_one(history: History) -> No
 
 def test_an_older_base_replaces_a_damaged_one_and_does_not_expire(history: History, tmp_path: Path) -> None:
     for base in history.catalog().bases[1:]:
-        flip_last_byte(history.place / f"{base.name}.000000.part")
-    assert "Removed 0 objects" in tool("etcdutl", "archive", "expire", history.place, "--retention=1ms")
-    assert restored_hash(history.place, tmp_path, "--to-time=latest") == history.hashes[6]
+        flip_last_byte(history.location / f"{base.name}.000000.part")
+    assert "Removed 0 objects" in tool("etcdutl", "archive", "expire", history.location, "--retention=1ms")
+    assert restored_hash(history.location, tmp_path, "--to-time=latest") == history.hashes[6]
 
 
 def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path: Path) -> None:
@@ -169,10 +169,10 @@ def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path:
         (["--retention=1ms", "--dry-run"], 1),
         (["--retention=1ms"], 4),
     ):
-        tool("etcdutl", "archive", "expire", history.place, *flags)
+        tool("etcdutl", "archive", "expire", history.location, *flags)
         assert [window.start.revision for window in history.catalog().windows()] == [first]
-    tool("etcdutl", "archive", "verify", history.place)
-    assert restored_hash(history.place, tmp_path, "--to-revision=5") == history.hashes[5]
+    tool("etcdutl", "archive", "verify", history.location)
+    assert restored_hash(history.location, tmp_path, "--to-revision=5") == history.hashes[5]
 
 
 @pytest.mark.parametrize(("days", "first"), [(0, 1), (30, 1), (9, 4)])
@@ -180,31 +180,31 @@ def test_expire_honours_the_retention_of_the_members(history: History, days: int
     catalog, day = history.catalog(), 86400
     for base in catalog.bases:
         assert base.retention_seconds == 7 * day
-        (history.place / f"{base.name}.base").unlink()
+        (history.location / f"{base.name}.base").unlink()
         aged = base.moment._replace(unix_ms=base.moment.unix_ms - 10 * day * 1000)
         catalog.timeline.write_base(base._replace(moment=aged, retention_seconds=days * day))
-    tool("etcdutl", "archive", "expire", history.place)
+    tool("etcdutl", "archive", "expire", history.location)
     assert history.catalog().windows()[0].start.revision == first
 
 
 def test_foreign_files_are_no_damage_and_do_not_expire(history: History) -> None:
-    [folder] = history.place.iterdir()
+    [folder] = history.location.iterdir()
     paths = [folder / "bases/._000000000001-a-1.base", folder / "log/000000000001.segment.bak"]
     for path in paths:
         path.write_text("foreign")
-    tool("etcdutl", "archive", "verify", history.place)
-    tool("etcdutl", "archive", "expire", history.place, "--retention=1ms")
+    tool("etcdutl", "archive", "verify", history.location)
+    tool("etcdutl", "archive", "expire", history.location, "--retention=1ms")
     assert all(path.exists() for path in paths)
 
 
 def test_a_revision_is_restored_with_the_removals_that_followed_it(tmp_path: Path) -> None:
-    place = tmp_path / "archive"
+    location = tmp_path / "archive"
 
     def ctl(etcd: Etcd, words: str, code: int = 0) -> str:
         flags = f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"
         return tool("etcdctl", *words.split(), *flags, code=code)
 
-    with closing(Etcd(tmp_path, archive=place, **QUICK)) as etcd:
+    with closing(Etcd(tmp_path, archive=location, **QUICK)) as etcd:
         archived(etcd.client_url)
         ctl(etcd, "user add ann --no-password")
         assert etcd.put(b"key", b"good") == 2
@@ -212,15 +212,15 @@ def test_a_revision_is_restored_with_the_removals_that_followed_it(tmp_path: Pat
         ctl(etcd, "user add bob --no-password")
         archived(etcd.client_url, etcd.put(b"key", b"bad"))
         etcd.stop()
-    tool("etcdutl", "snapshot", "restore", place, "--to-revision=2", "--data-dir", tmp_path / "new/data")
+    tool("etcdutl", "snapshot", "restore", location, "--to-revision=2", "--data-dir", tmp_path / "new/data")
     with closing(Etcd(tmp_path / "new", unsafe_no_fsync="true")) as etcd:
         assert (ctl(etcd, "user list"), ctl(etcd, "get key")) == ("bob\n", "key\ngood\n")
         assert "has been compacted" in ctl(etcd, "get key --rev=3", code=1)
         assert etcd.put(b"key", b"later") > 1_000_000_000
 
 
-def restored_revision(place: Path, directory: Path, *flags: object) -> int:
-    tool("etcdutl", "snapshot", "restore", place, "--data-dir", directory / "data", *flags)
+def restored_revision(location: Path, directory: Path, *flags: object) -> int:
+    tool("etcdutl", "snapshot", "restore", location, "--data-dir", directory / "data", *flags)
     status = tool("etcdutl", "snapshot", "status", directory / "data/member/snap/db", "-w", "json")
     return int(json.loads(status)["revision"])
 
@@ -232,22 +232,22 @@ def as_member(name: str) -> list[str]:
 
 
 def test_a_named_bump_is_exact_and_needs_no_further_flag(history: History, tmp_path: Path) -> None:
-    assert restored_revision(history.place, tmp_path, "--to-revision=3", "--bump-revision=100") == 103
+    assert restored_revision(history.location, tmp_path, "--to-revision=3", "--bump-revision=100") == 103
     assert "--mark-compacted" in refusal(history, "--to-revision=3", "--mark-compacted=false", code=128)
 
 
 def test_a_second_restore_passes_the_revisions_of_the_first(history: History, tmp_path: Path) -> None:
-    first = restored_revision(history.place, tmp_path, "--to-revision=3")
-    with closing(Etcd(tmp_path, archive=history.place, **QUICK)) as etcd:
+    first = restored_revision(history.location, tmp_path, "--to-revision=3")
+    with closing(Etcd(tmp_path, archive=history.location, **QUICK)) as etcd:
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key", b"new"))
         etcd.stop()
-    assert restored_revision(history.place, tmp_path / "again", "--to-revision=2") > first + 900_000_000
+    assert restored_revision(history.location, tmp_path / "again", "--to-revision=2") > first + 900_000_000
 
 
 def test_members_get_one_revision_only_if_they_get_one_state(history: History, tmp_path: Path) -> None:
     def latest(name: str, folder: str) -> int:
-        return restored_revision(history.place, tmp_path / folder, "--to-time=latest", *as_member(name))
+        return restored_revision(history.location, tmp_path / folder, "--to-time=latest", *as_member(name))
 
     first = latest("a", "a")
     assert latest("b", "b") == first
@@ -266,13 +266,13 @@ def test_several_members_with_a_named_bump_need_a_state_that_cannot_grow(
 ) -> None:
     flags = f"--bump-revision={bump}", *as_member("a")
     [end] = re.findall(r"may still grow.* --to-time (\S+)", refusal(history, moment, *flags))
-    assert restored_revision(history.place, tmp_path, "--to-time", end, *flags) == 6 + bump
+    assert restored_revision(history.location, tmp_path, "--to-time", end, *flags) == 6 + bump
 
 
 def test_a_late_member_may_name_the_bump_of_the_others(history: History, tmp_path: Path) -> None:
-    first = restored_revision(history.place, tmp_path / "a", "--to-revision=6", *as_member("a"))
+    first = restored_revision(history.location, tmp_path / "a", "--to-revision=6", *as_member("a"))
     flags = "--to-revision=6", f"--bump-revision={first - 6}", *as_member("b")
-    assert restored_revision(history.place, tmp_path / "b", *flags) == first
+    assert restored_revision(history.location, tmp_path / "b", *flags) == first
 
 
 def test_a_member_that_was_left_out_learns_the_revision_of_the_others(tmp_path: Path) -> None:
@@ -291,14 +291,14 @@ def test_several_members_need_a_time_that_means_the_same_for_all(history: Histor
     said = refusal(history, "--to-time=10m ago", *as_member("a"), code=128)
     assert re.search(r"different data; .* --to-time 2\S+Z$", said)
     fixed = f"--to-time=@{history.times[3]}"
-    assert restored_hash(history.place, tmp_path, fixed, *as_member("a")) == history.hashes[3]
+    assert restored_hash(history.location, tmp_path, fixed, *as_member("a")) == history.hashes[3]
 
 
 def test_the_revision_before_a_gap_is_restored_only_by_its_time(history: History, tmp_path: Path) -> None:
     flip_last_byte(segment_with(history, b"value6"))
     said = refusal(history, "--to-revision=5")
     [moment] = re.findall(r"users and roles may have changed .* --to-time (\S+)", said)
-    assert restored_hash(history.place, tmp_path, "--to-time", moment) == history.hashes[5]
+    assert restored_hash(history.location, tmp_path, "--to-time", moment) == history.hashes[5]
 
 
 def test_verify_notices_a_state_that_differs_from_the_members(history: History) -> None:
@@ -308,7 +308,7 @@ def test_verify_notices_a_state_that_differs_from_the_members(history: History) 
     for batch in batches:
         batch.data = batch.data.replace(b"value", b"other")
     timeline.write_segment(segment, batches)
-    said = tool("etcdutl", "archive", "verify", "--restore", history.place, code=1)
+    said = tool("etcdutl", "archive", "verify", "--restore", history.location, code=1)
     assert f"but the member had {history.hashes[6]}" in said
 
 
@@ -328,8 +328,8 @@ def test_a_restore_compares_the_newest_hash_that_it_reads(history: History) -> N
 def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: History, tmp_path: Path) -> None:
     url, old = f"http://127.0.0.1:{history.ports[1]}", history.catalog()
     member = [f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
-    assert restored_hash(history.place, tmp_path, "--to-revision=3", *member) == history.hashes[3]
-    with closing(Etcd(tmp_path, history.ports, archive=history.place, **QUICK)) as etcd:
+    assert restored_hash(history.location, tmp_path, "--to-revision=3", *member) == history.hashes[3]
+    with closing(Etcd(tmp_path, history.ports, archive=history.location, **QUICK)) as etcd:
         new = archived(etcd.client_url)["timeline"]
         assert new == old.timeline.name[:-1] + "2"
         for _ in range(30):  # its log passes the end of the old one
@@ -340,7 +340,7 @@ def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: Hist
     assert history.catalog().log_sizes == old.log_sizes
     assert "choose one with --timeline" in refusal(history, "--to-revision=5")
     chosen = ["--to-revision=5", "--timeline", old.timeline.name]
-    assert restored_hash(history.place, tmp_path / "again", *chosen) == history.hashes[5]
+    assert restored_hash(history.location, tmp_path / "again", *chosen) == history.hashes[5]
 
 
 def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
@@ -352,12 +352,12 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         "etcdutl",
         "snapshot",
         "restore",
-        history.place,
+        history.location,
         "--to-revision=6",
         *bump,
         f"--data-dir={tmp_path}/data",
     )
-    with closing(Etcd(tmp_path, archive=history.place, **QUICK)) as etcd:
+    with closing(Etcd(tmp_path, archive=history.location, **QUICK)) as etcd:
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
@@ -367,9 +367,9 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         assert "Warning" not in tool(*etcdctl, "archive", "log", f"--since=@{int(time.time()) + 1}")
         tool(*etcdctl, "archive", "base")
         new = report(etcd.client_url)["timeline"]
-        tool("etcdutl", "archive", "expire", history.place, "--retention=1ms", "--timeline", new)
-        assert read_catalogs(open_objects(str(history.place)), new)[0].numbers[0] > 1
-        revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.place]
+        tool("etcdutl", "archive", "expire", history.location, "--retention=1ms", "--timeline", new)
+        assert read_catalogs(open_objects(str(history.location)), new)[0].numbers[0] > 1
+        revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.location]
         assert f"add --timeline {old}" in tool(*revert, code=1)
         assert "Reverted 2 keys" in tool(*revert, "--timeline", old)
         assert tool(*revert, "--timeline", old) == "Nothing to revert.\n"
@@ -377,14 +377,14 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         del etcd.flags["archive"]
         etcd.start()
         assert f"add --timeline {old}" in tool(*revert, code=1)  # the ID tells the timeline
-        stranger = Made(open_objects(str(history.place)))
+        stranger = Made(open_objects(str(history.location)))
         stranger.segment([put(b"key")] * 9)
         said = tool(*revert, "--to-revision=8", code=1)
         assert f"--timeline can name another timeline: {stranger.name}" in said
-        shutil.rmtree(history.place / stranger.name)
+        shutil.rmtree(history.location / stranger.name)
         assert "it has no --archive" in tool(*etcdctl, "archive", "base", code=1)
-    assert f"origin      restored from {old}" in tool("etcdutl", "archive", "info", history.place)
-    assert restored_hash(history.place, tmp_path / "again", "--to-revision=5") == history.hashes[5]
+    assert f"origin      restored from {old}" in tool("etcdutl", "archive", "info", history.location)
+    assert restored_hash(history.location, tmp_path / "again", "--to-revision=5") == history.hashes[5]
 
 
 def test_a_revert_to_a_time_distrusts_the_revisions_of_a_restored_cluster(
@@ -392,11 +392,11 @@ def test_a_revert_to_a_time_distrusts_the_revisions_of_a_restored_cluster(
 ) -> None:
     url = f"http://127.0.0.1:{history.ports[1]}"
     member = [f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
-    restored_hash(history.place, tmp_path, "--to-revision=2", *member)
+    restored_hash(history.location, tmp_path, "--to-revision=2", *member)
     with closing(Etcd(tmp_path, history.ports, unsafe_no_fsync="true")) as etcd:
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         assert etcd.put(b"key1", b"another") == 3
-        tool(*etcdctl, "revert", "key", f"--to-time=@{history.times[3]}", "--from", history.place)
+        tool(*etcdctl, "revert", "key", f"--to-time=@{history.times[3]}", "--from", history.location)
         assert tool(*etcdctl, "get", "key1") == "key1\nvalue3\n"
 
 
@@ -404,15 +404,21 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
     for name in "ab":
         shutil.copytree(history.data, tmp_path / name / "data")
     with (
-        closing(Etcd(tmp_path / "a", archive=history.place, **QUICK)) as first,
-        closing(Etcd(tmp_path / "b", archive=history.place, **QUICK)) as second,
+        closing(Etcd(tmp_path / "a", archive=history.location, **QUICK)) as first,
+        closing(Etcd(tmp_path / "b", archive=history.location, **QUICK)) as second,
     ):
         for etcd in (first, second):
             archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))
         for etcd in (first, second):
             timeline = archived(etcd.client_url, 7)["timeline"]
             [record] = read_range(
-                str(history.place), b"port", b"", 7, timeline=timeline, key_file="", advance=lambda *_: None
+                str(history.location),
+                b"port",
+                b"",
+                7,
+                timeline=timeline,
+                key_file="",
+                advance=lambda *_: None,
             )
             assert KeyValue.FromString(record).value == b"%d" % etcd.port
             assert archived(etcd.client_url, etcd.put(b"own%d" % etcd.port, b""))["timeline"] == timeline
@@ -454,8 +460,8 @@ def key(tmp_path: Path) -> Path:
 
 
 def test_a_member_with_the_wrong_key_serves_reports_and_writes_nothing(tmp_path: Path, key: Path) -> None:
-    place = tmp_path / "archive"
-    with closing(Etcd(tmp_path, archive=place, archive_key_file=key, **QUICK)) as etcd:
+    location = tmp_path / "archive"
+    with closing(Etcd(tmp_path, archive=location, archive_key_file=key, **QUICK)) as etcd:
         status = ["etcdctl", "archive", "status", f"--endpoints={etcd.client_url}", "--command-timeout=60s"]
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key", b"a secret"))
@@ -463,9 +469,11 @@ def test_a_member_with_the_wrong_key_serves_reports_and_writes_nothing(tmp_path:
         assert "\npyetcd_archive_revision 2\n" in fetched(etcd.client_url + "/metrics")
         expected = etcd.hash()
         etcd.stop()
-        written = {path: path.read_bytes() for path in place.glob("*/*/*")}
+        written = {path: path.read_bytes() for path in location.glob("*/*/*")}
         assert not any(b"a secret" in data for data in written.values())
-        assert restored_hash(place, tmp_path / "r", "--to-revision=2", "--archive-key-file", key) == expected
+        assert (
+            restored_hash(location, tmp_path / "r", "--to-revision=2", "--archive-key-file", key) == expected
+        )
         key.write_text("6b" * 32)
         etcd.start()
         etcd.put(b"key", b"more")
@@ -474,10 +482,10 @@ def test_a_member_with_the_wrong_key_serves_reports_and_writes_nothing(tmp_path:
         assert "\npyetcd_archive_healthy 0\n" in fetched(etcd.client_url + "/metrics")
         assert fetched(etcd.client_url + "/health") == '{"health":"true","reason":""}'
         etcd.stop()
-    with closing(Etcd(tmp_path / "r", archive=place, **QUICK)) as restored:  # it has a new ID, and no key
+    with closing(Etcd(tmp_path / "r", archive=location, **QUICK)) as restored:  # it has a new ID, and no key
         until(lambda: "is encrypted" in report(restored.client_url)["last_error"], "it is refused", SECONDS)
         restored.stop()
-    assert {path: path.read_bytes() for path in place.glob("*/*/*")} == written
+    assert {path: path.read_bytes() for path in location.glob("*/*/*")} == written
 
 
 @pytest.mark.parametrize(
@@ -498,16 +506,16 @@ def test_a_bad_setting_refuses_the_start(tmp_path: Path, flag: str, cause: str) 
 @pytest.mark.timeout(1000)  # Go etcd may have to be built first
 @pytest.mark.clusters
 def test_a_follower_archives_under_a_go_leader_and_go_starts_on_its_data(tmp_path: Path) -> None:
-    cluster, place = Cluster(tmp_path, [GO, OURS, OURS], unsafe_no_fsync="true"), tmp_path / "archive"
+    cluster, location = Cluster(tmp_path, [GO, OURS, OURS], unsafe_no_fsync="true"), tmp_path / "archive"
     go, ours, _ = cluster.members
-    ours.flags |= {"archive": str(place), "archive-interval": "100ms"}
+    ours.flags |= {"archive": str(location), "archive-interval": "100ms"}
     with cluster:
         cluster.move_leader(go)
         archived(ours.client_url)
         for number in range(5):
             cluster.retried(lambda number=number: go.client.put(b"key", b"%d" % number))
         archived(ours.client_url, 6)
-        assert restored_hash(place, tmp_path, "--to-revision=4") == go.client.hash_kv(4).hash
+        assert restored_hash(location, tmp_path, "--to-revision=4") == go.client.hash_kv(4).hash
         said = tool(
             "etcdctl",
             "archive",

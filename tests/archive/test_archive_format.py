@@ -58,10 +58,10 @@ def test_a_member_starts_from_a_format_1_archive_with_its_users_and_leases(tmp_p
 
 def rewritten(directory: Path, old: bytes, new: bytes) -> Objects:
     """Copy the plain archive, and replace text in every header."""
-    place = shutil.copytree(KEPT / "plain", directory / "archive")
-    source, target = open_objects(str(KEPT / "plain")), open_objects(str(place))
-    for path in list(place.glob("*/*/*")):
-        name = str(path.relative_to(place))
+    location = shutil.copytree(KEPT / "plain", directory / "archive")
+    source, target = open_objects(str(KEPT / "plain")), open_objects(str(location))
+    for path in list(location.glob("*/*/*")):
+        name = str(path.relative_to(location))
         header, body = source.read(name)
         path.unlink()
         target.create(name, header.replace(old, new), body)
@@ -79,10 +79,10 @@ def test_a_missing_header_field_is_refused_by_name(tmp_path: Path) -> None:
 
 
 def test_a_later_format_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    place = shutil.copytree(KEPT / "plain", tmp_path / "archive")
-    [path] = place.glob("*/bases/*.base")
+    location = shutil.copytree(KEPT / "plain", tmp_path / "archive")
+    [path] = location.glob("*/bases/*.base")
     path.unlink()
     monkeypatch.setattr(objects, "VERSION", 2)
-    open_objects(str(place)).create(str(path.relative_to(place)), b"")
-    said = tool("etcdutl", "archive", "info", place, code=1)
+    open_objects(str(location)).create(str(path.relative_to(location)), b"")
+    said = tool("etcdutl", "archive", "info", location, code=1)
     assert "has format version 2; this program reads version 1" in said

@@ -32,7 +32,7 @@ def _without_keys(server: Scripted, monkeypatch: pytest.MonkeyPatch, tmp_path: P
     monkeypatch.setattr(_buckets, "IDENTITY_PAUSES_SECONDS", (0.0, 0.0))
 
 
-def place(server: Scripted, scheme: str, *, role: bool) -> str:
+def location(server: Scripted, scheme: str, *, role: bool) -> str:
     return f"{scheme}://backups/etcd?endpoint={server.url}{'&credentials=role' * role}"
 
 
@@ -47,9 +47,9 @@ def authorization(server: Scripted) -> str:
 
 
 @pytest.mark.parametrize("scheme", ["s3", "az", "gs"])
-def test_without_keys_nothing_is_asked_unless_the_place_says_so(server: Scripted, scheme: str) -> None:
+def test_without_keys_nothing_is_asked_unless_the_location_says_so(server: Scripted, scheme: str) -> None:
     with pytest.raises(ArchiveError, match=r"needs .*, or the option credentials=role"):
-        open_store(place(server, scheme, role=False), may_create=False)
+        open_store(location(server, scheme, role=False), may_create=False)
     assert not server.requests
 
 
@@ -94,7 +94,7 @@ def test_an_identity_that_cannot_be_used_is_refused_and_not_replaced_by_the_mach
 ) -> None:
     set_all(monkeypatch, {name: value.replace("{url}", server.url) for name, value in variables.items()})
     with pytest.raises(ArchiveError, match=cause) as raised:
-        open_store(place(server, scheme, role=True), may_create=False)
+        open_store(location(server, scheme, role=True), may_create=False)
     assert "hush" not in str(raised.value)
 
 
@@ -110,7 +110,7 @@ def test_aws_asks_the_metadata_service_that_its_usual_variable_names(
     with Scripted() as named:
         named.answers = [(200, b"token"), (200, b"role"), (200, json.dumps(keys).encode())]
         monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"{named.url}/")
-        open_store(place(server, "s3", role=True), may_create=False).read("a")
+        open_store(location(server, "s3", role=True), may_create=False).read("a")
     assert "Credential=named/" in authorization(server)
 
 
@@ -146,7 +146,7 @@ def test_azure_gets_a_token_for_the_configured_identity(
     variables = {name: value.replace("{url}", server.url) for name, value in variables.items()}
     set_all(monkeypatch, PRINCIPAL | variables | {"AZURE_AUTHORITY_HOST": f"{server.url}/"})
     server.answers = [TOKEN, DATA]
-    assert open_store(place(server, "az", role=role), may_create=False).read("a") == (b"data", 4)
+    assert open_store(location(server, "az", role=role), may_create=False).read("a") == (b"data", 4)
     start, field = asked
     assert (server.targets[0].startswith(start), field in server.targets[0]) == (True, True)
     assert authorization(server) == "Bearer token"
@@ -157,7 +157,7 @@ def test_azure_uses_the_key_whatever_else_the_library_finds(
 ) -> None:
     others = {"AZURE_STORAGE_TOKEN": "other", "AZURE_SKIP_SIGNATURE": "true", "AZURE_USE_AZURE_CLI": "true"}
     set_all(monkeypatch, others | {"AZURE_STORAGE_KEY": f"{AZURE_KEY}\n"})
-    open_store(f"{place(server, 'az', role=True)}&account=named", may_create=False).read("a")
+    open_store(f"{location(server, 'az', role=True)}&account=named", may_create=False).read("a")
     assert authorization(server).startswith("SharedKey named:")
 
 
@@ -166,7 +166,7 @@ def test_an_azure_connection_string_is_used_only_for_its_own_account(
 ) -> None:
     monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", f"AccountName=one;AccountKey={AZURE_KEY}")
     with pytest.raises(ArchiveError, match="for another account than two"):
-        open_store(f"{place(server, 'az', role=False)}&account=two", may_create=False)
+        open_store(f"{location(server, 'az', role=False)}&account=two", may_create=False)
 
 
 def test_google_signs_with_the_key_file_whatever_else_the_library_finds(
@@ -176,14 +176,14 @@ def test_google_signs_with_the_key_file_whatever_else_the_library_finds(
         (tmp_path / owner).write_text(service_account_key(owner))
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", f"{tmp_path}/archive\n")
     monkeypatch.setenv("SERVICE_ACCOUNT", f"{tmp_path}/stranger")
-    open_store(place(server, "gs", role=True), may_create=False).read("a")
+    open_store(location(server, "gs", role=True), may_create=False).read("a")
     claims = jwt.decode(authorization(server).split()[1], options={"verify_signature": False})
     assert claims["iss"] == "archive@tests.invalid"
 
 
 def test_google_takes_an_access_token(server: Scripted, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GOOGLE_BEARER_TOKEN", "token\n")
-    open_store(place(server, "gs", role=False), may_create=False).read("a")
+    open_store(location(server, "gs", role=False), may_create=False).read("a")
     assert authorization(server) == "Bearer token"
 
 
@@ -194,7 +194,7 @@ def test_a_role_at_google_is_the_workload_s_and_not_a_person_s_login(
     login.parent.mkdir(parents=True)
     login.write_text(service_account_key("stranger"))
     server.answers = [TOKEN, DATA]
-    open_store(place(server, "gs", role=True), may_create=False).read("a")
+    open_store(location(server, "gs", role=True), may_create=False).read("a")
     assert server.targets[0].startswith("/computeMetadata/v1/instance/service-accounts/default/token")
     assert (authorization(server), os.environ["HOME"]) == ("Bearer token", str(tmp_path))
 
@@ -203,7 +203,7 @@ def test_google_does_not_turn_from_the_named_metadata_service_to_the_machine_s(
     server: Scripted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("GCE_METADATA_IP")
-    open_store(place(server, "gs", role=True), may_create=False)  # this sends no request
+    open_store(location(server, "gs", role=True), may_create=False)  # this sends no request
     assert os.environ["GCE_METADATA_IP"] == os.environ["GCE_METADATA_HOST"]
 
 
@@ -215,13 +215,13 @@ def test_a_failure_of_the_token_service_is_named_as_one_and_not_quoted(
     server.answers = [(status, b"hush")]
     cause = rf": cannot get credentials: the server answered {status} [\w ]+$"
     with pytest.raises(ArchiveError, match=cause) as raised:
-        open_store(place(server, scheme, role=True), may_create=False).read("a")
+        open_store(location(server, scheme, role=True), may_create=False).read("a")
     assert (raised.type, "hush" in str(raised.value)) == (kind, False)
 
 
 def test_an_update_of_azure_s_identity_service_is_outlasted(server: Scripted) -> None:
     server.answers = [(404, b""), (404, b""), TOKEN, (200, b"data")]
-    assert open_store(place(server, "az", role=True), may_create=False).read("a")[0] == b"data"
+    assert open_store(location(server, "az", role=True), may_create=False).read("a")[0] == b"data"
 
 
 def test_a_token_that_aws_does_not_know_yet_is_sent_again(
@@ -236,7 +236,7 @@ def test_a_token_that_aws_does_not_know_yet_is_sent_again(
         files = {"AWS_WEB_IDENTITY_TOKEN_FILE": f"{tmp_path}/token", "AWS_CA_BUNDLE": f"{tmp_path}/ca.pem"}
         set_all(monkeypatch, {**files, "AWS_ROLE_ARN": "role", "AWS_ENDPOINT_URL_STS": service.url})
         with pytest.raises(ArchiveError, match=r"InvalidIdentityToken$") as raised:
-            open_store(place(server, "s3", role=True), may_create=False).read("a")
+            open_store(location(server, "s3", role=True), may_create=False).read("a")
         assert (raised.type, len(service.requests)) == (ArchiveError, 3)
 
 
@@ -244,7 +244,7 @@ def test_a_token_that_aws_does_not_know_yet_is_sent_again(
 def test_an_answer_with_a_malformed_token_is_not_quoted(server: Scripted, scheme: str) -> None:
     server.answers = [(200, b"token"), (200, b"role")] * (scheme == "s3") + [(200, b'"hush"')]
     with pytest.raises(ArchiveError, match="holds no token") as raised:
-        open_store(place(server, scheme, role=True), may_create=False).read("a")
+        open_store(location(server, scheme, role=True), may_create=False).read("a")
     assert (raised.type, "hush" in str(raised.value)) == (ArchiveError, False)
 
 
@@ -256,7 +256,7 @@ def test_a_private_key_that_has_lost_its_line_breaks_is_not_quoted(
     key["private_key"] = key["private_key"].replace("\n", line_break)
     monkeypatch.setenv("GOOGLE_SERVICE_ACCOUNT_KEY", json.dumps(key))
     with pytest.raises(ArchiveError, match=r"\d: the private key is not in PEM; check its line breaks$"):
-        open_store(place(server, "gs", role=False), may_create=False)
+        open_store(location(server, "gs", role=False), may_create=False)
 
 
 @pytest.mark.parametrize(
@@ -271,11 +271,11 @@ def test_a_token_in_place_of_its_file_s_name_is_not_quoted(
 ) -> None:
     set_all(monkeypatch, {name: value.replace("{url}", server.url) for name, value in variables.items()})
     with pytest.raises(ArchiveError, match=r"\d: cannot read the file of the role's token$"):
-        open_store(place(server, "s3", role=True), may_create=False).read("a")
+        open_store(location(server, "s3", role=True), may_create=False).read("a")
 
 
 def test_an_update_of_azure_s_metadata_service_may_pass(server: Scripted) -> None:
-    store = open_store(place(server, "az", role=True), may_create=False)
+    store = open_store(location(server, "az", role=True), may_create=False)
     for answers, kind in (([(410, b"")], Unavailable), ([TOKEN, (410, b"")], ArchiveError)):
         server.answers = answers
         with pytest.raises(ArchiveError, match="410 Gone") as raised:

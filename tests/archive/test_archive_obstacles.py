@@ -38,7 +38,7 @@ def location(bucket: GoogleServer) -> str:
 
 
 @pytest.fixture
-def place(location: str) -> Objects:
+def objects(location: str) -> Objects:
     return open_objects(location)
 
 
@@ -54,29 +54,29 @@ def live(made: Made, days: int, segments_a_day: int = 2) -> Made:
     return made
 
 
-def expire(place: Objects, made: Made) -> None:
-    config = ArchiveConfig("place", retention_seconds=DAY)
-    expire_cluster(place, made.timeline.cluster_id, config, made.end.unix_ms / 1000, made.name)
+def expire(objects: Objects, made: Made) -> None:
+    config = ArchiveConfig("location", retention_seconds=DAY)
+    expire_cluster(objects, made.timeline.cluster_id, config, made.end.unix_ms / 1000, made.name)
 
 
 @pytest.mark.parametrize("answer", [COLD, (409, "BlobArchived")])
 def test_the_newest_state_is_restored_after_a_few_reads_of_cold_objects(
-    bucket: GoogleServer, place: Objects, tmp_path: Path, answer: tuple[int, str]
+    bucket: GoogleServer, objects: Objects, tmp_path: Path, answer: tuple[int, str]
 ) -> None:
-    made = live(Made(place), 2, segments_a_day=50)
+    made = live(Made(objects), 2, segments_a_day=50)
     refuse(bucket, "GET", bucket.objects, answer)
     live(made, 1).segment([put(b"key")])
     bucket.requests.clear()
-    [catalog] = read_catalogs(place)
+    [catalog] = read_catalogs(objects)
     assert rebuild([catalog], Wish(), str(tmp_path / "db"), lambda done: done.reached.revision) == 2
     assert sum(request in bucket.refusals for request in bucket.requests) < 15
     assert not catalog.damage
 
 
 def test_a_cold_segment_stops_only_the_moments_after_it_and_is_named(
-    bucket: GoogleServer, place: Objects, location: str, tmp_path: Path
+    bucket: GoogleServer, objects: Objects, location: str, tmp_path: Path
 ) -> None:
-    made = Made(place)
+    made = Made(objects)
     for _ in range(6):
         made.segment([put(b"key")])
     name = made.timeline.segment_name(5)
@@ -89,9 +89,9 @@ def test_a_cold_segment_stops_only_the_moments_after_it_and_is_named(
 
 
 def test_an_older_timeline_does_not_pass_for_the_newest_while_that_is_cold(
-    bucket: GoogleServer, place: Objects, location: str, tmp_path: Path
+    bucket: GoogleServer, objects: Objects, location: str, tmp_path: Path
 ) -> None:
-    old, new = Made(place), Made(place, 2, unix=2000)
+    old, new = Made(objects), Made(objects, 2, unix=2000)
     restore = "etcdutl", "snapshot", "restore", location, "--to-time=latest", "--data-dir", tmp_path / "data"
     refuse(bucket, "GET", [name for name in bucket.objects if new.name in name], COLD)
     assert f"timeline {new.name} began later" in tool(*restore, code=1)
@@ -101,9 +101,9 @@ def test_an_older_timeline_does_not_pass_for_the_newest_while_that_is_cold(
 
 
 def test_a_restore_does_not_guess_the_revisions_of_a_later_timeline_that_is_cold(
-    bucket: GoogleServer, place: Objects, location: str, tmp_path: Path
+    bucket: GoogleServer, objects: Objects, location: str, tmp_path: Path
 ) -> None:
-    old, new = Made(place), Made(place, 2, unix=2000)
+    old, new = Made(objects), Made(objects, 2, unix=2000)
     refuse(bucket, "GET", [name for name in bucket.objects if new.name in name], COLD)
     restore = "etcdutl", "snapshot", "restore", location, "--to-time=latest", "--timeline", old.name
     said = tool(*restore, "--data-dir", tmp_path / "data", code=1)
@@ -112,38 +112,38 @@ def test_a_restore_does_not_guess_the_revisions_of_a_later_timeline_that_is_cold
 
 
 def test_a_member_begins_beside_a_cold_timeline_and_does_not_remove_it(
-    bucket: GoogleServer, place: Objects
+    bucket: GoogleServer, objects: Objects
 ) -> None:
-    live(Made(place, retention_seconds=0), 1)
+    live(Made(objects, retention_seconds=0), 1)
     cold = set(bucket.objects)
     refuse(bucket, "GET", cold, COLD)
-    check_key(place)
-    tips, unused = find_tips(place, 1)
+    check_key(objects)
+    tips, unused = find_tips(objects, 1)
     assert (tips, unused.serial) == ([], 2)
-    new = live(Made(place, serial=2, unix=2 * DAY), 4)
+    new = live(Made(objects, serial=2, unix=2 * DAY), 4)
     with pytest.raises(ArchiveError, match=r"0001/bases/.*: InvalidObjectState"):
-        expire(place, new)
+        expire(objects, new)
     assert cold < set(bucket.objects)
-    assert len(read_catalogs(place, new.name)[0].bases) == 2
+    assert len(read_catalogs(objects, new.name)[0].bases) == 2
 
 
 def test_a_protected_base_stays_whole_and_the_other_expired_objects_go(
-    bucket: GoogleServer, place: Objects
+    bucket: GoogleServer, objects: Objects
 ) -> None:
-    made = live(Made(place), 4)
-    held = read_catalogs(place)[0].bases[1]
+    made = live(Made(objects), 4)
+    held = read_catalogs(objects)[0].bases[1]
     refuse(bucket, "DELETE", [f"etcd/{held.name}.base", f"etcd/{made.timeline.segment_name(1)}"], LOCKED)
     with pytest.raises(ArchiveError, match=rf"{held.name}\.base .*: RetentionPolicyNotMet, and 1 more"):
-        expire(place, made)
-    [catalog] = read_catalogs(place)
+        expire(objects, made)
+    [catalog] = read_catalogs(objects)
     assert ([base.segment for base in catalog.bases], catalog.damage) == ([3, 7, 9], [])
     assert catalog.numbers == [1, 3, 4, 7, 8, 9]
 
 
 def test_a_revert_waits_for_a_time_while_only_expiry_fails(
-    place: Objects, location: str, monkeypatch: pytest.MonkeyPatch
+    objects: Objects, location: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = Made(place)
+    made = Made(objects)
 
     def archive_and_report(settings: object) -> tuple[dict[str, object], str]:
         made.segment()
@@ -155,9 +155,9 @@ def test_a_revert_waits_for_a_time_while_only_expiry_fails(
 
 
 def test_expire_says_what_it_has_removed_beside_a_protected_object(
-    bucket: GoogleServer, place: Objects, location: str
+    bucket: GoogleServer, objects: Objects, location: str
 ) -> None:
-    name = live(Made(place), 1).timeline.segment_name(1)
+    name = live(Made(objects), 1).timeline.segment_name(1)
     refuse(bucket, "DELETE", [f"etcd/{name}"], LOCKED)
     said = tool("etcdutl", "archive", "expire", location, code=1)
     assert ("Removed 3 objects" in said, name in said) == (True, True)
@@ -175,12 +175,12 @@ def test_expire_says_what_it_has_removed_beside_a_protected_object(
         "T/log/old/log/000000000009.segment",
     ],
 )
-def test_a_foreign_name_is_passed_over(bucket: GoogleServer, place: Objects, name: str) -> None:
-    made, _ = live(Made(place), 1), Made(place, 2)
+def test_a_foreign_name_is_passed_over(bucket: GoogleServer, objects: Objects, name: str) -> None:
+    made, _ = live(Made(objects), 1), Made(objects, 2)
     bucket.objects["etcd/README"] = b"foreign"
-    before = [catalog.sizes for catalog in read_catalogs(place)]
+    before = [catalog.sizes for catalog in read_catalogs(objects)]
     bucket.objects[f"etcd/{name.replace('T', made.name)}"] = b"foreign"
-    assert [catalog.sizes for catalog in read_catalogs(place)] == before
+    assert [catalog.sizes for catalog in read_catalogs(objects)] == before
 
 
 @pytest.mark.parametrize(
@@ -188,27 +188,27 @@ def test_a_foreign_name_is_passed_over(bucket: GoogleServer, place: Objects, nam
     [(["nightly\t.db"], "nightly\\t.db"), (["a\x01"], "a\\u{1}"), (["/a", "z//b"], "z//b")],
 )
 def test_a_name_that_no_listing_can_pass_is_named_and_stops_no_known_timeline(
-    bucket: GoogleServer, place: Objects, names: list[str], shown: str
+    bucket: GoogleServer, objects: Objects, names: list[str], shown: str
 ) -> None:
-    made = live(Made(place), 1)
-    [tip], _ = find_tips(place, made.timeline.cluster_id)
+    made = live(Made(objects), 1)
+    [tip], _ = find_tips(objects, made.timeline.cluster_id)
     bucket.objects |= {f"etcd/{name}": b"foreign" for name in names}
     with pytest.raises(ArchiveError, match=re.escape(f'"etcd/{shown}" cannot be listed')):
-        read_catalogs(place)
+        read_catalogs(objects)
     made.segment([put(b"key")])
     followed = follow(tip)
     assert followed is not None
     assert followed.free == tip.free + 1
 
 
-def test_a_denied_object_is_missing_only_if_no_listing_has_it(bucket: GoogleServer, place: Objects) -> None:
-    made = live(Made(place), 1)
+def test_a_denied_object_is_missing_only_if_no_listing_has_it(bucket: GoogleServer, objects: Objects) -> None:
+    made = live(Made(objects), 1)
     stored, absent = map(made.timeline.segment_name, (2, 4))
     refuse(bucket, "GET", [f"etcd/{stored}", f"etcd/{absent}"], (403, "AccessDenied"))
     with pytest.raises(Missing):
-        place.read(absent)
+        objects.read(absent)
     with pytest.raises(ArchiveError, match=r"AccessDenied$"):
-        place.read(stored)
+        objects.read(stored)
 
 
 def test_a_key_file_is_read_again_when_it_changes(

@@ -107,9 +107,9 @@ def made(tmp_path: Path) -> Made:
     return made
 
 
-def log(place: Path, made: Made, *arguments: str, end: int = 39, error: str = "") -> list[str]:
+def log(location: Path, made: Made, *arguments: str, end: int = 39, error: str = "") -> list[str]:
     """Return the lines before the one that must say where the answer ends. Only an `error` may follow it."""
-    source = "--from", place, "--timeline", made.name
+    source = "--from", location, "--timeline", made.name
     said = tool("etcdctl", "archive", "log", *source, *arguments, code=int(bool(error))).splitlines()
     if error:
         assert error in said.pop()

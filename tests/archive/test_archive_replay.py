@@ -49,8 +49,8 @@ def archive(made: Made, entries: list[bytes], doubt_ms: int = 0, revisions: int 
     made.number += 1
 
 
-def restored_rights(place, path: str) -> list[int]:
-    rebuild(read_catalogs(place), Wish(), path, lambda replay: None)
+def restored_rights(objects, path: str) -> list[int]:
+    rebuild(read_catalogs(objects), Wish(), path, lambda replay: None)
     backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
     role = Role.FromString(backend.get(schema.AUTH_ROLES, b"role"))
     backend.discard()
@@ -60,15 +60,15 @@ def restored_rights(place, path: str) -> list[int]:
 @pytest.mark.parametrize("doubt_ms", [0, 500])
 @pytest.mark.parametrize("formerly_written", [0, 2, len(GRANTS)])
 def test_each_grant_is_replayed_as_its_writer_applied_it(tmp_path, monkeypatch, formerly_written, doubt_ms):
-    place = open_objects(str(tmp_path))
-    made = Made(place)
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
     with monkeypatch.context() as former_release:
         former_release.setattr(layout, "has_grants", lambda batch: False)
         archive(made, [ROLE, *GRANTS[:formerly_written]], doubt_ms)
     archive(made, [b"", *GRANTS[formerly_written:]], doubt_ms)
     lowered, doubled = [Permission.READ], [Permission.READ, Permission.READWRITE]
     expected = lowered if formerly_written == len(GRANTS) else doubled
-    assert sorted(restored_rights(place, str(tmp_path / "db"))) == expected
+    assert sorted(restored_rights(objects, str(tmp_path / "db"))) == expected
 
 
 def test_the_mark_changes_no_time_and_only_grants_get_it(tmp_path):
@@ -82,12 +82,12 @@ def test_the_mark_changes_no_time_and_only_grants_get_it(tmp_path):
 
 @pytest.mark.parametrize("wish", [Wish(), Wish(2)])
 def test_a_write_that_the_member_had_refused_fails_the_replay(tmp_path, wish):
-    place = open_objects(str(tmp_path))
-    made = Made(place)
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
     made.segment([put(b"accepted")])
     archive(made, [put(b"refused")])
     with pytest.raises(ArchiveError, match="has revision 3, but the member had 2"):
-        rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
+        rebuild(read_catalogs(objects), wish, str(tmp_path / "db"), lambda replay: None)
 
 
 def record_hash(made: Made, revision: int) -> None:
@@ -99,25 +99,25 @@ def record_hash(made: Made, revision: int) -> None:
 
 @pytest.mark.parametrize("wish", [Wish(), Wish(2), Wish(unix_ms=1_010_000)])
 def test_the_hash_in_an_empty_segment_after_the_target_is_compared(tmp_path, wish):
-    place = open_objects(str(tmp_path))
-    made = Made(place)
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
     made.segment([put(b"key")])
     made.segment()
     record_hash(made, 2)
     made.segment()
     with pytest.raises(ArchiveError, match="at revision 2 the rebuilt database has the hash"):
-        rebuild(read_catalogs(place), wish, str(tmp_path / "db"), lambda replay: None)
+        rebuild(read_catalogs(objects), wish, str(tmp_path / "db"), lambda replay: None)
 
 
 def test_a_hash_beyond_the_target_does_not_hide_an_earlier_one(tmp_path):
-    place = open_objects(str(tmp_path))
-    made = Made(place)
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
     made.segment([put(b"key")])
     record_hash(made, 2)
     made.segment([put(b"key")] * 4)
     record_hash(made, 6)
     with pytest.raises(ArchiveError, match="at revision 2 the rebuilt database has the hash"):
-        rebuild(read_catalogs(place), Wish(3), str(tmp_path / "db"), lambda replay: None)
+        rebuild(read_catalogs(objects), Wish(3), str(tmp_path / "db"), lambda replay: None)
 
 
 def compaction(revision: int) -> bytes:
@@ -131,8 +131,8 @@ def put_after_reading(key: bytes, revision: int) -> bytes:
 
 @pytest.mark.parametrize("shares_batch_with_a_write", [False, True])
 def test_a_revision_has_all_that_happened_before_the_next_one(tmp_path, shares_batch_with_a_write):
-    place, path = open_objects(str(tmp_path)), str(tmp_path / "db")
-    made = Made(place)
+    objects, path = open_objects(str(tmp_path)), str(tmp_path / "db")
+    made = Made(objects)
     made.segment([put(b"a"), put(b"b")])
     entries = [ROLE, DELETE_ROLE, compaction(3), put_after_reading(b"refused", 2), role(b"last")]
     if shares_batch_with_a_write:
@@ -140,7 +140,7 @@ def test_a_revision_has_all_that_happened_before_the_next_one(tmp_path, shares_b
     else:
         archive(made, entries)
         made.segment([put(b"c")])
-    rebuild(read_catalogs(place), Wish(3), path, lambda replay: None)
+    rebuild(read_catalogs(objects), Wish(3), path, lambda replay: None)
     backend = Backend.open(OsFiles(), path, None, checksums=False, sync=False)
     records, roles = backend.scan(schema.KEY, b""), backend.scan(schema.AUTH_ROLES, b"")
     scheduled = backend.get(schema.META, schema.SCHEDULED_COMPACT)
@@ -153,10 +153,10 @@ def test_a_revision_has_all_that_happened_before_the_next_one(tmp_path, shares_b
 
 @pytest.mark.parametrize("later_writes", [1, 2, 5])
 def test_a_refused_write_does_not_take_the_place_of_another_in_its_batch(tmp_path, later_writes):
-    place = open_objects(str(tmp_path))
-    made = Made(place)
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
     made.segment([put(b"a")])
     archive(made, [put(b"refused"), *[put(b"applied")] * later_writes], revisions=later_writes)
     cause = f"has revision {3 + later_writes}, but the member had {2 + later_writes}"
     with pytest.raises(ArchiveError, match=cause):
-        rebuild(read_catalogs(place), Wish(3), str(tmp_path / "db"), lambda _: None)
+        rebuild(read_catalogs(objects), Wish(3), str(tmp_path / "db"), lambda _: None)

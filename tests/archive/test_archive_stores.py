@@ -207,7 +207,7 @@ def test_a_key_file_is_read_as_people_save_it(tmp_path: Path) -> None:
 
 
 def test_a_bad_address_is_refused_with_its_cause(bucket: str) -> None:
-    for place, cause in (
+    for location, cause in (
         (bucket.replace("backups", "absent"), "NoSuchBucket|ContainerNotFound"),
         (bucket.replace("://", "://key:secret@", 1), "without credentials"),
         (f"b2{bucket[2:]}", "or s3://.*, az://.* or gs://"),
@@ -216,7 +216,7 @@ def test_a_bad_address_is_refused_with_its_cause(bucket: str) -> None:
         (bucket + "&sig=secret", "the options"),
     ):
         with pytest.raises(ArchiveError, match=cause) as raised:
-            open_store(place, may_create=False).folders()
+            open_store(location, may_create=False).folders()
         assert (raised.type, "secret" in str(raised.value)) == (ArchiveError, False)
 
 

@@ -37,7 +37,7 @@ def proxy(cloud: BucketServer) -> Iterator[TroubledProxy]:
 
 
 @pytest.fixture
-def place(cloud: BucketServer, proxy: TroubledProxy) -> str:
+def location(cloud: BucketServer, proxy: TroubledProxy) -> str:
     return cloud._replace(url=proxy.url).new_place()
 
 
@@ -57,9 +57,9 @@ def first(trouble: str, times: int = 1) -> Callable[[str, str], str]:
 
 @pytest.mark.parametrize("trouble", TROUBLES)
 def test_each_call_of_a_tool_outlasts_two_minutes_of_trouble(
-    place: str, proxy: TroubledProxy, pauses: list[float], trouble: str
+    location: str, proxy: TroubledProxy, pauses: list[float], trouble: str
 ) -> None:
-    objects = open_objects(place, waits=True)
+    objects = open_objects(location, waits=True)
     store = objects.store
     for call, expected in (
         (lambda: objects.create("a/b", b"header", b"body"), None),
@@ -77,14 +77,14 @@ def test_each_call_of_a_tool_outlasts_two_minutes_of_trouble(
 
 
 def test_a_silent_connection_is_replaced_and_a_tool_says_that_it_waits(
-    place: str, proxy: TroubledProxy, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    location: str, proxy: TroubledProxy, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(_buckets, "FIRST_TIMEOUT", timedelta(seconds=0.3))
     monkeypatch.setattr(_patience, "SILENCE_SECONDS", 0.001)
     proxy.trouble = first(SILENCE)
-    open_objects(place).create("a/b", b"header")
+    open_objects(location).create("a/b", b"header")
     proxy.trouble = first(SILENCE)
-    assert open_objects(place, waits=True).read("a/b") == (b"header", b"")
+    assert open_objects(location, waits=True).read("a/b") == (b"header", b"")
     assert (
         "Waiting for the archive: the store has not finished the request to read a/b"
         in capsys.readouterr().err
@@ -92,7 +92,7 @@ def test_a_silent_connection_is_replaced_and_a_tool_says_that_it_waits(
     monkeypatch.setattr(_buckets, "REQUEST_TIMEOUT", timedelta(seconds=0.3))
     proxy.trouble = lambda method, path: SILENCE
     with pytest.raises(Unavailable, match="did not answer in time"):
-        open_objects(place).read("a/b")
+        open_objects(location).read("a/b")
 
 
 def test_a_tool_names_lasting_trouble_now_and_then_and_gives_up(
@@ -100,7 +100,7 @@ def test_a_tool_names_lasting_trouble_now_and_then_and_gives_up(
 ) -> None:
     server.answers = [SLOW_DOWN]
     with pytest.raises(ArchiveError, match=r"^gave up after 300 seconds: cannot read .*: SlowDown$"):
-        open_objects(server.place, waits=True).read("a")
+        open_objects(server.location, waits=True).read("a")
     said = Counter(capsys.readouterr().err.splitlines())
     notice = f"Waiting for the archive: cannot read s3://backups/etcd/a at {server.url}: SlowDown"
     assert list(said) == [notice]
@@ -109,7 +109,7 @@ def test_a_tool_names_lasting_trouble_now_and_then_and_gives_up(
 
 def test_after_a_lasting_error_no_other_call_of_the_tool_waits(server: Scripted, pauses: list[float]) -> None:
     server.answers = [(403, b"<Code>AccessDenied</Code>"), SLOW_DOWN]
-    objects = open_objects(server.place, waits=True)
+    objects = open_objects(server.location, waits=True)
     for name in "ab":
         with pytest.raises(ArchiveError, match="AccessDenied"):
             objects.read(name)
@@ -118,9 +118,9 @@ def test_after_a_lasting_error_no_other_call_of_the_tool_waits(server: Scripted,
 
 @pytest.mark.parametrize("key", [b"", KEY], ids=["plain", "encrypted"])
 def test_a_write_whose_answer_was_lost_is_no_conflict_but_another_writer_s_is(
-    place: str, proxy: TroubledProxy, key: bytes
+    location: str, proxy: TroubledProxy, key: bytes
 ) -> None:
-    objects = Objects(open_objects(place).store, key)
+    objects = Objects(open_objects(location).store, key)
     proxy.trouble = first("late error")
     objects.create("a/b", b"header", b"body")
     assert proxy.caused["late error"] == 1
@@ -140,14 +140,14 @@ def test_of_several_writers_of_the_same_content_exactly_one_wins(tmp_path: Path,
 
 
 def test_a_member_archives_and_is_restored_while_a_tenth_of_all_requests_fail(
-    place: str, proxy: TroubledProxy, tmp_path: Path
+    location: str, proxy: TroubledProxy, tmp_path: Path
 ) -> None:
     chance, troubles = Random(1), cycle(TROUBLES)
     proxy.trouble = lambda method, path: next(troubles) if chance.random() < 0.1 else ""
     (tmp_path / "key").write_text(KEY.hex())
     key = f"--archive-key-file={tmp_path / 'key'}"
     flags = {"archive_interval": "100ms", "archive_key_file": tmp_path / "key", "unsafe_no_fsync": "true"}
-    with closing(Etcd(tmp_path, archive=place, **flags)) as etcd:
+    with closing(Etcd(tmp_path, archive=location, **flags)) as etcd:
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
         for number in range(10):
@@ -156,21 +156,21 @@ def test_a_member_archives_and_is_restored_while_a_tenth_of_all_requests_fail(
         revision, expected = etcd.put(b"key", b"good"), etcd.hash()
         archived(etcd.client_url, etcd.put(b"key", b"bad"))
         assert "Reverted 1 key" in tool(
-            *etcdctl, "revert", "key", "--to-revision", revision, "--from", place, key
+            *etcdctl, "revert", "key", "--to-revision", revision, "--from", location, key
         )
         assert f"revision {revision}  put key" in tool(*etcdctl, "archive", "log", "key", key)
         until(lambda: set(TROUBLES) <= set(proxy.caused), "each trouble has occurred", SECONDS)
         assert archived(etcd.client_url)["gaps"] == 0
         etcd.stop()
-    assert restored_hash(place, tmp_path / "restored", "--to-revision", revision, key) == expected
-    assert "The archive is sound." in tool("etcdutl", "archive", "verify", "--restore", place, key)
-    assert "Removed" in tool("etcdutl", "archive", "expire", "--retention=1ms", place, key)
-    assert "The archive is sound." in tool("etcdutl", "archive", "verify", place, key)
+    assert restored_hash(location, tmp_path / "restored", "--to-revision", revision, key) == expected
+    assert "The archive is sound." in tool("etcdutl", "archive", "verify", "--restore", location, key)
+    assert "Removed" in tool("etcdutl", "archive", "expire", "--retention=1ms", location, key)
+    assert "The archive is sound." in tool("etcdutl", "archive", "verify", location, key)
 
 
 @pytest.mark.parametrize("cloud", ["google"], indirect=True)
 def test_a_base_keeps_its_parts_through_trouble_and_delays_neither_clients_nor_a_stop(
-    place: str, proxy: TroubledProxy, tmp_path: Path
+    location: str, proxy: TroubledProxy, tmp_path: Path
 ) -> None:
     first_parts: list[str] = []
 
@@ -178,7 +178,7 @@ def test_a_base_keeps_its_parts_through_trouble_and_delays_neither_clients_nor_a
         first_parts.extend([path] * (method == "PUT" and path.endswith("000000%2Epart")))
         return "late reset" if method == "PUT" and path.endswith("000001%2Epart") else ""
 
-    with closing(Etcd(tmp_path, archive=place, archive_interval="200ms", unsafe_no_fsync="true")) as etcd:
+    with closing(Etcd(tmp_path, archive=location, archive_interval="200ms", unsafe_no_fsync="true")) as etcd:
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         command = [Path(sys.executable).with_name("etcdctl"), *etcdctl[1:], "archive", "base"]
         archived(etcd.client_url)
@@ -194,7 +194,7 @@ def test_a_base_keeps_its_parts_through_trouble_and_delays_neither_clients_nor_a
             assert "Archived a base" in base.stdout.read()
         assert len(first_parts) == 1
         archived(etcd.client_url)
-        assert "is sound" in tool("etcdutl", "archive", "verify", "--restore", place)
+        assert "is sound" in tool("etcdutl", "archive", "verify", "--restore", location)
 
         proxy.trouble = lose_second_part
         with subprocess.Popen(command, stderr=subprocess.DEVNULL):

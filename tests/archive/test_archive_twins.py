@@ -13,16 +13,16 @@ from pyetcd.archive.twins import Twins
 from tests.archive.made_timelines import Made, put
 
 
-def second_reaches(place: Objects, number: int, index: int, entry: bytes) -> None:
+def second_reaches(objects: Objects, number: int, index: int, entry: bytes) -> None:
     moment = Moment(index, 1, 0)
     header = SegmentHeader(number, "f-1", 1, moment, moment, fingerprint_of(entry), 0)
-    Timeline(place, timeline_name(1, 2)).write_segment(header, ())
+    Timeline(objects, timeline_name(1, 2)).write_segment(header, ())
 
 
-def reports(twins: Twins, place: Objects) -> int:
+def reports(twins: Twins, objects: Objects) -> int:
     """Count the timelines whose members would report a twin."""
     count = 0
-    for tip in find_tips(place, 1)[0]:
+    for tip in find_tips(objects, 1)[0]:
         try:
             twins.check(tip)
         except ArchiveError:
@@ -31,29 +31,29 @@ def reports(twins: Twins, place: Objects) -> int:
 
 
 def test_a_second_timeline_is_found_once_one_reaches_the_end_of_the_other(tmp_path: Path) -> None:
-    place = open_objects(str(tmp_path))
-    first, twins = Made(place), Twins(place)
-    second_reaches(place, 1, first.end.entry + 2, put(b"shared"))
-    assert reports(twins, place) == 0
+    objects = open_objects(str(tmp_path))
+    first, twins = Made(objects), Twins(objects)
+    second_reaches(objects, 1, first.end.entry + 2, put(b"shared"))
+    assert reports(twins, objects) == 0
     first.segment([put(b"before"), put(b"shared"), put(b"after")])
-    assert reports(twins, place) == 2
+    assert reports(twins, objects) == 2
 
 
 def test_a_copy_that_began_at_an_entry_of_its_original_is_no_twin(tmp_path: Path) -> None:
-    place = open_objects(str(tmp_path))
-    first, twins = Made(place), Twins(place)
+    objects = open_objects(str(tmp_path))
+    first, twins = Made(objects), Twins(objects)
     first.segment([put(b"shared"), put(b"the original's"), put(b"after")])
-    second_reaches(place, 1, first.end.entry - 2, put(b"shared"))
-    reports(twins, place)
-    second_reaches(place, 2, first.end.entry - 1, put(b"the copy's"))
-    assert reports(twins, place) == 0
+    second_reaches(objects, 1, first.end.entry - 2, put(b"shared"))
+    reports(twins, objects)
+    second_reaches(objects, 2, first.end.entry - 1, put(b"the copy's"))
+    assert reports(twins, objects) == 0
 
 
 def test_a_login_does_not_hide_a_second_timeline(tmp_path: Path) -> None:
-    place = open_objects(str(tmp_path))
-    first, twins = Made(place), Twins(place)
+    objects = open_objects(str(tmp_path))
+    first, twins = Made(objects), Twins(objects)
     first.segment([b"", put(b"shared"), put(b"after")])
-    second_reaches(place, 1, first.end.entry - 2, b"a login")
-    reports(twins, place)
-    second_reaches(place, 2, first.end.entry - 1, put(b"shared"))
-    assert reports(twins, place) == 2
+    second_reaches(objects, 1, first.end.entry - 2, b"a login")
+    reports(twins, objects)
+    second_reaches(objects, 2, first.end.entry - 1, put(b"shared"))
+    assert reports(twins, objects) == 2

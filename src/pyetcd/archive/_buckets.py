@@ -44,7 +44,7 @@ CONFLICT_PAUSES_SECONDS: Final = (0.05, 0.2, 0.8)  # Google takes one write a se
 IDENTITY_PAUSES_SECONDS: Final = (1.0, 2.0, 4.0, 8.0)  # a wrong identity is reported only after these
 LIBRARY_THREADS: Final = 2  # by default it starts one for each core
 
-_PLACE: Final = re.compile(r"\w+://([\w.-]+)(/[^?]*)?(?:\?(.*))?", re.ASCII)
+_LOCATION: Final = re.compile(r"\w+://([\w.-]+)(/[^?]*)?(?:\?(.*))?", re.ASCII)
 # The library fails a whole listing for a name with the part "", "." or "..". These sort before this text, and
 # the archive's names after it.
 _AFTER_BAD_NAMES: Final = "0"
@@ -57,16 +57,16 @@ Result = TypeVar("Result")
 class Bucket:
     """Creates an object on the condition that it is absent, and refuses a server that ignores this."""
 
-    def __init__(self, place: str) -> None:
-        scheme = place.partition("://")[0]
-        match = _PLACE.fullmatch(place)
+    def __init__(self, location: str) -> None:
+        scheme = location.partition("://")[0]
+        match = _LOCATION.fullmatch(location)
         if match is None or scheme not in CLOUDS:
             raise ArchiveError(
-                "a bucket's place must have the form SCHEME://BUCKET/PREFIX, without credentials"
+                "a bucket's location must have the form SCHEME://BUCKET/PREFIX, without credentials"
             )
         self._bucket, self._prefix, self._query = match.groups(default="")
         self._cloud = CLOUDS[scheme]
-        self._location = place.partition("?")[0].rstrip("/")
+        self._location = location.partition("?")[0].rstrip("/")
         self._overwrites: bool | None = None  # unknown before the first write
         self._was_reached = False
         self._opening = threading.Lock()

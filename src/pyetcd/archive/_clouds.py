@@ -1,4 +1,4 @@
-"""Finds each cloud's server and credentials, from a place's options and the cloud's usual variables.
+"""Finds each cloud's server and credentials, from a location's options and the cloud's usual variables.
 
 Left to itself, the library tries one source of credentials after another, and ends at the machine's metadata
 service. So the source is chosen here, by the same rules for every cloud:
@@ -52,7 +52,7 @@ _GOOGLE_SOURCES: Final = (*_GOOGLE_FILES, "GOOGLE_SERVICE_ACCOUNT_KEY", "GOOGLE_
 
 
 class Access(NamedTuple):
-    """The library's settings for one place."""
+    """The library's settings for one location."""
 
     config: Config
     endpoint: str  # empty for the cloud's own
@@ -72,12 +72,12 @@ class Access(NamedTuple):
 
 
 def _options(query: str, cloud: str, **forms: str) -> dict[str, str]:
-    """Parse a place's query. `forms` has the options that the cloud adds to `endpoint` and `credentials`."""
+    """Parse a location's query. `forms` has the cloud's options beside `endpoint` and `credentials`."""
     forms = {"endpoint": "URL", **forms}
     options = dict(parse_qsl(query, keep_blank_values=True))
     if options.keys() - {*forms, "credentials"} or options.get("credentials", "") not in ("", "role"):
         listed = ", ".join(f"{name}={form}" for name, form in forms.items())
-        raise ArchiveError(f"the options of a place in {cloud} are {listed} and credentials=role")
+        raise ArchiveError(f"the options of a location in {cloud} are {listed} and credentials=role")
     return options
 
 
@@ -366,7 +366,7 @@ class Cloud(NamedTuple):
     """What differs between the kinds of bucket."""
 
     client: Callable[..., S3Store | AzureStore | GCSStore]
-    access: Callable[[str], Access]  # from a place's query; raises ArchiveError
+    access: Callable[[str], Access]  # from a location's query; raises ArchiveError
     variable_prefix: str
     authority_variable: str  # names a file of certificates
     condition: str  # the header of a conditional write

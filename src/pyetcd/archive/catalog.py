@@ -236,7 +236,7 @@ def read_catalogs(objects: Objects, only: str = "", unreadable: list[str] | None
         raise Unreadable(f"{errors[0]}; or choose another timeline with --timeline: {names}")
     catalogs = [catalog for catalog in catalogs if catalog.log_sizes or catalog.base_sizes]
     if not catalogs:
-        raise ArchiveError("there is no archive in this place; give the value of the members' --archive")
+        raise ArchiveError("there is no archive at this location; give the value of the members' --archive")
     return catalogs
 
 

@@ -62,13 +62,15 @@ def read_key(path: str) -> bytes:
     raise ArchiveError(f"{path} does not hold a 256-bit key; `openssl rand -hex 32` makes one")
 
 
-def open_objects(place: str, key_file: str = "", *, may_create: bool = False, waits: bool = False) -> Objects:
+def open_objects(
+    location: str, key_file: str = "", *, may_create: bool = False, waits: bool = False
+) -> Objects:
     """Return the objects at a location. This checks its form and reads the key, but accesses no store.
 
     With `waits`, which is for tools, each call to a bucket outlasts passing trouble and reports it.
     """
-    store = open_store(place, may_create=may_create)
-    if waits and "://" in place:
+    store = open_store(location, may_create=may_create)
+    if waits and "://" in location:
         store = PatientStore(store)
     if key_file:
         return Objects(store, read_key(key_file))

@@ -314,7 +314,7 @@ def scratch_database() -> Iterator[str]:
 
 
 def read_range(
-    place: str,
+    location: str,
     key: bytes,
     range_end: bytes,
     revision: int,
@@ -330,7 +330,7 @@ def read_range(
         answer = work if isinstance(work, Answer) else finish(work)
         return [each.SerializeToString() for each in RangeResponse.FromString(b"".join(answer.body)).kvs]
 
-    catalogs = read_catalogs(open_objects(place, key_file, waits=True), timeline)
+    catalogs = read_catalogs(open_objects(location, key_file, waits=True), timeline)
     require_one_at_a_time(catalogs)
     with scratch_database() as path:
         return rebuild(catalogs, Wish(revision), path, read, advance)

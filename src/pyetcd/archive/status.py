@@ -40,8 +40,8 @@ class ArchiveStatus:
         self.gaps = 0
         self._member = member
         self._config = member.config.archive
-        place = self._config.place
-        self._location = place if "://" in place else os.path.abspath(place)
+        location = self._config.location
+        self._location = location if "://" in location else os.path.abspath(location)
         self._backlog = backlog
         self._clock = clock
         self._unix = unix

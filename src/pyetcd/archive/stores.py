@@ -43,20 +43,20 @@ class ObjectStore(Protocol):
         """Remove an object if it exists. Raises Protected."""
 
 
-def open_store(place: str, *, may_create: bool) -> ObjectStore:
+def open_store(location: str, *, may_create: bool) -> ObjectStore:
     """Return the store for a directory or a bucket's address, without accessing it."""
-    if place.startswith(("s3://", "az://", "gs://")):
+    if location.startswith(("s3://", "az://", "gs://")):
         try:
             from pyetcd.archive._buckets import Bucket
         except ImportError as error:
             raise ArchiveError(f"an archive in a bucket needs pyetcd's extra `buckets`: {error}") from None
-        return Bucket(place)
-    if not place or "://" in place:
+        return Bucket(location)
+    if not location or "://" in location:
         raise ArchiveError(
-            "an archive's place must be the path of a directory, "
+            "an archive's location must be the path of a directory, "
             "or s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX"
         )
-    return Directory(place, may_create)
+    return Directory(location, may_create)
 
 
 def _is_absent(path: str) -> bool:

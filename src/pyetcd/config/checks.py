@@ -257,7 +257,7 @@ def _check_timing(config: ServerConfig) -> None:
 
 
 def _check_archive(archive: ArchiveConfig) -> None:
-    if not archive.place and archive != ArchiveConfig():
+    if not archive.location and archive != ArchiveConfig():
         _log.warn("the --archive-* flags have no effect without --archive")
     for name, seconds, least in (
         ("interval", archive.interval_seconds, ARCHIVE_INTERVAL_SECONDS_MIN),
@@ -280,7 +280,7 @@ def _check_archive(archive: ArchiveConfig) -> None:
 def _check_paths(config: ServerConfig) -> None:
     """Refuse what would become a file's name by mistake: a switch's value, the next flag, an unexpanded ~."""
     for name, path, form in (
-        ("archive", config.archive.place, "a directory or a bucket such as s3://BUCKET/PREFIX"),
+        ("archive", config.archive.location, "a directory or a bucket such as s3://BUCKET/PREFIX"),
         ("audit-log-path", config.audit.path, "a file, stdout or stderr"),
     ):
         if name == "audit-log-path" and path in ("stdout", "stderr"):

@@ -1006,7 +1006,7 @@ _ARCHIVE_FLAGS: Final = (
     Flag(
         "archive",
         ValueKind.STRING,
-        field="archive.place",
+        field="archive.location",
         help="Archive all changes in this directory, or in s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or "
         "gs://BUCKET/PREFIX.",
         is_ours=True,

@@ -87,9 +87,9 @@ class AuditConfig:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveConfig:
-    """Settings of the continuous archive. An empty place disables it."""
+    """Settings of the continuous archive. An empty location disables it."""
 
-    place: str = ""
+    location: str = ""
     interval_seconds: float = 10.0
     base_interval_seconds: float = 24 * 3600.0
     retention_seconds: float = 7 * 24 * 3600.0  # 0: for ever

@@ -263,11 +263,11 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     undo, files, executor, certificates = outside.undo, outside.files, outside.executor, outside.certificates
     loop = asyncio.get_running_loop()
     archive = None
-    if config.archive.place:
+    if config.archive.location:
         from pyetcd.archive.archiver import Archiver
         from pyetcd.archive.objects import open_objects
 
-        archive = open_objects(config.archive.place, config.archive.key_file, may_create=True)
+        archive = open_objects(config.archive.location, config.archive.key_file, may_create=True)
     server_name = initial.server_name if initial is not None else ""
     peer_wire = PeerWire(
         loop,

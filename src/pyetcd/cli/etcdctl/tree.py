@@ -301,7 +301,7 @@ def archive_command() -> Command:
                 "since", "", "begin at this time, as '2h' or a date (default: a day before the archive's end)"
             ),
             switch("deletions", "list only the revisions that delete keys"),
-            text("from", "", "the archive's place (default: the members' --archive)"),
+            text("from", "", "the archive's location (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline, not the cluster's own"),
         ],

@@ -89,7 +89,9 @@ def _archive_flags() -> list[Flag]:
 def _archive() -> Command:
     def command(name: str, summary: str, *flags: Flag) -> Command:
         run = later("archive", name)
-        return Command(f"{name} <place>", summary, run, flags=[*flags, *_archive_flags()], check=exactly_one)
+        return Command(
+            f"{name} <location>", summary, run, flags=[*flags, *_archive_flags()], check=exactly_one
+        )
 
     return Command(
         "archive <subcommand>",

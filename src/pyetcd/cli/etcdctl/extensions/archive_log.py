@@ -33,7 +33,7 @@ def log(call: Invocation) -> None:
         raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
     listing = Listing(form == "json", call.on("deletions"))
     with reading(call, settings) as source:
-        objects = open_objects(source.place, source.key_file, waits=True)
+        objects = open_objects(source.location, source.key_file, waits=True)
         [catalog] = read_catalogs(objects, source.timeline)
         since_ms = _last_day_ms(catalog) if since_ms is None else since_ms
         History(catalog, prefix, since_ms, listing.show).run()

@@ -34,7 +34,7 @@ _WAIT_SECONDS = 30  # three times the default --archive-interval
 
 
 class Source(NamedTuple):
-    place: str
+    location: str
     key_file: str
     timeline: str
 
@@ -46,22 +46,22 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
     A `revision` that the cluster's timeline never had is refused with the name of a retired one that has it.
     """
     logs.setup("info", "console", [])  # a replay would log as a member does
-    place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
+    location, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
     others: list[str] = []
     try:
-        if not place or not timeline:
+        if not location or not timeline:
             report, causes = _archiving_member(settings)
-            place = place or str(report.get("place", ""))
-            if not place:
+            location = location or str(report.get("place", ""))
+            if not location:
                 raise ArchiveError(
                     f"no member has reported where its archive is{causes}; give its location with --from"
                 )
-            if not timeline and (found := timelines(open_objects(place, key_file, waits=True))):
+            if not timeline and (found := timelines(open_objects(location, key_file, waits=True))):
                 chosen = _own(found, str(report.get("timeline", "")), settings)
                 if revision and len(found) > 1:
                     _refuse_retired(revision, chosen, found, settings)
                 timeline, others = chosen.name, [each.name for each in found if each is not chosen]
-        yield Source(place, key_file, timeline)
+        yield Source(location, key_file, timeline)
     except ArchiveError as error:
         hint = f"\n--timeline can name another timeline: {', '.join(others)}" if others else ""
         raise Exit(ERROR, f"{error}{hint}") from None
@@ -96,7 +96,7 @@ def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list
 
     One that is `failing` may archive well, and only be unable to expire a locked object.
     """
-    objects = open_objects(source.place, source.key_file, waits=True)
+    objects = open_objects(source.location, source.key_file, waits=True)
     catalogs = read_catalogs(objects, source.timeline)
     for waited in range(_WAIT_SECONDS):
         ends = (window.end.unix_ms for catalog in catalogs for window in catalog.windows())

@@ -102,8 +102,10 @@ def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision:
 
     key, end = Span.of_prefix(prefix)
     with reading(call, settings, revision) as source, advancing("reading the archive") as advance:
-        place, key_file, timeline = source
-        records = read_range(place, key, end, revision, key_file=key_file, timeline=timeline, advance=advance)
+        location, key_file, timeline = source
+        records = read_range(
+            location, key, end, revision, key_file=key_file, timeline=timeline, advance=advance
+        )
     kvs = map(kv_pb2.KeyValue.FromString, records)
     return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
 
