@@ -115,7 +115,8 @@ def test_a_partition_replaces_no_address_of_the_user(
 
 def test_the_library_s_threads_do_not_grow_with_the_cores(server: Scripted) -> None:
     program = (
-        "import os, sys; from pyetcd.archive.stores import open_store; open_store(sys.argv[1]).read('a'); "
+        "import os, sys; from pyetcd.archive.stores import open_store; "
+        "open_store(sys.argv[1], may_create=False).read('a'); "
         "print(len(os.listdir('/proc/self/task')), os.environ['TOKIO_WORKER_THREADS'])"
     )
     said = tool("python", "-c", program, server.location, TOKIO_WORKER_THREADS="64")  # in place of the cores
