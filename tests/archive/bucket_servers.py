@@ -120,7 +120,9 @@ def seaweedfs(directory: Path) -> Iterator[BucketServer]:
         with suppress(OSError):
             urlopen(Request(folder, method="POST"), timeout=SECONDS).close()
         with suppress(ArchiveError):
-            open_store(f"s3://{BUCKET}/probe?endpoint={url}").create(f"a/{os.urandom(4).hex()}", [b"data"])
+            open_store(f"s3://{BUCKET}/probe?endpoint={url}", may_create=False).create(
+                f"a/{os.urandom(4).hex()}", [b"data"]
+            )
             return True
         return False
 
@@ -218,7 +220,7 @@ class Scripted(ThreadingHTTPServer):
         self.requests: list[tuple[str, Message]] = []
         self.targets: list[str] = []  # each request's path, and its body after a space
         self.url = f"http{'s' if tls else ''}://127.0.0.1:{self.server_port}"
-        self.place = f"s3://{BUCKET}/etcd?endpoint={self.url}"
+        self.location = f"s3://{BUCKET}/etcd?endpoint={self.url}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def server_close(self) -> None:

@@ -29,10 +29,11 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.archive_seam import Archive
+from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster
-from pyetcd.member.bootstrap.opening import CannotOpen, Opened, open_member
+from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.instruments import instrument
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
@@ -156,12 +157,12 @@ async def assemble(
 
 def _open_archive(config: ServerConfig) -> Callable[[Member, Opened, Registry], Archive] | None:
     """Open the archive, if there is one, and return the function that makes a member's archiver for it."""
-    if not config.archive.place:
+    if not config.archive.location:
         return None
     from pyetcd.archive.archiver import Archiver
     from pyetcd.archive.objects import open_objects
 
-    objects = open_objects(config.archive.place, config.archive.key_file, may_create=True)
+    objects = open_objects(config.archive.location, config.archive.key_file, may_create=True)
     return lambda member, opened, registry: Archiver(member, opened, objects, registry, time.time)
 
 

@@ -49,9 +49,9 @@ class _Reactor:
         self._wake.clear()
         while True:
             replies = self.calls.drain(DRAIN_MAX)
-            for reply in replies:
-                if inbox := self.inboxes.get(reply[0]):
-                    inbox.put(reply)
+            for item in replies:
+                if inbox := self.inboxes.get(item[0]):
+                    inbox.put(Reply._make(item[1:]))
             if len(replies) < DRAIN_MAX:  # a later reply rings again
                 return
 
@@ -314,15 +314,6 @@ def current_task() -> object:
         return asyncio.current_task() or threading.current_thread()
     except RuntimeError:  # a thread without a loop may ask whether a lock is held
         return threading.current_thread()
-
-
-def has_ended(task: object) -> bool:
-    """Return whether a task or thread is no longer at work. The loop's own thread only waits for its task."""
-    import asyncio
-
-    if isinstance(task, threading.Thread):
-        return task is threading.current_thread() or not task.is_alive()
-    return isinstance(task, asyncio.Task) and task.done()
 
 
 def is_cancellation(error: BaseException) -> bool:

@@ -21,7 +21,6 @@ from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
-from pyetcd.client.aio.watch_stream import reports_progress_in_order as reports_progress_in_order
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
@@ -49,7 +48,7 @@ class AsyncWatch(Owned):
         self,
         connection: Connection,
         span: tuple[bytes, bytes],
-        start_revision: int = 0,
+        start_revision: int,
         previous: bool = False,
         only: Literal["put", "delete"] | None = None,
     ) -> None:
@@ -223,7 +222,7 @@ class AsyncWatch(Owned):
             if former is not None:
                 former.close()
 
-        subscription = Subscription(self._connection, token, request, start, _joins_later=True)
+        subscription = Subscription(self._connection, token, request, start)
         with Finally(close_former):  # last, so that the stream stays open
             self._subscription, self._is_served = subscription, False
             self._first_revision, self._is_from_now = self._next_revision, from_now

@@ -131,9 +131,9 @@ class _Reactor:
         while self is _reactor:  # a greenlet, unlike a thread, survives a fork
             with self.lock:
                 while replies := poller.calls.drain(DRAIN_MAX):
-                    for reply in replies:
-                        if (inbox := self.inboxes.get(reply[0])) is not None:
-                            inbox.put(reply)
+                    for item in replies:
+                        if (inbox := self.inboxes.get(item[0])) is not None:
+                            inbox.put(Reply._make(item[1:]))
             poller.wait(1.0)
 
 
@@ -181,8 +181,8 @@ class Call:
     def wait(self, seconds: float | None) -> Reply | None:
         """Return the reply, or None after `seconds`."""
         while self._reply is None and self._poller.wait(seconds):
-            for reply in self._poller.calls.drain(DRAIN_MAX):
-                self._reply = reply
+            for item in self._poller.calls.drain(DRAIN_MAX):
+                self._reply = Reply._make(item[1:])
         return self._reply
 
     def close(self) -> None:
@@ -327,10 +327,6 @@ def sleep(seconds: float) -> None:
 
 def current_task() -> object:
     return _green.spawned_greenlet() or threading.current_thread()
-
-
-def has_ended(task: object) -> bool:
-    return not task.is_alive() if isinstance(task, threading.Thread) else getattr(task, "dead", False)
 
 
 def is_cancellation(error: BaseException) -> bool:

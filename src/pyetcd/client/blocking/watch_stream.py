@@ -65,15 +65,7 @@ def reports_progress_in_order(version: str) -> bool:
 class Subscription:
     """One watch's place on a stream."""
 
-    def __init__(
-        self,
-        connection: Connection,
-        token: str,
-        request: bytes,
-        start_revision: int = 0,
-        *,
-        _joins_later: bool = False,
-    ) -> None:
+    def __init__(self, connection: Connection, token: str, request: bytes, start_revision: int) -> None:
         self.request = request
         self.resume_at = start_revision  # no earlier event is still to come
         self.cluster_id: int | None = None  # until a member has created it
@@ -89,8 +81,6 @@ class Subscription:
         else:
             self.stream = _stream_for(connection, token)
         self.buffer = unread.Buffer(connection.unread)
-        if not _joins_later:
-            self.stream.order(self)
 
     def put(self, response: codec.WatchResponse, *, wake: bool = True) -> None:
         if response.canceled or response.compact_revision:
@@ -261,7 +251,7 @@ class WatchStream:
         connection, deadline = self._connection, self._connection.deadline()
         for _ in range(2):
             token = connection.token(deadline)
-            _, response, code, text, _ = connection.send(self.endpoint, STATUS, b"", token, deadline)
+            response, code, text, _ = connection.send(self.endpoint, STATUS, b"", token, deadline)
             if response is not None:
                 return lite.decode("etcdserverpb.StatusResponse", response).text("version")
             if not (policy.is_transient(code, text) or connection.refresh_credentials(token, text)):
@@ -340,11 +330,11 @@ class WatchStream:
                 is_silent = monotonic() - heard_at >= balancer.step_seconds
                 if is_silent and balancer.has_replaced(self.endpoint, self._channel):
                     return MOVED
-            elif reply[1] is None:
-                return self._failure(reply[2], reply[3])
+            elif reply.message is None:
+                return self._failure(reply.code, reply.text)
             else:
                 heard_at, self.endpoint.has_answered = monotonic(), True
-                response = remove_prefix(self._connection.config.namespace, WATCH, reply[1])
+                response = remove_prefix(self._connection.config.namespace, WATCH, reply.message)
                 self._sort(codec.WatchResponse(response))
 
     def _check_creations(self) -> errors.EtcdError | None:
