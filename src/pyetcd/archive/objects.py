@@ -7,8 +7,8 @@ to the object's name, so an object that was copied to another name counts as dam
 from __future__ import annotations
 
 import base64
-import codecs
 import hmac
+import json
 import os
 import struct
 from collections.abc import Sequence
@@ -49,10 +49,8 @@ def read_key(path: str) -> bytes:
         raise ArchiveError(f"cannot read the archive's key file {path}: {error.strerror}") from None
     if len(data) == KEY_BYTES:
         return data
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    encoding = "utf-16" if is_utf16 else "utf-8-sig"
     with suppress(ValueError):
-        text = "".join(data.decode(encoding).split())
+        text = "".join(data.decode(json.detect_encoding(data)).split())
         if len(text) == 2 * KEY_BYTES:
             key = bytes.fromhex(text)
         else:

@@ -11,7 +11,7 @@ The settings that etcd lacks also take a string in the form of their flag, such 
 
 from __future__ import annotations
 
-import codecs
+import json
 import re
 from collections.abc import Mapping
 from dataclasses import replace
@@ -207,8 +207,7 @@ def _check_nothing_lacks(config: ServerConfig, ignored: Mapping[str, object]) ->
 
 def _warn_of_editor_marks(data: bytes, marks: tuple[tuple[str, str], ...]) -> None:
     """Log the first line that has each of these marks. The parser's own errors do not name them."""
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
-    lines = data.decode(encoding, "replace").splitlines()
+    lines = data.decode(json.detect_encoding(data), "replace").splitlines()
     for pattern, cause in marks:
         number = next((number for number, line in enumerate(lines, 1) if re.match(pattern, line)), 0)
         if number:

@@ -15,7 +15,6 @@ from contextlib import suppress
 from itertools import chain
 from typing import NamedTuple
 
-from pyetcd.decoding.charsets import encoding_of
 from pyetcd.explore.documents import TOO_DEEP, Name, Tree, json_problem, refusal, unique_mapping
 from pyetcd.explore.work import Refused
 
@@ -57,13 +56,13 @@ def parsed_entries(export: dict[str, Tree], warnings: list[str]) -> Iterator[Ent
 
 def can_stream(start: bytes) -> bool:
     """Return whether `streamed_entries` reads a file that begins with these bytes."""
-    return bool(_OPENING.match(start[:_OPENING_BYTES].decode(encoding_of(start), "replace")))
+    return bool(_OPENING.match(start[:_OPENING_BYTES].decode(json.detect_encoding(start), "replace")))
 
 
 def streamed_entries(start: bytes, rest: Iterable[bytes], warnings: list[str]) -> Iterator[Entry]:
     """Yield the entries while the file is read. Raises Refused, which may be after the last entry."""
     export: dict[str, Tree] = {}
-    texts = codecs.iterdecode(chain([start], rest), encoding_of(start), "replace")
+    texts = codecs.iterdecode(chain([start], rest), json.detect_encoding(start), "replace")
     yield from _entries(_records(texts, export), export, warnings)
 
 

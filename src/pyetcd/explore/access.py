@@ -9,7 +9,6 @@ from dataclasses import dataclass
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
-from pyetcd.decoding.charsets import encoding_of
 from pyetcd.explore.spans import FIRST_KEY, NO_END, Span, clipped, merged
 from pyetcd.proto._namespace import prefixed_span
 
@@ -127,7 +126,6 @@ def _user_of(client: Client) -> str:
         if config.tls and config.tls.cert:
             from cryptography import x509
 
-            pem = config.tls.cert.decode(encoding_of(config.tls.cert), "ignore").encode("ascii", "ignore")
-            subject = x509.load_pem_x509_certificate(pem).subject
+            subject = x509.load_pem_x509_certificate(config.tls.cert).subject
             return str(subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[-1].value)
     return ""

@@ -1,4 +1,7 @@
-"""Reads and writes `KEY=value` lines, quoted as in `.env` files. Variables are never expanded."""
+"""Reads and writes `KEY=value` lines, quoted as in `.env` files. Variables are never expanded.
+
+python-dotenv would lose data: it drops backslashes in single quotes, and skips a line that it cannot read.
+"""
 
 from __future__ import annotations
 

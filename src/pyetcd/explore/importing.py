@@ -5,12 +5,12 @@ Nested mappings become paths. A list becomes one value in JSON, and null becomes
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from pyetcd.decoding.charsets import encoding_of
 from pyetcd.explore import _consul_files, _etcd_files, env_files
 from pyetcd.explore._etcd_files import Entry
 from pyetcd.explore._other_outputs import refuse_other_output
@@ -178,12 +178,11 @@ def _mappings(trees: list[Tree]) -> list[dict[str, Tree]]:
 
 
 def _text(data: bytes) -> str:
-    encoding = encoding_of(data)
     try:
-        text = data.decode(encoding)
+        text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise Refused(f"line {line} is not {encoding.upper()} text; save the file as UTF-8") from None
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise Refused(f"line {line} is not {error.encoding.upper()} text; save the file as UTF-8") from None
     if "\0" in text:
         raise Refused("the file is binary, not text")
     text = text.lstrip("\ufeff").removesuffix("\x1a")

@@ -1,8 +1,7 @@
 """Reads lines of text from standard input, in the encodings that editors and Windows shells write.
 
 Transactions, passwords and interactive watches are read here. The value of a `put` is not, because it is
-bytes. UTF-16 is recognized as it is for PEM files: by a byte order mark, or by a zero byte in the first
-character. Anything else is UTF-8, and invalid bytes pass through as surrogates.
+bytes. Bytes that are invalid in UTF-8 pass through as surrogates.
 
 The reader never waits for more than the line that it returns, because a person or a program may be waiting
 for the next prompt.
@@ -13,9 +12,9 @@ from __future__ import annotations
 import codecs
 import os
 import stat
+from json import detect_encoding
 
 from pyetcd.cli.exits import INVALID_INPUT, Exit
-from pyetcd.decoding.charsets import encoding_of
 
 CHUNK_BYTES = 1 << 16
 
@@ -61,8 +60,8 @@ class LineReader:
         if self._decoder is None:
             while 0 < len(data) < 4 and b"\n" not in data and (more := os.read(self._fd, CHUNK_BYTES)):
                 data += more
-            encoding = encoding_of(data)
-            errors = "surrogateescape" if encoding == "utf-8" else "strict"
+            encoding = detect_encoding(data)
+            errors = "surrogateescape" if encoding.startswith("utf-8") else "strict"
             self._decoder = codecs.getincrementaldecoder(encoding)(errors)
         try:
             self._text += self._decoder.decode(data, final=not data)
