@@ -15,7 +15,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from pyetcd.cli import gotext
+from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import Flag
+from pyetcd.net.endpoints import password_refusal
 
 SUGGESTION_DISTANCE = 2
 
@@ -143,6 +145,14 @@ class Invocation:
         value = self.flags[flag].value
         assert isinstance(value, list), f"--{flag} is no list"
         return value
+
+    def refuse_passwords(self, *flags: str) -> None:
+        """Raise Exit if a URL in one of these flags has a password."""
+        for flag in flags:
+            value = self.flags[flag].value
+            urls = value if isinstance(value, list) else self.text(flag).split(",")
+            if refusal := password_refusal(f"--{flag}", urls):
+                raise Exit(ERROR, refusal)
 
 
 def resolve(root: Command, argv: list[str]) -> tuple[Command, list[str]]:

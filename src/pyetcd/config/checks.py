@@ -13,7 +13,6 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.config._protections import cancelled
-from pyetcd.config.flags import URL_PASSWORD
 from pyetcd.config.quotas import parse_quota
 from pyetcd.config.server_config import (
     DEFAULT_AUDIT_ROTATION,
@@ -25,6 +24,7 @@ from pyetcd.config.server_config import (
 from pyetcd.config.sizes import parse_size
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 
 ELECTION_MS_MAX: Final = 50_000
@@ -184,11 +184,8 @@ def _check_no_password_in_urls(config: ServerConfig) -> None:
         "discovery-endpoints": config.discovery.endpoints,
     }
     for flag, urls in given.items():
-        if any(re.search(URL_PASSWORD, str(url)) for url in urls):
-            raise ConfigError(
-                f"--{flag} has a password, which the member would show in its log and never use: "
-                "remove what stands before the host"
-            )
+        if refusal := password_refusal(f"--{flag}", map(str, urls)):
+            raise ConfigError(refusal)
 
 
 def _check_urls(config: ServerConfig) -> None:

@@ -29,6 +29,7 @@ from pyetcd.logs.gotext import (
     parse_int,
     parse_uint,
 )
+from pyetcd.net.endpoints import without_passwords
 from pyetcd.net.urls import Url, UrlError, parse_urls
 
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
@@ -36,7 +37,6 @@ Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGa
 SECRETS: Final = frozenset(("discovery-password", "discovery-user"))
 # What stands before an @ in an address, and its options, among which a signature may have been pasted.
 _PLACE_SECRETS: Final = r"(://)[^?]*(?=@)|(\?).*"
-URL_PASSWORD: Final = r"(?<=://)[^/?#,:]*:[^/?#,]*@"  # with its user
 _FORMS: Final = {
     ValueKind.BOOL: "true or false",
     ValueKind.UINT: "a whole number without a unit, such as 50",
@@ -130,7 +130,7 @@ def _take(argument: str, pending: list[str], settings: Settings) -> None:
     except (GoValueError, UrlError, FeatureError) as error:
         if flag.kind is ValueKind.BOOL:
             raise FlagError(f"invalid boolean value {quote(text)} for -{name}: {error}") from None
-        raise FlagError(f"invalid value {quote(text)} for flag -{name}: {error}") from None
+        raise FlagError(f"invalid value {quote(without_passwords(text))} for flag -{name}: {error}") from None
 
 
 def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
@@ -216,7 +216,7 @@ def logged_value(name: str, text: str) -> str:
     """Return a flag's value without its secrets. Those in a URL are refused, but after this is logged."""
     if name == "archive":
         return re.sub(_PLACE_SECRETS, r"\1\2***", text)
-    return "***" if name in SECRETS else re.sub(URL_PASSWORD, "***@", text)
+    return "***" if name in SECRETS else without_passwords(text)
 
 
 def without_secrets(argv: Sequence[str]) -> list[str]:
@@ -248,7 +248,9 @@ def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
         try:
             settings.set(flag, text)
         except (GoValueError, UrlError, FeatureError) as error:
-            failure = VariableError(f"invalid value {quote(text)} for {flag.variable}: {error}")
+            failure = VariableError(
+                f"invalid value {quote(without_passwords(text))} for {flag.variable}: {error}"
+            )
             continue
         _log.info(
             "recognized and used environment variable",

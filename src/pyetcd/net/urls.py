@@ -16,6 +16,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from pyetcd.logs.gotext import quote
+from pyetcd.net.endpoints import without_passwords
 
 
 class UrlError(ValueError):
@@ -75,11 +76,13 @@ def parse_url(text: str) -> Url:
         try:
             split_host_port(url.host)
         except UrlError:
-            raise UrlError(f'URL address does not have the form "host:port": {text}') from None
+            raise UrlError(
+                f'URL address does not have the form "host:port": {without_passwords(text)}'
+            ) from None
         if url.path:
-            raise UrlError(f"URL must not contain a path: {text}")
+            raise UrlError(f"URL must not contain a path: {without_passwords(text)}")
     elif not url.is_unix:
-        raise UrlError(f"URL scheme must be http, https, unix, or unixs: {text}")
+        raise UrlError(f"URL scheme must be http, https, unix, or unixs: {without_passwords(text)}")
     return url
 
 
@@ -181,7 +184,7 @@ _PORT = re.compile(r":[0-9]*")
 
 def _split(text: str) -> Url:
     """Split a URL like Go's url.Parse, with the same errors, for the forms that matter here."""
-    refuse = f"parse {quote(text)}: "
+    refuse = f"parse {quote(without_passwords(text))}: "
     if _CONTROL.search(text):
         raise UrlError(refuse + "net/url: invalid control character in URL")
     parts = _PARTS.fullmatch(text)

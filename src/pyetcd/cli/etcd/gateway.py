@@ -31,6 +31,7 @@ _log = logs.get("etcdmain")
 
 def start(call: Invocation) -> None:
     """Serve until a signal arrives. Raise Exit if the gateway cannot start."""
+    call.refuse_passwords("endpoints", "listen-addr")
     _log.info("Running: ", {"args": sys.argv})
     listen = call.text("listen-addr")
     remotes = _remotes(call)

@@ -122,6 +122,7 @@ async def _serve(
 
 
 def _check(call: Invocation) -> None:
+    call.refuse_passwords("endpoints", "listen-addr", "advertise-client-url", "metrics-addr")
     prefix, ttl = call.text("resolver-prefix"), call.number("resolver-ttl")
     if prefix and ttl < 1:
         raise Exit(ERROR, f"invalid resolver-ttl {ttl}")

@@ -24,6 +24,7 @@ from pyetcd.cli.flag import Flag
 from pyetcd.logs.gotext import os_error
 from pyetcd.net.dialing import AROUND_TOKEN, split_user, uses_tls
 from pyetcd.net.dialing import Tls as Tls
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 
 PREFIX = "ETCDCTL_"
@@ -54,6 +55,7 @@ class Settings:
 
     def __init__(self, call: Invocation, bad_tls: int = BAD_ARGS) -> None:
         _apply_environment(call)
+        call.refuse_passwords("endpoints")
         if call.on("debug"):
             _print_flags(call)
         self.endpoints = endpoints_of(call)
@@ -75,6 +77,8 @@ class Settings:
         cls, call: Invocation, endpoint: str, tls: Tls | None, username: str, password: str
     ) -> Settings:
         """Return settings for a second cluster, with the timeouts and size limits of this command."""
+        if refusal := password_refusal("the destination", [endpoint]):
+            raise Exit(ERROR, refusal)
         other = cls.__new__(cls)
         other._take_numbers(call)  # noqa: SLF001
         other.endpoints, other.tls = [endpoint], tls

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from pyetcd.cluster.bootstrap import BadCluster, NewCluster, new_cluster
 from pyetcd.cluster.members import Member
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.same_urls import (
     address_text,
     advertising_problem,
@@ -33,6 +34,8 @@ class NewMember:
 
 def new_member(name: str, peer_urls: str, initial_cluster: str, token: str) -> NewMember:
     """Return the member that the flags describe. Raise BadStart if they contradict each other."""
+    if refusal := password_refusal("a peer URL", [peer_urls, initial_cluster]):
+        raise BadStart(refusal)
     try:
         own = parse_urls(peer_urls.split(","))
         initial = parse_cluster(initial_cluster)

@@ -22,6 +22,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -86,6 +87,7 @@ class Reconfiguration:
         self, peer_urls: Sequence[str], is_learner: bool, unix_seconds: int
     ) -> tuple[Member, Sequence[Member]]:
         """Add a member, and return it and the member list. Its ID is derived from its URLs and the time."""
+        _refuse_passwords(peer_urls)
         try:
             urls = [url.text for url in parse_urls(peer_urls)]
         except UrlError:
@@ -103,6 +105,7 @@ class Reconfiguration:
         return await self._change(changes.remove(self._next_id(), id))
 
     async def update(self, id: int, peer_urls: Sequence[str]) -> Sequence[Member]:
+        _refuse_passwords(peer_urls)
         try:
             parse_urls(peer_urls)  # etcd skips this check, and crashes when it applies a bad URL
         except UrlError:
@@ -297,3 +300,8 @@ def connected_since(connections: PeerActivity, since: float, local_id: int, memb
 def _rejected(why: str, fields: Mapping[str, object], error: type[errors.KnownError]) -> errors.KnownError:
     _log.warn(why, {**fields, "error": error.message})
     return error()
+
+
+def _refuse_passwords(peer_urls: Sequence[str]) -> None:
+    if password_refusal("a peer URL", peer_urls):
+        raise errors.MEMBER_BAD_URLS

@@ -10,6 +10,7 @@ from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto.lite import Message
 
@@ -32,6 +33,8 @@ def list_members(call: Invocation) -> None:
 def add(call: Invocation) -> None:
     if not call.args:
         raise Exit(BAD_ARGS, "member name not provided")
+    if refusal := password_refusal("an argument", call.args):
+        raise Exit(ERROR, refusal)
     if len(call.args) > 1:
         hints = [f", did you mean --peer-urls={arg}" for arg in call.args if arg.lower().startswith("http")]
         raise Exit(BAD_ARGS, "too many arguments" + "".join(hints))
@@ -134,6 +137,7 @@ def _member_id(call: Invocation) -> int:
 
 
 def _peer_urls(call: Invocation) -> list[str]:
+    call.refuse_passwords("peer-urls")
     urls = call.text("peer-urls")
     if not urls:
         raise Exit(BAD_ARGS, "member peer urls not provided")

@@ -65,6 +65,7 @@ def replace(call: Invocation) -> None:
         raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
     if call.text("wal-dir") and not call.text("data-dir"):
         raise Exit(BAD_ARGS, "--wal-dir needs --data-dir, because the log and the database belong together")
+    call.refuse_passwords("peer-urls")
     try:
         given = [url.text for url in parse_urls(texts)] if (texts := call.items("peer-urls")) else []
     except UrlError as error:
