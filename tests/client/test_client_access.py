@@ -337,7 +337,7 @@ def test_the_environment_counts_only_without_endpoints(monkeypatch):
 
 
 def test_srv_records_supply_the_endpoints(monkeypatch):
-    def lookup(name, servers):
+    def lookup(name):
         ports = {"_etcd-client-ssl._tcp.example.test": 1, "_etcd-client._tcp.example.test": 2}
         if name not in ports:
             raise dns.LookupFailed(f"lookup {name}: no such host")

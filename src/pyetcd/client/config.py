@@ -164,7 +164,7 @@ def _discover(domain: str, options: Options) -> list[str]:
     from pyetcd.net import dns
 
     try:
-        found = dns.client_endpoints(domain, options.get("discovery_srv_name") or "", dns.name_servers())
+        found = dns.client_endpoints(domain, options.get("discovery_srv_name") or "")
     except dns.LookupFailed as error:
         raise Unavailable(str(error), UNAVAILABLE) from None
     plain = options.get("insecure_discovery") is not False

@@ -1,7 +1,7 @@
 """Opens blocking TCP connections for the tools that speak HTTP or TLS through Python's standard library.
 
-`socket.create_connection` spends its whole timeout on an address that is silent. Here the attempts overlap,
-as in RFC 8305. `native/src/dial/tcp.rs` does the same for gRPC and for peers.
+`socket.create_connection` spends its whole timeout on a silent address, and asyncio's needs a loop.
+Here the attempts overlap, as in RFC 8305. `native/src/dial/tcp.rs` does the same for gRPC and for peers.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pyetcd import logs
 from pyetcd.logs.gotext import os_error
 from pyetcd.net.connecting import connect
-from pyetcd.net.dns import LookupFailed, SrvRecord, client_endpoints, name_servers
+from pyetcd.net.dns import LookupFailed, SrvRecord, client_endpoints
 from pyetcd.proxy.dial_errors import dial_error
 
 CHECK_SECONDS = 5.0
@@ -34,13 +34,7 @@ class Discovered:
 
 
 def discover(
-    domain: str,
-    service_name: str,
-    ca_file: str,
-    *,
-    insecure: bool,
-    verifies: bool = False,
-    servers: list[tuple[str, int]] | None = None,
+    domain: str, service_name: str, ca_file: str, *, insecure: bool, verifies: bool = False
 ) -> Discovered:
     """Return the endpoints of `domain`, or none if it is empty. Raises NothingDiscovered.
 
@@ -48,7 +42,7 @@ def discover(
     """
     if not domain:
         return Discovered()
-    found = _look_up(domain, service_name, servers or name_servers())
+    found = _look_up(domain, service_name)
     fields = {"srv-server": domain, "endpoints": found.endpoints}
     _log.info("discovered cluster from SRV", fields)
     if insecure:
@@ -64,9 +58,9 @@ def discover(
     return Discovered([found.endpoints[at] for at in kept], [found.records[at] for at in kept])
 
 
-def _look_up(domain: str, service_name: str, servers: list[tuple[str, int]]) -> Discovered:
+def _look_up(domain: str, service_name: str) -> Discovered:
     try:
-        found = client_endpoints(domain, service_name, servers)
+        found = client_endpoints(domain, service_name)
     except LookupFailed as error:
         raise NothingDiscovered(str(error)) from None
     return Discovered([url for url, _ in found], [record for _, record in found])

@@ -477,7 +477,7 @@ def test_a_member_whose_log_has_begun_asks_nobody(tmp_path: Path) -> None:
 
 
 def srv(monkeypatch: pytest.MonkeyPatch, records: dict[str, list[dns.SrvRecord]]) -> None:
-    def lookup(name: str, servers: object) -> list[dns.SrvRecord]:
+    def lookup(name: str) -> list[dns.SrvRecord]:
         if name not in records:
             raise dns.LookupFailed(f"lookup {name} on 10.0.0.9:53: no such host")
         return records[name]

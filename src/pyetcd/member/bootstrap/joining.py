@@ -135,7 +135,7 @@ async def _ask_dns(config: ServerConfig, executor: Executor) -> Sequence[str]:
         service_name=config.discovery.srv_name,
         name=config.name,
         own=config.initial_advertise_peer_urls,
-        lookup=lambda name: dns.lookup(name, dns.name_servers()),
+        lookup=dns.lookup,
     )
     found = await asyncio.get_running_loop().run_in_executor(executor, look_up)
     if found.failure:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Iterator
+from pathlib import Path
 from threading import Thread
 
 import pytest
@@ -111,31 +112,33 @@ class Dns:
 
 
 @pytest.fixture(params=[False, True], ids=["in a datagram", "too long for one"])
-def dns(request: pytest.FixtureRequest) -> Iterator[Dns]:
+def dns(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Dns]:
     records = {
         "_etcd-client._tcp.example": [(2, 0, 2379, "second"), (1, 5, 2380, "first")],
         "_etcd-client-ssl-blue._tcp.example": [(0, 0, 2381, "safe.one")],
     }
     server = Dns(records, request.param)
+    (tmp_path / "resolv.conf").write_text(f"nameserver {server.address[0]}\ndomain .\n")
+    monkeypatch.setattr("pyetcd.net.dns.RESOLV_CONF", str(tmp_path / "resolv.conf"))
+    monkeypatch.setattr("pyetcd.net.dns.PORT", server.address[1])
     yield server
     server.close()
 
 
 def test_endpoints_are_discovered_from_srv_records(dns: Dns) -> None:
     suffix = "_etcd-client._tcp.example."
-    assert srv.endpoints("example", "", [dns.address]) == [
+    assert srv.endpoints("example", "") == [
         f"http://first.{suffix}:2380",
         f"http://second.{suffix}:2379",
     ]
-    blue = srv.endpoints("example", "blue", [dns.address])
+    blue = srv.endpoints("example", "blue")
     assert blue == ["https://safe.one._etcd-client-ssl-blue._tcp.example.:2381"]
 
 
 def test_a_domain_without_srv_records_is_reported(dns: Dns) -> None:
     with pytest.raises(Exit) as refused:
-        srv.endpoints("nowhere", "", [dns.address])
-    where = f"on {dns.address[0]}:{dns.address[1]}: no such host"
+        srv.endpoints("nowhere", "")
     assert refused.value.message == (
-        f"dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere {where}"
-        f" and lookup _etcd-client._tcp.nowhere {where}"
+        "dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere: no such host"
+        " and lookup _etcd-client._tcp.nowhere: no such host"
     )
