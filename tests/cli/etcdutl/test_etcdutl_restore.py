@@ -261,8 +261,8 @@ def test_a_snapshot_that_is_not_what_was_saved_leaves_nothing_behind(
 
     stored = " ".join(map(str, made.path.read_bytes()[-32:]))
     assert refused("flipped").startswith(f"expected sha256 [{stored}], got [")
-    assert refused("bare") == "snapshot missing hash but --skip-hash-check=false"
-    assert refused("short") == "seek short: invalid argument"
+    assert refused("bare").startswith("snapshot missing hash but --skip-hash-check=false (if the file ")
+    assert refused("short").startswith("seek short: invalid argument (if the file ")
     assert refused("nowhere") == "open nowhere: no such file or directory"
     assert refused("cut", "--skip-hash-check").startswith(
         "cut: page 10 at offset 40960: the file is truncated"

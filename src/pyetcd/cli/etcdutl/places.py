@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdutl.mangled import with_cause
+from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, PANIC, Exit
 from pyetcd.logs.gotext import os_error
@@ -61,7 +61,7 @@ def open_to_read(files: Files, path: str, call: Invocation) -> Database:
     except (DatabaseLocked, OSError) as error:
         raise Exit(ERROR, reason(error)) from None
     except DatabaseError as error:
-        raise Exit(ERROR, with_cause(reason(error), files, path)) from None
+        raise Exit(ERROR, reason(error) + ADVICE) from None
 
 
 def open_to_write(files: Files, path: str, call: Invocation) -> Backend:

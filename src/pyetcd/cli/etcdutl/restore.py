@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause, with_shortfall
+from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
 from pyetcd.cli.etcdutl.places import database_in, join, reason, said, verified
 from pyetcd.cli.etcdutl.progress import ByteProgress
@@ -47,6 +47,7 @@ from pyetcd.storage.wal.segments import ASIDE, OF_THE_FILE_SYSTEM
 if TYPE_CHECKING:
     from pyetcd.cli.etcdutl.archive import Rebuilt
 
+HASH_BYTES: Final = 32
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
 
@@ -195,7 +196,7 @@ class Restoration:
                 rebuilt = self._rebuild(database)
             self._change(database, rebuilt)
         except DatabaseError as error:
-            refusal = self._bad_snapshot(reason(error).replace(database, wanted.snapshot))
+            refusal = CannotRestore(reason(error).replace(database, wanted.snapshot) + ADVICE)
             self._undo(database)
             raise refusal from None
         except BaseException:
@@ -206,10 +207,6 @@ class Restoration:
             note(files, place, place.restored_from, rebuilt.timeline)
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
-
-    def _bad_snapshot(self, message: str) -> CannotRestore:
-        path = self._wanted.snapshot if self._stream is None else database_in(self._wanted.data_dir)
-        return CannotRestore(with_cause(message, self._files, path))
 
     def _is_empty(self, directory: str) -> bool:
         """Whether it holds no more than a newly mounted volume does, beside what the autopilot has left."""
@@ -281,17 +278,16 @@ class Restoration:
         size = files.size(source)
         stored = self._read(source, HASH_BYTES, max(size - HASH_BYTES, 0))
         if size < HASH_BYTES:
-            raise CannotRestore(with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source))
+            raise CannotRestore(f"seek {wanted.snapshot}: invalid argument{ADVICE}")
         if size % SECTOR_BYTES == HASH_BYTES:
             return size - HASH_BYTES, stored
         if not wanted.skip_hash_check:
-            missing = "snapshot missing hash but --skip-hash-check=false"
-            raise self._bad_snapshot(with_shortfall(missing, files, source))
+            raise CannotRestore(f"snapshot missing hash but --skip-hash-check=false{ADVICE}")
         return size, None
 
     def _check_hash(self, stored: bytes | None, found: bytes) -> None:
         if stored is not None and not self._wanted.skip_hash_check and found != stored:
-            raise self._bad_snapshot(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
+            raise CannotRestore(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}{ADVICE}")
 
     def _read(self, source: int, size: int, at: int) -> bytes:
         try:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.mangled import with_cause
+from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.places import patiently, reason, said
 from pyetcd.storage.bolt import DatabaseError, NotADatabase
 from pyetcd.storage.files import OsFiles
@@ -36,7 +36,7 @@ def whole(call: Invocation) -> Iterator[Inspection]:
     try:
         inspected = patiently(lambda: Inspection.open(files, path), call.number("timeout"))
     except NotADatabase:
-        raise ArgumentError(with_cause("invalid database", files, path)) from None
+        raise ArgumentError(f"invalid database{ADVICE}") from None
     except (DatabaseError, OSError) as error:
         raise ArgumentError(reason(error)) from None
     try:
