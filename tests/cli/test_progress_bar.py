@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stderr
 
 import pytest
 
@@ -19,7 +19,7 @@ def terminal(columns: int) -> Iterator[tuple[int, int]]:
     import termios
 
     ours, theirs = os.openpty()
-    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", columns and 24, columns, 0, 0))
     try:
         yield ours, theirs
     finally:
@@ -29,17 +29,15 @@ def terminal(columns: int) -> Iterator[tuple[int, int]]:
 
 def drawn(columns: int, done: int, total: int, *, in_bytes: bool = False) -> str:
     with terminal(columns) as (ours, theirs):
-        with open(theirs, "w", closefd=False) as out:
-            bar = ProgressBar(total, in_bytes=in_bytes, out=out)
+        with open(theirs, "w", closefd=False) as out, redirect_stderr(out):
+            bar = ProgressBar(total, in_bytes=in_bytes)
             bar.advance(done)
             bar.close()
             bar.close()
-        text = ""
-        while not text.endswith("\n"):  # which is the last that is drawn; a terminal gives it in parts
-            text += os.read(ours, 4096).decode()
-    last = text.rstrip("\r\n").split("\r")[-1]
-    assert last.endswith("\x1b[K"), "what was drawn before is wiped out"
-    return last.removesuffix("\x1b[K")
+        text = b""
+        while not text.endswith(b"\n"):  # which is the last that is drawn; a terminal gives it in parts
+            text += os.read(ours, 4096)
+    return text.decode().rstrip("\r\n").split("\r")[-1]
 
 
 @pytest.fixture(autouse=True)
@@ -47,28 +45,18 @@ def term(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
 
 
-def test_a_terminal_sees_counts_a_bar_and_the_rate() -> None:
-    line = drawn(100, 30, 120)
-    assert line.startswith("30 / 120 [=========>------------------------------]  25.00% ")
-    assert line.endswith("/s")
-
-
-def test_bytes_are_shown_in_units_that_people_read() -> None:
-    assert drawn(100, 2_500_000, 2_500_000, in_bytes=True).startswith("2.5 MB / 2.5 MB [=====")
+@pytest.mark.parametrize("columns", [0, 60, 100])
+def test_a_terminal_sees_the_share_and_the_counts_within_its_width(columns: int) -> None:
+    line = drawn(columns, 30, 120)
+    assert (line[:5], " 30/120 " in line, len(line.rstrip())) == (" 25%|", True, (columns or 80) - 1)
 
 
 def test_a_bar_is_full_at_its_end_and_never_fuller() -> None:
-    assert f"[{'=' * 40}] 100.00% " in drawn(100, 120, 120)
-    assert f"[{'=' * 40}] 100.00% " in drawn(100, 150, 120)
+    assert drawn(100, 150, 120).startswith("100%|")
 
 
-@pytest.mark.parametrize("columns", [1, 10, 25, 40, 79])
-def test_a_line_fits_its_terminal(columns: int) -> None:
-    assert len(drawn(columns, 50, 100)) <= max(columns - 1, 1)
-
-
-def test_nothing_is_known_of_a_total_of_zero() -> None:
-    assert drawn(100, 5, 0).startswith("5 / 0 [----")
+def test_bytes_are_shown_in_units_that_people_read() -> None:
+    assert " 2.50M/2.50M " in drawn(100, 2_500_000, 2_500_000, in_bytes=True)
 
 
 @pytest.mark.parametrize("kind", ["", "dumb"])
@@ -76,8 +64,8 @@ def test_a_terminal_that_cannot_move_its_cursor_sees_nothing(
     monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     monkeypatch.setenv("TERM", kind)
-    with terminal(80) as (ours, theirs), open(theirs, "w", closefd=False) as out:
-        bar = ProgressBar(10, out=out)
+    with terminal(80) as (ours, theirs), open(theirs, "w", closefd=False) as out, redirect_stderr(out):
+        bar = ProgressBar(10)
         bar.advance(5)
         bar.close()
         os.set_blocking(ours, False)
@@ -87,8 +75,8 @@ def test_a_terminal_that_cannot_move_its_cursor_sees_nothing(
 
 def test_a_pipe_sees_nothing() -> None:
     reader, writer = os.pipe()
-    with open(writer, "w") as out:
-        bar = ProgressBar(10, out=out)
+    with open(writer, "w") as out, redirect_stderr(out):
+        bar = ProgressBar(10)
         bar.advance(10)
         bar.close()
     assert os.read(reader, 10) == b""

@@ -46,7 +46,7 @@ def test_restore_and_defrag_draw_a_bar_where_it_can_be_drawn(
     restore = on_terminal(tmp_path, term, "snapshot", "restore", str(made.path), "--data-dir=data")
     defrag = on_terminal(tmp_path, term, "defrag", "--data-dir=data")
     for shown in (restore, defrag):
-        assert ("100.00%" in shown) == ("\r" in shown.replace("\r\n", "")) == bar, shown
+        assert ("100%" in shown) == ("\r" in shown.replace("\r\n", "")) == bar, shown
         lines = [line for line in shown.split("\r\n") if "\tinfo\t" in line]
         assert len(lines) >= 2, "log lines stand on lines of their own"
         assert all(line.startswith("20") for line in lines), lines
@@ -76,5 +76,5 @@ def test_commands_that_read_draw_a_bar_for_each_pass_over_a_large_database(
     backend.discard()
     for command, count in passes.items():
         lines = on_terminal(tmp_path, "xterm", *command).split("\r\n")
-        assert ["100.00%" in line for line in lines if "%" in line] == [True] * count, lines
+        assert ["100%" in line for line in lines if "%" in line] == [True] * count, lines
         assert sum("verifying the pages: " in line for line in lines) == 1, lines

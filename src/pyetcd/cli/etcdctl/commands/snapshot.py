@@ -147,7 +147,7 @@ def _receive(
                 raise Exit(INTERRUPTED, f"could not write snapshot: {words}") from None
             digest.update(blob)
             size += len(blob)
-            bar.expect(size + answer.number("remaining_bytes"))
+            bar.total = size + answer.number("remaining_bytes")
             bar.advance(len(blob))
     except CallError as error:
         note: dict[str, str | int] = {"error": error.as_grpc()}
