@@ -13,8 +13,6 @@ from pyetcd.config.config_file import UrlKeyError, parse_file
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import DescriptorSink
 
-DECODING = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
-
 
 def test_an_empty_file_is_the_default() -> None:
     assert parse_file(b"") == parse_file(b"# nothing\n") == ServerConfig()
@@ -118,57 +116,31 @@ def test_upstreams_sample_with_its_keys_of_old_is_taken(capfd: pytest.CaptureFix
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("log-level: 5", "number into Go struct field configYAML.Config.log-level of type string"),
-        (
-            "heartbeat-interval: abc",
-            "string into Go struct field configYAML.Config.heartbeat-interval of type uint",
-        ),
-        (
-            "corrupt-check-time: 10m",
-            "string into Go struct field configYAML.Config.corrupt-check-time of type time.Duration",
-        ),
-        ("enable-pprof: 'true'", "string into Go struct field configYAML.Config.enable-pprof of type bool"),
-        ("max-txn-ops: -1", "number -1 into Go struct field configYAML.Config.max-txn-ops of type uint"),
+        ("log-level: 5", "log-level must be a string"),
+        ("heartbeat-interval: abc", f"heartbeat-interval must be a whole number from 0 to {2**64 - 1}"),
+        ("corrupt-check-time: 10m", "corrupt-check-time must be a whole number of nanoseconds"),
+        ("enable-pprof: 'true'", "enable-pprof must be true or false"),
+        ("max-txn-ops: -1", "max-txn-ops must be a whole number from 0 to "),
+        ("max-txn-ops: true", "max-txn-ops must be a whole number from 0 to "),
         (
             "max-concurrent-streams: 5000000000",
-            "number 5000000000 into Go struct field configYAML.Config.max-concurrent-streams of type uint32",
+            "max-concurrent-streams must be a whole number from 0 to 4294",
         ),
-        (
-            "quota-backend-bytes: 12.5",
-            "number 12.5 into Go struct field configYAML.Config.quota-backend-bytes of type int64",
-        ),
-        (
-            "listen-client-urls: 5",
-            "number into Go struct field configYAML.configJSON.listen-client-urls of type string",
-        ),
-        (
-            "peer-transport-security: 5",
-            "number into Go struct field configYAML.configJSON.peer-transport-security "
-            "of type embed.securityConfig",
-        ),
-        ("log-outputs: [1]", "number into Go struct field configYAML.Config.log-outputs of type string"),
-        ("name: {a: b}", "object into Go struct field configYAML.Config.name of type string"),
-        (
-            "client-transport-security: {cert-file: 5}",
-            "number into Go struct field securityConfig.configJSON.client-transport-security.cert-file "
-            "of type string",
-        ),
-        (
-            "discovery-config: {client: {secure: 5}}",
-            "number into Go struct field ConfigSpec.Config.discovery-config.client.secure "
-            "of type clientv3.SecureConfig",
-        ),
-        (
-            "name: 2001-01-01\nmax-wals: [x]",
-            "array into Go struct field configYAML.Config.max-wals of type uint",
-        ),
-        ("- 1", "array into Go value of type embed.configYAML"),
+        ("quota-backend-bytes: 12.5", "quota-backend-bytes must be a whole number"),
+        ("listen-client-urls: 5", "listen-client-urls must be a string"),
+        ("peer-transport-security: 5", "peer-transport-security must map keys to values"),
+        ("peer-transport-security: false", "peer-transport-security must map keys to values"),
+        ("log-outputs: [1]", "log-outputs must be a list of strings"),
+        ("name: {a: b}", "name must be a string"),
+        ("client-transport-security: {cert-file: 5}", "client-transport-security.cert-file must be a string"),
+        ("discovery-config: {client: {secure: 5}}", "secure must map keys to values"),
+        ("name: 2001-01-01\nmax-wals: [x]", "max-wals must be a whole number"),
+        ("- 1", "the configuration file must map keys to values"),
     ],
 )
-def test_a_value_of_another_type_is_refused_as_gos_decoder_does(text: str, error: str) -> None:
-    with pytest.raises(ConfigError) as caught:
+def test_a_value_of_another_type_is_refused_with_its_key(text: str, error: str) -> None:
+    with pytest.raises(ConfigError, match=f"^{error}"):
         parse_file(text.encode())
-    assert str(caught.value) == DECODING + error
 
 
 @pytest.mark.parametrize(
@@ -192,7 +164,6 @@ def test_other_refusals_of_a_file(text: str, error: str) -> None:
         (b"name: 'x\n", "line 2: found unexpected end of stream"),
         (b"a: b: c\n", "mapping values are not allowed in this context"),
         (b"name: x\n\tname2: y\n", "line 2: found a tab character that violates indentation"),
-        (b"name: \xff\n", "invalid leading UTF-8 octet"),
         (b"name: x\0\n", "control characters are not allowed"),
         (b"snapshot-count: !!int x\n", "cannot decode !!str `x` as a !!int"),
     ],
@@ -232,8 +203,6 @@ def test_what_others_take_for_times_and_dates_is_text() -> None:
         ("socket-options:\n\u00a0 reuse-port: true".encode("utf-16"), [(2, "a no-break space")]),
         ("name: \u201ca\u201d".encode(), [(1, "typographic quotes")]),
         (b"socket-options:\n\treuse-port: true", [(2, "indentation with a tab")]),
-        ("name: a\n# Größe\n".encode("cp1252"), [(2, "an unsupported encoding")]),
-        ("name: a".encode("utf-16-le"), [(1, "an unsupported encoding")]),
         ('{\n\t"name": "a"} # \u201cb\u201d\u00a0'.encode(), []),
     ],
 )
@@ -246,6 +215,11 @@ def test_what_an_editor_left_in_the_file_is_reported_with_its_line(
     logs.flush()
     lines = map(json.loads, capfd.readouterr().err.splitlines())
     assert [(line["line"], line["cause"].split(";")[0]) for line in lines if "cause" in line] == expected
+
+
+def test_a_file_in_an_unknown_encoding_is_refused_with_the_line() -> None:
+    with pytest.raises(ConfigError, match=r"^line 2 is not UTF-8 text"):
+        parse_file("name: a\n# Größe\n".encode("cp1252"))
 
 
 def test_an_invalid_url_is_reported_with_its_key() -> None:

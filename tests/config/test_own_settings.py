@@ -94,7 +94,7 @@ def test_numbers_keep_their_meaning() -> None:
 def test_the_flags_of_etcd_take_no_more_than_there() -> None:
     with pytest.raises(FlagError, match="parse error"):
         flags("--quota-backend-bytes=8Gi")
-    with pytest.raises(ConfigError, match="cannot unmarshal string"):
+    with pytest.raises(ConfigError, match="must be a whole number"):
         by_file("corrupt-check-time", "1h")
     assert flags("--cipher-suites=a", "--cipher-suites=b, c").cipher_suites == ("b", " c")
 

@@ -3,8 +3,7 @@
 With a file, flags and environment variables are ignored. Values are typed as in JSON: a number is not a
 string, a duration is a whole number of nanoseconds, and a list of URLs is one comma-separated string. Keys
 are case-insensitive, and null means unset. Unknown keys are skipped; those at the top level are logged,
-because they may be typos. Errors have the wording of etcd's JSON decoder, which names the key and Go type.
-Unlike in etcd, a protection of TLS is never ignored: the start is refused instead.
+because they may be typos. Unlike in etcd, a protection of TLS is never ignored: the start is refused.
 
 The settings that etcd lacks also take a string in the form of their flag, such as `256Mi` or `10s`.
 """
@@ -34,71 +33,54 @@ _log = logs.get("embed")
 
 _NANOSECONDS_MIN: Final = 10_000_000  # a smaller number was meant as seconds or milliseconds
 
-_GO_TYPES: Final = {
-    ValueKind.STRING: "string",
-    ValueKind.BOOL: "bool",
-    ValueKind.INT: "int",
-    ValueKind.UINT: "uint",
-    ValueKind.UINT32: "uint32",
-    ValueKind.MILLISECONDS: "uint",
-    ValueKind.DURATION: "time.Duration",
-    ValueKind.URLS: "string",
-    ValueKind.ORIGINS: "string",
-    ValueKind.STRINGS: "[]string",
-    ValueKind.UNIQUE: "[]string",
-    ValueKind.FEATURES: "string",
-    ValueKind.CHOICE: "string",
-    ValueKind.CHOICES: "string",
-}
-# Flags whose type differs from that of etcd's struct field.
-_GO_TYPE_OF: Final = {
-    "snapshot-count": "uint64",
-    "snapshot-catchup-entries": "uint64",
-    "quota-backend-bytes": "int64",
-    "host-whitelist": "string",
-}
 _RANGES: Final = {
-    "int": (-(2**63), 2**63 - 1),
-    "int64": (-(2**63), 2**63 - 1),
-    "time.Duration": (-(2**63), 2**63 - 1),
-    "uint": (0, 2**64 - 1),
-    "uint64": (0, 2**64 - 1),
-    "uint32": (0, 2**32 - 1),
+    ValueKind.INT: (-(2**63), 2**63 - 1),
+    ValueKind.DURATION: (-(2**63), 2**63 - 1),
+    ValueKind.UINT: (0, 2**64 - 1),
+    ValueKind.MILLISECONDS: (0, 2**64 - 1),
+    ValueKind.UINT32: (0, 2**32 - 1),
 }
 
-# (key, field of the part, Go type)
 _SECURITY: Final = (
-    ("cert-file", "cert_file", "string"),
-    ("key-file", "key_file", "string"),
-    ("client-cert-file", "client_cert_file", "string"),
-    ("client-key-file", "client_key_file", "string"),
-    ("client-cert-auth", "client_cert_auth", "bool"),
-    ("trusted-ca-file", "trusted_ca_file", "string"),
-    ("auto-tls", "auto_tls", "bool"),
-    ("allowed-cn", "allowed_cns", "[]string"),
-    ("allowed-hostname", "allowed_hostnames", "[]string"),
-    ("skip-client-san-verification", "skip_client_san_verify", "bool"),
+    ("cert-file", "cert_file", ValueKind.STRING),
+    ("key-file", "key_file", ValueKind.STRING),
+    ("client-cert-file", "client_cert_file", ValueKind.STRING),
+    ("client-key-file", "client_key_file", ValueKind.STRING),
+    ("client-cert-auth", "client_cert_auth", ValueKind.BOOL),
+    ("trusted-ca-file", "trusted_ca_file", ValueKind.STRING),
+    ("auto-tls", "auto_tls", ValueKind.BOOL),
+    ("allowed-cn", "allowed_cns", ValueKind.STRINGS),
+    ("allowed-hostname", "allowed_hostnames", ValueKind.STRINGS),
+    ("skip-client-san-verification", "skip_client_san_verify", ValueKind.BOOL),
 )
-_DISCOVERY_CLIENT: Final = (
-    ("endpoints", "endpoints", "[]string"),
-    ("request-timeout", "request_timeout_seconds", "time.Duration"),
-    ("dial-timeout", "dial_timeout_seconds", "time.Duration"),
-    ("keepalive-time", "keepalive_time_seconds", "time.Duration"),
-    ("keepalive-timeout", "keepalive_timeout_seconds", "time.Duration"),
+# The path of each nested key, its field and its kind.
+_NESTED: Final = (
+    *(
+        (f"{side}-transport-security.{key}", f"{side}_tls.{field}", kind)
+        for side in ("client", "peer")
+        for key, field, kind in _SECURITY
+    ),
+    *(
+        (f"discovery-config.{key}", f"discovery.{field}", kind)
+        for key, field, kind in (
+            ("token", "token", ValueKind.STRING),
+            ("client.endpoints", "endpoints", ValueKind.STRINGS),
+            ("client.request-timeout", "request_timeout_seconds", ValueKind.DURATION),
+            ("client.dial-timeout", "dial_timeout_seconds", ValueKind.DURATION),
+            ("client.keepalive-time", "keepalive_time_seconds", ValueKind.DURATION),
+            ("client.keepalive-timeout", "keepalive_timeout_seconds", ValueKind.DURATION),
+            ("client.secure.cert", "cert", ValueKind.STRING),
+            ("client.secure.key", "key", ValueKind.STRING),
+            ("client.secure.cacert", "cacert", ValueKind.STRING),
+            ("client.secure.insecure-transport", "insecure_transport", ValueKind.BOOL),
+            ("client.secure.insecure-skip-tls-verify", "insecure_skip_tls_verify", ValueKind.BOOL),
+            ("client.auth.username", "user", ValueKind.STRING),
+            ("client.auth.password", "password", ValueKind.STRING),
+        )
+    ),
+    ("socket-options.reuse-port", "socket_reuse_port", ValueKind.BOOL),
+    ("socket-options.reuse-address", "socket_reuse_address", ValueKind.BOOL),
 )
-_DISCOVERY_SECURE: Final = (
-    ("cert", "cert", "string"),
-    ("key", "key", "string"),
-    ("cacert", "cacert", "string"),
-    ("insecure-transport", "insecure_transport", "bool"),
-    ("insecure-skip-tls-verify", "insecure_skip_tls_verify", "bool"),
-)
-_DISCOVERY_AUTH: Final = (("username", "user", "string"), ("password", "password", "string"))
-_SOCKETS: Final = (
-    ("reuse-port", "socket_reuse_port", "bool"),
-    ("reuse-address", "socket_reuse_address", "bool"),
-)
-_DECODING: Final = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 
 # What editors and web pages leave in a file, as (pattern for a line, cause). YAML may take the first group as
 # part of a key or value without complaint. The second group is reported only if parsing fails.
@@ -106,32 +88,28 @@ _MISLEADING: Final = (
     (r"[^#]*\u00a0", "a no-break space; replace it with an ordinary space"),
     (r"[^#]*[\u2018\u201c\u201d]", "typographic quotes; replace them with straight quotes"),
 )
-_UNREADABLE: Final = (
-    (r" *\t", "indentation with a tab; indent YAML with spaces"),
-    (r".*[\x00\ufffd]", "an unsupported encoding; save the file as UTF-8"),
-)
+_UNREADABLE: Final = ((r" *\t", "indentation with a tab; indent YAML with spaces"),)
 
 
 class _Table:
     """A mapping from the file with case-insensitive keys. It records which keys were read."""
 
-    def __init__(self, value: object, where: str, go_type: str) -> None:
+    def __init__(self, value: object, name: str) -> None:
         if not isinstance(value, dict):
-            into = (
-                f"Go value of type {go_type}" if where == "" else f"Go struct field {where} of type {go_type}"
-            )
-            raise ConfigError(f"{_DECODING}{_json_kind(value)} into {into}")
+            raise ConfigError(f"{name} must map keys to values")
         self.keys = {str(key): item for key, item in value.items()}
         self._folded = {key.lower(): key for key in self.keys}
         self._asked: set[str] = set()
 
-    def take(self, key: str) -> object:
-        """The value of a key, None when it is absent or null."""
+    def take(self, path: str) -> object:
+        """Return the value of a key, or of a path with dots. It is None if it is absent or null."""
+        key, _, rest = path.partition(".")
         name = self._folded.get(key)
         if name is None:
             return None
         self._asked.add(name)
-        return self.keys[name]
+        value = self.keys[name]
+        return _Table(value, key).take(rest) if rest and value is not None else value
 
     def unknown(self) -> list[str]:
         return sorted(set(self.keys) - self._asked)
@@ -139,45 +117,42 @@ class _Table:
 
 def nested_keys() -> dict[str, str]:
     """Map each field with a nested key to its key path. The reference docs use this."""
-    tables = (
-        ("client-transport-security", "client_tls.", _SECURITY),
-        ("peer-transport-security", "peer_tls.", _SECURITY),
-        ("discovery-config", "discovery.", (("token", "token", "string"),)),
-        ("discovery-config.client", "discovery.", _DISCOVERY_CLIENT),
-        ("discovery-config.client.secure", "discovery.", _DISCOVERY_SECURE),
-        ("discovery-config.client.auth", "discovery.", _DISCOVERY_AUTH),
-        ("socket-options", "", _SOCKETS),
-    )
-    return {head + field: f"{path}.{key}" for path, head, rows in tables for key, field, _ in rows}
+    return {field: path for path, field, _ in _NESTED}
 
 
 def parse_file(data: bytes) -> ServerConfig:
     """Return the file's configuration, not yet validated. Raise ConfigError or UrlKeyError."""
     try:
-        document: object = load(data)
+        text = data.decode(json.detect_encoding(data))
+        document: object = load(text)
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ConfigError(
+            f"line {line} is not {error.encoding.upper()} text; save the file as UTF-8"
+        ) from None
     except NotYaml as error:
-        _warn_of_editor_marks(data, (*_MISLEADING, *_UNREADABLE))
+        _warn_of_editor_marks(text, (*_MISLEADING, *_UNREADABLE))
         raise ConfigError(f"error converting YAML to JSON: {error}") from None
-    _warn_of_editor_marks(data, _MISLEADING)
+    _warn_of_editor_marks(text, _MISLEADING)
     if document is None:
         return ServerConfig()
-    table = _Table(document, "", "embed.configYAML")
+    table = _Table(document, "the configuration file")
     fields = _flags_of(table)
-    if "prefix_quota" in fields and [key.lower() for key in top_level_keys(data)].count("prefix-quota") > 1:
+    if "prefix_quota" in fields and [key.lower() for key in top_level_keys(text)].count("prefix-quota") > 1:
         raise ConfigError("prefix-quota is set twice: write one list, such as [/a/=1MB, /b/=2MB]")
     explicit = set(table.keys)
-    skipped = _read_security(table, fields, explicit)
-    _read_discovery(table, fields)
-    sockets = table.take("socket-options")
-    if sockets is not None:
-        part = _Table(sockets, "configYAML.Config.socket-options", "transport.SocketOpts")
-        fields.update(_read(part, _SOCKETS, "SocketOpts.Config.socket-options", ""))
+    for path, field, kind in _NESTED:
+        if (value := table.take(path)) is not None:
+            fields[field] = _typed(value, kind, path)
+    if "peer-transport-security" in table.keys and table.take("peer-transport-security") is None:
+        raise ConfigError("invalid peer-transport-security")
+    explicit.update(f"peer-{name}" for name in _security(table, "peer"))
     unknown = table.unknown()
     if unknown:
         _log.warn("ignored keys of the configuration file that are not known", {"keys": unknown})
     fields["explicit"] = frozenset(explicit)
     config = _settled(with_fields(ServerConfig(), fields))
-    _check_nothing_lacks(config, skipped | {key.lower(): table.keys[key] for key in unknown})
+    _check_nothing_lacks(config, _skipped_security(table) | {key.lower(): table.keys[key] for key in unknown})
     return config
 
 
@@ -205,9 +180,9 @@ def _check_nothing_lacks(config: ServerConfig, ignored: Mapping[str, object]) ->
     )
 
 
-def _warn_of_editor_marks(data: bytes, marks: tuple[tuple[str, str], ...]) -> None:
+def _warn_of_editor_marks(text: str, marks: tuple[tuple[str, str], ...]) -> None:
     """Log the first line that has each of these marks. The parser's own errors do not name them."""
-    lines = data.decode(json.detect_encoding(data), "replace").splitlines()
+    lines = text.splitlines()
     for pattern, cause in marks:
         number = next((number for number, line in enumerate(lines, 1) if re.match(pattern, line)), 0)
         if number:
@@ -233,22 +208,16 @@ def _flags_of(table: _Table) -> dict[str, object]:
             continue
         if flag.is_ours:
             fields[flag.field] = _read_ours(flag, value)
-            continue
-        go_type = _GO_TYPE_OF.get(flag.name, _GO_TYPES[flag.kind])
-        owner = (
-            "configJSON" if flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES) else "Config"
-        )
-        typed = _typed(value, go_type, f"configYAML.{owner}.{flag.name}")
-        if flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES):
-            assert isinstance(typed, str), flag
-            if typed:
-                fields[flag.field] = _read_list(flag.name, flag.kind, typed)
+        elif flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES):
+            if _typed(value, ValueKind.STRING, flag.name):
+                fields[flag.field] = _read_list(flag.name, flag.kind, str(value))
         elif flag.name == "host-whitelist":
-            assert isinstance(typed, str), flag
-            if typed:
-                fields[flag.field] = tuple(sorted(set(typed.split(","))))
-        elif flag.field:
-            fields[flag.field] = typed
+            if _typed(value, ValueKind.STRING, flag.name):
+                fields[flag.field] = tuple(sorted(set(str(value).split(","))))
+        else:
+            typed = _typed(value, flag.kind, flag.name)
+            if flag.field:
+                fields[flag.field] = typed
     return fields
 
 
@@ -261,7 +230,7 @@ def _read_ours(flag: Flag, value: object) -> object:
         if flag.kind is ValueKind.QUOTAS:
             return quotas.from_file(value)
         if flag.kind is ValueKind.STRING and not isinstance(value, str):
-            raise GoValueError(f"not a string, but YAML's {_json_kind(value)}")
+            raise GoValueError("not a string")
         if flag.kind is ValueKind.DURATION and type(value) is int:
             if 0 < value < _NANOSECONDS_MIN:
                 raise GoValueError(f"a number counts nanoseconds, so add a unit, as in {value}s")
@@ -282,96 +251,43 @@ def _read_list(name: str, kind: ValueKind, text: str) -> object:
             return parse_urls(text.split(","))
         return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
     except UrlError as error:
-        # etcd's message names the wrong key here, and ours matches it.
-        shown = "advertise-peer-urls" if name == "advertise-client-urls" else name
-        raise UrlKeyError(f"unexpected error setting up {shown}: {error}") from None
+        raise UrlKeyError(f"unexpected error setting up {name}: {error}") from None
 
 
-def _read_security(table: _Table, fields: dict[str, object], explicit: set[str]) -> dict[str, object]:
-    """Read both sides' TLS settings. Return the values of unknown keys, by the flags that they may mean."""
-    skipped: dict[str, object] = {}
-    for key, head in (("client-transport-security", "client_tls"), ("peer-transport-security", "peer_tls")):
-        value = table.take(key)
-        if value is None:
-            if key in table.keys and key.startswith("peer"):
-                raise ConfigError("invalid peer-transport-security")
-            continue
-        where = f"configYAML.configJSON.{key}"
-        part = _Table(value, where, "embed.securityConfig")
-        fields.update(_read(part, _SECURITY, f"securityConfig.configJSON.{key}", f"{head}."))
-        side = head.removesuffix("_tls")
-        for name in part.unknown():
-            skipped |= dict.fromkeys((name.lower(), f"{side}-{name.lower()}"), part.keys[name])
-        if head == "peer_tls":
-            explicit.update(f"peer-{name}" for name in part.keys)
-    return skipped
+def _security(table: _Table, side: str) -> dict[str, object]:
+    """Return the TLS settings of the side `client` or `peer`, as the file spells them."""
+    key = f"{side}-transport-security"
+    return _Table(table.take(key) or {}, key).keys
 
 
-def _read_discovery(table: _Table, fields: dict[str, object]) -> None:
-    value = table.take("discovery-config")
-    if value is None:
-        return
-    # The decoder names the innermost struct, then the path of keys from the top.
-    path = "Config.discovery-config"
-    part = _Table(value, f"configYAML.{path}", "v3discovery.DiscoveryConfig")
-    fields.update(_read(part, (("token", "token", "string"),), f"DiscoveryConfig.{path}", "discovery."))
-    client = part.take("client")
-    if client is None:
-        return
-    path += ".client"
-    inner = _Table(client, f"DiscoveryConfig.{path}", "clientv3.ConfigSpec")
-    fields.update(_read(inner, _DISCOVERY_CLIENT, f"ConfigSpec.{path}", "discovery."))
-    for key, rows, struct in (
-        ("secure", _DISCOVERY_SECURE, "SecureConfig"),
-        ("auth", _DISCOVERY_AUTH, "AuthConfig"),
-    ):
-        deeper = inner.take(key)
-        if deeper is not None:
-            table_of = _Table(deeper, f"ConfigSpec.{path}.{key}", f"clientv3.{struct}")
-            fields.update(_read(table_of, rows, f"{struct}.{path}.{key}", "discovery."))
+def _skipped_security(table: _Table) -> dict[str, object]:
+    """Return the values of the unknown keys among the TLS settings, by the flags that they may mean."""
+    known = {key for key, _, _ in _SECURITY}
+    return {
+        flag: value
+        for side in ("client", "peer")
+        for name, value in _security(table, side).items()
+        if name.lower() not in known
+        for flag in (name.lower(), f"{side}-{name.lower()}")
+    }
 
 
-def _read(
-    part: _Table, rows: tuple[tuple[str, str, str], ...], where: str, prefix: str
-) -> Mapping[str, object]:
-    fields: dict[str, object] = {}
-    for key, field, go_type in rows:
-        value = part.take(key)
-        if value is not None:
-            fields[prefix + field] = _typed(value, go_type, f"{where}.{key}")
-    return fields
-
-
-def _typed(value: object, go_type: str, where: str) -> object:
-    """Return `value` as Go's decoder would store it in a field of this type, or raise ConfigError."""
-    refusal = f"{_DECODING}{_json_kind(value)} into Go struct field {where} of type {go_type}"
-    if go_type == "string" and isinstance(value, str):
+def _typed(value: object, kind: ValueKind, key: str) -> object:
+    """Return `value` for a field of this kind, or raise ConfigError if etcd would refuse it."""
+    if kind in _RANGES:
+        low, high = _RANGES[kind]
+        number = int(value) if isinstance(value, float) and value.is_integer() else value
+        if type(number) is int and low <= number <= high:
+            return number / 1e9 if kind is ValueKind.DURATION else number
+        form = f"a whole number from {low} to {high}"
+        if kind is ValueKind.DURATION:
+            form = "a whole number of nanoseconds"
+    elif kind in (ValueKind.STRINGS, ValueKind.UNIQUE):
+        if isinstance(value, list) and all(isinstance(item, str) for item in value):
+            return tuple(value)
+        form = "a list of strings"
+    elif isinstance(value, bool if kind is ValueKind.BOOL else str):
         return value
-    if go_type == "bool" and isinstance(value, bool):
-        return value
-    if go_type == "[]string" and isinstance(value, list):
-        for item in value:
-            if not isinstance(item, str):
-                what = _json_kind(item)
-                raise ConfigError(f"{_DECODING}{what} into Go struct field {where} of type string")
-        return tuple(value)
-    bounds = _RANGES.get(go_type)
-    if bounds is not None and isinstance(value, int | float) and not isinstance(value, bool):
-        if isinstance(value, float) and value.is_integer():
-            value = int(value)
-        if isinstance(value, float) or not bounds[0] <= value <= bounds[1]:
-            raise ConfigError(f"{_DECODING}number {value} into Go struct field {where} of type {go_type}")
-        return value / 1e9 if go_type == "time.Duration" else value
-    raise ConfigError(refusal)
-
-
-def _json_kind(value: object) -> str:
-    if isinstance(value, bool):
-        return "bool"
-    if isinstance(value, int | float):
-        return "number"
-    if isinstance(value, list):
-        return "array"
-    if isinstance(value, dict):
-        return "object"
-    return "string"
+    else:
+        form = "true or false" if kind is ValueKind.BOOL else "a string"
+    raise ConfigError(f"{key} must be {form}")

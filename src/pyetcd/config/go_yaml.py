@@ -76,10 +76,10 @@ for _tag in (_INT, _FLOAT, _BOOL, _NULL):
     _Loader.add_constructor(_tag, _value)
 
 
-def load(data: bytes) -> Any:
+def load(text: str) -> Any:
     """Return the first document, or None if there is none. Raise NotYaml."""
     try:
-        loader = _Loader(data)
+        loader = _Loader(text)
         try:
             return loader.get_data() if loader.check_data() else None
         finally:
@@ -88,13 +88,13 @@ def load(data: bytes) -> Any:
         raise NotYaml(f"yaml: {_line(error)}{error.problem}") from None
     except yaml.reader.ReaderError as error:
         raise NotYaml(f"yaml: {error.reason}") from None
-    except (yaml.YAMLError, UnicodeDecodeError, RecursionError, ValueError) as error:
+    except (yaml.YAMLError, RecursionError, ValueError) as error:
         raise NotYaml(f"yaml: {error}") from None
 
 
-def top_level_keys(data: bytes) -> list[str]:
+def top_level_keys(text: str) -> list[str]:
     """Return the keys of a mapping that `load` has read, with the repeated ones, which `load` drops."""
-    loader = _Loader(data)
+    loader = _Loader(text)
     try:
         return [str(key.value) for key, _ in loader.get_node().value] if loader.check_node() else []
     finally:
