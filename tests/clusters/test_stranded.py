@@ -6,8 +6,7 @@ import asyncio
 import subprocess
 import sys
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, aclosing, closing
+from contextlib import ExitStack, aclosing
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -18,9 +17,9 @@ import pytest
 import pyetcd
 from pyetcd.config.server_config import DiscoveryConfig
 from pyetcd.doctor import examine
-from pyetcd.member.bootstrap.registry import EtcdRegistry
 from pyetcd.proto.retries import TURNED_AWAY, metadata
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest
+from pyetcd.server.registry import EtcdRegistry
 from pyetcd.storage.files import OsFiles
 from tests.cli.etcdctl.ctl_runner import RUN_ETCDCTL, Etcdctl
 from tests.clusters.cluster import Cluster, until
@@ -236,20 +235,21 @@ def test_our_proxy_with_one_endpoint_gives_the_answers_of_etcd(scene: Scene, ear
             put(PutRequest(key=b"refused"), SECONDS, metadata(token))
 
 
-def test_discovery_moves_on(scene: Scene) -> None:
-    async def register(registry: EtcdRegistry) -> None:
-        await registry.connect()
-        registry._current = 0
-        await registry.put("members/a", "url")
-        registry._current = 0
-        async with asyncio.timeout(SECONDS), aclosing(registry.watch("members/", 1)) as news:
-            while not await anext(news):
-                pass
+def test_discovery_moves_on(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def register() -> None:
+        async with aclosing(EtcdRegistry(config, OsFiles())) as registry:
+            await registry.put("members/a", "url")
+        async with (
+            aclosing(EtcdRegistry(config, OsFiles())) as registry,
+            asyncio.timeout(SECONDS),
+            aclosing(registry.watch("members/", 1)) as news,
+        ):
+            assert [each.key for each in await anext(news)] == ["members/a"]
 
+    monkeypatch.setattr("os.urandom", bytes)  # the client begins with its first endpoint
     patience = {"dial_timeout_seconds": SECONDS, "request_timeout_seconds": SECONDS}
     config = DiscoveryConfig(endpoints=tuple(scene.urls), user="root", password=PASSWORD, **patience)
-    with ThreadPoolExecutor() as executor, closing(EtcdRegistry(config, OsFiles(), executor)) as registry:
-        asyncio.run(register(registry))
+    asyncio.run(register())
 
 
 def test_the_doctor_names_the_cause(scene: Scene) -> None:

@@ -155,7 +155,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     ),
     *_functions("member/bootstrap/discovery.py", DISCOVERY),
     *_functions("member/bootstrap/dns_members.py", DISCOVERY),
-    *_functions("member/bootstrap/registry.py", DISCOVERY),
     *_functions("member/bootstrap/joining.py", DISCOVERY, "_ask_dns", "_Joining._discover"),
     *_never_true("member/bootstrap/joining.py", DISCOVERY, "if discovers(config):"),
     *_never_false("member/bootstrap/joining.py", DISCOVERY, "if initial is not None:"),

@@ -39,6 +39,7 @@ from pyetcd.cluster.datadir import DataDir, DataDirError, Forgotten, Incomplete
 from pyetcd.cluster.heirs import is_heir
 from pyetcd.cluster.identity import Identity, has_only_founded, salvage_identity
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.bootstrap.discovery import OpenRegistry
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial, has_begun, join_listed
 from pyetcd.member.member import Member
@@ -139,7 +140,12 @@ class Rejoining:
     # At a start
 
     async def find_cluster(
-        self, wire: PeerWire, entrances: Sequence[Entrance], executor: Executor, initial: Initial | None
+        self,
+        wire: PeerWire,
+        entrances: Sequence[Entrance],
+        executor: Executor,
+        open_registry: OpenRegistry,
+        initial: Initial | None,
     ) -> Beginning | None:
         """Return how the member begins, as `joining.find_cluster` does.
 
@@ -148,6 +154,7 @@ class Rejoining:
         self._wire = wire
         self._calls = Calls(wire)
         self._executor = executor
+        self._open_registry = open_registry
         self._overview = None
         if self._beginning is None and self._knows_peers() and self._lacks_usable_data():
             initial = initial or await find_initial(self._config, executor)
@@ -157,7 +164,7 @@ class Rejoining:
         self._beginning = None
         if beginning is not None:
             return beginning
-        return await find_cluster(self._config, self._files, wire, executor, initial=initial)
+        return await find_cluster(self._config, self._files, wire, executor, open_registry, initial=initial)
 
     def _lacks_usable_data(self) -> bool:
         """Return whether the member's data is missing or unusable, in a way that may be healed.
@@ -270,7 +277,7 @@ class Rejoining:
         try:
             if start is Start.AS_FLAGGED and (may_found or not config.is_new_cluster):
                 self._beginning = await find_cluster(
-                    config, self._files, self._wire, self._executor, initial=initial
+                    config, self._files, self._wire, self._executor, self._open_registry, initial=initial
                 )
             elif start is Start.JOIN:
                 await self._join_as_successor(claimant, running)

@@ -350,7 +350,7 @@ _CLUSTERING_FLAGS: Final = (
         ValueKind.DURATION,
         field="discovery.keepalive_time_seconds",
         shown="2s",
-        help="Discovery: time between two keepalive pings.",
+        help="Discovery: how long an endpoint may be silent before another is tried.",
         in_file=False,
     ),
     Flag(

@@ -18,6 +18,7 @@ FLAGS: Final[dict[str, str]] = {
     "backend-bbolt-freelist-type": "there is one kind of freelist",
     "client-cert-file": _OWN_MEMBER,
     "client-key-file": _OWN_MEMBER,
+    "discovery-keepalive-timeout": "discovery leaves a silent endpoint once another one responds",
 }
 
 # Feature gate, and why nothing changes.

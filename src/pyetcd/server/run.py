@@ -27,10 +27,11 @@ from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster._standing.errors import Unfit
 from pyetcd.cluster.datadir import DataDir, has_log
 from pyetcd.config.processor_limit import processor_limit
-from pyetcd.config.server_config import ServerConfig
+from pyetcd.config.server_config import DiscoveryConfig, ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.config_log import log_start
+from pyetcd.member.bootstrap.discovery import DiscoveryClient
 from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
@@ -294,9 +295,11 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     pilot = outside.pilot
     rejoining = None if pilot is None else pilot.rejoining
     if rejoining is None:
-        beginning = await find_cluster(config, files, peer_wire, executor, initial=initial)
+        beginning = await find_cluster(config, files, peer_wire, executor, _open_registry, initial=initial)
     else:
-        beginning = await rejoining.find_cluster(peer_wire, outside.entrances.peers, executor, initial)
+        beginning = await rejoining.find_cluster(
+            peer_wire, outside.entrances.peers, executor, _open_registry, initial
+        )
 
     def removed() -> None:
         if rejoining is not None:
@@ -507,3 +510,9 @@ async def _without_autopilot(request: HttpRequest, meta: Meta) -> Response:
 async def _get_ready(member: Member) -> None:
     await member.publish()
     await member.versions.until_decided_alone()
+
+
+def _open_registry(config: DiscoveryConfig, files: Files) -> DiscoveryClient:
+    from pyetcd.server.registry import EtcdRegistry  # few starts need the client
+
+    return EtcdRegistry(config, files)

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 import pytest
 
 from pyetcd.member.bootstrap import dns_members
-from pyetcd.member.bootstrap.discovery import Compacted, Discovery, DiscoveryFailed, Registered, RegistryError
+from pyetcd.member.bootstrap.discovery import Discovery, DiscoveryFailed, Registered, RegistryError
 from pyetcd.net import dns
 from pyetcd.net.dns import LookupFailed, SrvRecord
 from pyetcd.net.urls import parse_urls
@@ -58,7 +58,7 @@ class FakeRegistry:
         if self.compactions:
             self.compactions -= 1
             self.on_watch()
-            raise Compacted("etcdserver: mvcc: required revision has been compacted")
+            raise RegistryError("etcdserver: mvcc: required revision has been compacted")
         while True:
             self.on_watch()
             yield [found for key, found in self.keys.items() if key not in seen and key.startswith(prefix)]

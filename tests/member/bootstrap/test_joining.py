@@ -17,6 +17,7 @@ from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net import dns
 from pyetcd.net.urls import Url, parse_urls
 from pyetcd.peer.wire import Unreachable
+from pyetcd.server.registry import EtcdRegistry
 from tests.member import virtual_time
 from tests.member.driven_members import bare, settle
 from tests.member.member_seams import InPlace, UnsyncedFiles
@@ -44,7 +45,7 @@ def joining(directory: Path, **settings: object) -> ServerConfig:
 
 
 def find(config: ServerConfig, wire: Wire) -> Beginning | None:
-    return asyncio.run(find_cluster(config, UnsyncedFiles(), wire, InPlace()))
+    return asyncio.run(find_cluster(config, UnsyncedFiles(), wire, InPlace(), EtcdRegistry))
 
 
 class Running:
@@ -218,7 +219,7 @@ def test_a_failed_name_lookup_is_retried_for_a_while(tmp_path: Path, monkeypatch
     monkeypatch.setattr(dns, "address", address)
     settings = config(tmp_path, initial_cluster="a=http://a.example:1")
     with pytest.raises(BadCluster) as caught:
-        virtual_time.run(find_cluster(settings, UnsyncedFiles(), silent(), InPlace()))
+        virtual_time.run(find_cluster(settings, UnsyncedFiles(), silent(), InPlace(), EtcdRegistry))
     assert str(caught.value) == (
         "--initial-cluster has a=http://a.example:1 but missing from "
         "--initial-advertise-peer-urls=http://127.0.0.1:2380 "
@@ -525,7 +526,9 @@ def test_certificates_are_for_the_domain_unless_there_is_a_ca(
     settings = by_dns(tmp_path, "https", peer_tls=TlsConfig(trusted_ca_file=ca))
     initial = asyncio.run(find_initial(settings, InPlace()))
     assert initial.server_name == ("" if ca else "example")
-    assert asyncio.run(find_cluster(settings, UnsyncedFiles(), silent(), InPlace(), initial=initial))
+    assert asyncio.run(
+        find_cluster(settings, UnsyncedFiles(), silent(), InPlace(), EtcdRegistry, initial=initial)
+    )
 
 
 def test_a_joining_member_may_not_use_discovery(tmp_path: Path) -> None:

@@ -18,7 +18,9 @@ from typing import Final, NamedTuple, Protocol
 
 from pyetcd import logs
 from pyetcd.cluster.bootstrap import BadCluster
+from pyetcd.config.server_config import DiscoveryConfig
 from pyetcd.net.urls import UrlError, parse_cluster
+from pyetcd.storage.files import Files
 
 PREFIX: Final = "/_etcd/registry"
 BACKOFF_DOUBLINGS_MAX: Final = 8
@@ -27,11 +29,7 @@ _log = logs.get("discovery")
 
 
 class RegistryError(Exception):
-    """The registry was unreachable or refused a request. The text is clientv3's."""
-
-
-class Compacted(RegistryError):
-    """The revision to watch from has been compacted, so the keys must be read again."""
+    """The registry was unreachable or refused a request."""
 
 
 class DiscoveryFailed(BadCluster):
@@ -64,9 +62,12 @@ class DiscoveryClient(Protocol):
     async def put(self, key: str, value: str) -> None: ...
 
     def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered], None]:
-        """Yield the changes from `revision` on, without end. Raises Compacted."""
+        """Yield the changes from `revision` on, without end. After an error, some may be missing."""
+
+    async def close(self) -> None: ...
 
 
+OpenRegistry = Callable[[DiscoveryConfig, Files], DiscoveryClient]  # raises DiscoveryFailed
 Sleep = Callable[[float], Awaitable[None]]
 
 
@@ -112,7 +113,8 @@ class Discovery:
         while len(self._registered) < size:
             try:
                 await self._wait_for_others(size, revision)
-            except Compacted:
+            except RegistryError:
+                await self._back_off("watch for peers")
                 size, revision = await self._read_cluster()
         cluster = ",".join(each.value for each in self._registered[:size])
         try:
@@ -187,7 +189,7 @@ class Discovery:
             return
 
     async def _wait_for_others(self, size: int, revision: int) -> None:
-        """Watch the registrations after `revision` until there are `size` of them. Raises Compacted."""
+        """Watch the registrations after `revision` until there are `size` of them."""
         changes = self._registry.watch(self._members_prefix, revision + 1)
         counts = {"clusterSize": size, "found-peers": len(self._registered)}
         _log.info("waiting for peers from discovery service", {**self._log_fields, **counts})

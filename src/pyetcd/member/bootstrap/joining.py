@@ -29,6 +29,7 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.bootstrap.discovery import Discovery, DiscoveryFailed, OpenRegistry
 from pyetcd.member.bootstrap.initial import (
     Comparison,
     Initial,
@@ -74,6 +75,7 @@ async def find_cluster(
     files: Files,
     requests: Requests,
     executor: Executor,
+    open_registry: OpenRegistry,
     *,
     initial: Initial | None = None,
 ) -> Beginning | None:
@@ -91,7 +93,7 @@ async def find_cluster(
     if initial is None:
         initial = await find_initial(config, executor)
     if config.is_new_cluster:
-        return await joining.new(initial)
+        return await joining.new(initial, open_registry)
     return await joining.existing(initial)
 
 
@@ -182,7 +184,7 @@ class _Joining:
 
     # A new cluster
 
-    async def new(self, initial: Initial) -> Beginning:
+    async def new(self, initial: Initial, open_registry: OpenRegistry) -> Beginning:
         """Decide how a member with `--initial-cluster-state new` begins. Raises BadCluster."""
         config = self._config
         await check_new(config, initial, self._resolve)
@@ -201,7 +203,7 @@ class _Joining:
         if running:
             return _join_as_founder(running, local, cluster.id)
         if discovers(config):
-            urls = await self._discover(local.id, cluster_text(initial.urls))
+            urls = await self._discover(open_registry, local.id, cluster_text(initial.urls))
             cluster = new_cluster(texts(urls), initial.token)
         return Beginning(cluster, local.id, is_unanswered=bool(others) and served is None)
 
@@ -218,21 +220,19 @@ class _Joining:
             return False
         return versions.cluster not in ("", "not_decided")
 
-    async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
+    async def _discover(
+        self, open_registry: OpenRegistry, member_id: int, own: str
+    ) -> Mapping[str, Sequence[Url]]:
         """Run discovery and return the members found. Raises BadCluster."""
-        from pyetcd.member.bootstrap.discovery import Discovery, DiscoveryFailed, RegistryError
-        from pyetcd.member.bootstrap.registry import EtcdRegistry
-
         _log.info("Bootstrapping cluster using v3 discovery.")
         discovery = self._config.discovery
-        registry = EtcdRegistry(discovery, self._files, self._executor)
+        endpoints = ",".join(discovery.endpoints)
         try:
+            registry = open_registry(discovery, self._files)
             try:
-                await registry.connect()
-            except RegistryError as error:
-                raise DiscoveryFailed(str(error)) from None
-            endpoints = ",".join(discovery.endpoints)
-            text = await Discovery(registry, discovery.token, member_id, endpoints).join(own)
+                text = await Discovery(registry, discovery.token, member_id, endpoints).join(own)
+            finally:
+                await registry.close()
         except DiscoveryFailed as error:
             _log.warn(
                 "failed to bootstrap; discovery token was already used",
@@ -244,8 +244,6 @@ class _Joining:
             )
             _log.warn("do not reuse discovery token; generate a new one to bootstrap a cluster")
             raise
-        finally:
-            registry.close()
         urls = parse_cluster(text)
         if duplicate(urls):
             raise BadCluster(f"discovery cluster {cluster_text(urls)} has duplicate url")

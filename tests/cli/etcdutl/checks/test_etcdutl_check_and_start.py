@@ -30,6 +30,7 @@ from pyetcd.member.bootstrap.amnesia import Amnesia
 from pyetcd.member.bootstrap.joining import find_cluster
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.server.refusals import REFUSALS, log_fields
+from pyetcd.server.registry import EtcdRegistry
 from tests.cli.etcdutl.utl_runner import Utl
 from tests.member.member_seams import InPlace, Network, UnsyncedFiles
 from tests.member.virtual_time import run
@@ -168,7 +169,7 @@ def checked(utl: Utl, config: ServerConfig) -> list[str]:
 
 async def start(config: ServerConfig) -> bool:
     """Open the directory while no peer answers, and return whether the member would vote."""
-    beginning = await find_cluster(config, FILES, silent(), InPlace())
+    beginning = await find_cluster(config, FILES, silent(), InPlace(), EtcdRegistry)
     parts = opened(config, FILES, beginning=beginning)
     parts.backend.discard()
     parts.wal.close()
@@ -245,7 +246,7 @@ def test_a_wiped_member(utl: Utl, directories: Path, tmp_path: Path) -> None:
     peers = says(200, b"[%s]" % to_json(own), ("x-etcd-cluster-id", "c1"))
     assert checked(utl, config)
     with pytest.raises(BadCluster) as refused:
-        asyncio.run(find_cluster(config, FILES, peers, InPlace()))
+        asyncio.run(find_cluster(config, FILES, peers, InPlace(), EtcdRegistry))
     assert remedy(Standing.WIPED, member=own.hex_id) in str(refused.value)
 
 
