@@ -13,7 +13,8 @@ import pytest
 
 import pyetcd
 from pyetcd.doctor.checks import surroundings
-from pyetcd.explore.metrics import Scrape, scrape
+from pyetcd.explore.fetching import scrape
+from pyetcd.explore.metrics import Scrape
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, AlarmType
 from tests.clusters.cluster import Cluster, until

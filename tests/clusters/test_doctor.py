@@ -18,7 +18,7 @@ import pyetcd
 from pyetcd.archive.layout import Timeline, timeline_name, timelines
 from pyetcd.archive.objects import open_objects
 from pyetcd.doctor import Effort, examine, observing
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.fetching import fetch
 from pyetcd.explore.observer import _status_in
 from pyetcd.proto.errors import DAMAGED
 from tests.clusters.cluster import Cluster, until

@@ -17,7 +17,7 @@ from pyetcd.client.blocking.client import Client, connect
 from pyetcd.client.errors import PermissionDenied, Unavailable
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.explore import cursor, finish, replay
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.fetching import fetch
 from pyetcd.explore.overview import overview_of
 from pyetcd.net.dialing import Deadline
 from tests.clusters.cluster import Cluster, until

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from pyetcd.explore.metrics import scrape
+from pyetcd.explore.fetching import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
 from tests.interop.tls_servers import TlsServer, ask, connected, context

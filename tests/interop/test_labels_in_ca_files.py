@@ -13,7 +13,7 @@ import pyetcd
 from pyetcd.client.admin_results import Member
 from pyetcd.doctor.handshakes import certificates
 from pyetcd.explore.facts import Seen
-from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.explore.fetching import Unknown, fetch
 from pyetcd.net.dialing import Tls
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, OURS

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from pyetcd._native import Channel, ClientTls, RpcError, Tls
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.fetching import fetch
 from pyetcd.net import dialing
 from tests.clusters.programs import OUR_ETCD
 from tests.go_programs import go_program

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from pyetcd._native import Channel, RpcError
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.fetching import fetch
 from pyetcd.net import dns
 from pyetcd.net.connecting import connect
 from pyetcd.net.listen import CannotListen, Sockets

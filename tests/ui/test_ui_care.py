@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from pyetcd import Client, NoSpace, connect
-from pyetcd.explore.metrics import fetch
+from pyetcd.explore.fetching import fetch
 from pyetcd.ui.reports import ONLY_ROOT
 from tests.clusters.cluster import until
 from tests.interop.servers import Etcd

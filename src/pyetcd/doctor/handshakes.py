@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from pyetcd.explore.facts import Certificate, Seen
-from pyetcd.explore.metrics import Unknown, tls_context
+from pyetcd.explore.fetching import Unknown, tls_context
 from pyetcd.net.connecting import connect
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target

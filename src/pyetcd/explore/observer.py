@@ -21,7 +21,8 @@ from pyetcd.client.admin_results import Member, Status
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, EtcdError, PermissionDenied, Unavailable
 from pyetcd.explore.facts import Observed, Sample, Seen
-from pyetcd.explore.metrics import Scrape, Unknown, debug_variables, learners_max_at, scrape
+from pyetcd.explore.fetching import Unknown, debug_variables, learners_max_at, scrape
+from pyetcd.explore.metrics import Scrape
 from pyetcd.net.endpoints import Target
 from pyetcd.proto._replicas import is_replica
 from pyetcd.proto.errors import DAMAGED

@@ -21,7 +21,7 @@ from typing import Literal
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import Event, KeyValue
-from pyetcd.explore import metrics
+from pyetcd.explore import fetching, metrics
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.keys import Entry
 from pyetcd.explore.replay import Stretch, over_kept_history, replay, status_of
@@ -177,7 +177,7 @@ def _file_of(client: Client) -> Database | None:
     if status is None:
         return None
     quota = status.db_size_quota or metrics.quota(
-        metrics.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
+        fetching.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
     )
     in_use = status.db_size_in_use
     return Database(status.db_size, quota if quota > 0 else None, status.db_size - in_use, in_use)

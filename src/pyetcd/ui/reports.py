@@ -16,7 +16,8 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.connections import heavy_connections
 from pyetcd.explore.facts import Seen
-from pyetcd.explore.metrics import ACTIONS, HAS_ARCHIVE, Unknown, text_at
+from pyetcd.explore.fetching import Unknown, text_at
+from pyetcd.explore.metrics import ACTIONS, HAS_ARCHIVE
 from pyetcd.ui.cluster import latest, report_on
 from pyetcd.ui.context import Context
 from pyetcd.ui.outages import cause_of

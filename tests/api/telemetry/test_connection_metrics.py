@@ -11,7 +11,8 @@ import pyetcd
 from pyetcd._native import Meta
 from pyetcd.api.telemetry.connection_metrics import HEAVIEST, ConnectionMetrics
 from pyetcd.auth.caller import Caller
-from pyetcd.explore.metrics import Scrape, fetch
+from pyetcd.explore.fetching import fetch
+from pyetcd.explore.metrics import Scrape
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.metrics import Registry
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse

@@ -18,7 +18,7 @@ from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings, Tls
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
-from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.explore.fetching import Unknown, fetch
 
 # The number of keys and of clients for each load.
 LOADS = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)}

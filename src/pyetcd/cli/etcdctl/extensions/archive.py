@@ -14,7 +14,7 @@ from pyetcd.cli.etcdctl.session import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table
-from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.explore.fetching import Unknown, fetch
 from pyetcd.net.endpoints import Target
 
 POLL_SECONDS = 0.2

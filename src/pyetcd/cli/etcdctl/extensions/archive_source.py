@@ -28,7 +28,7 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
-from pyetcd.explore.metrics import Unknown
+from pyetcd.explore.fetching import Unknown
 
 _WAIT_SECONDS = 30  # three times the default --archive-interval
 

@@ -32,7 +32,7 @@ from pyetcd.doctor import Effort, Observed, observe
 from pyetcd.doctor.checks.members import release
 from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.explore import Refused, key_text, rights
-from pyetcd.explore.metrics import Unknown, learners_max_at, text_at
+from pyetcd.explore.fetching import Unknown, learners_max_at, text_at
 from pyetcd.net.endpoints import Target
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
