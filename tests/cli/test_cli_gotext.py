@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.cli import gotext
 from pyetcd.cli.flag import split_list
+from pyetcd.logs import gotext
 
 
 @pytest.mark.parametrize(
@@ -28,22 +28,22 @@ def test_an_invalid_integer_is_refused_in_gos_words(text: str) -> None:
 
 
 def test_thousands_of_digits_are_out_of_range_unless_they_are_leading_zeros() -> None:
-    assert gotext.parse_int("0" * 5000 + "7", 10) == 7
+    assert gotext.parse_int("0" * 5000 + "7", base=10) == 7
     with pytest.raises(gotext.GoValueError, match="value out of range"):
-        gotext.parse_uint("1" + "0" * 5000, 2)
+        gotext.parse_uint("1" + "0" * 5000, base=2)
     with pytest.raises(gotext.GoValueError, match="invalid duration"):
         gotext.parse_duration_ns("9" * 5000 + "s")
 
 
 def test_a_number_out_of_range_has_its_own_error() -> None:
-    assert gotext.parse_int(str(gotext.INT64_MIN), 10) == gotext.INT64_MIN
-    assert gotext.parse_uint("f" * 16, 16) == gotext.UINT64_MAX
+    assert gotext.parse_int(str(gotext.INT64_MIN), base=10) == gotext.INT64_MIN
+    assert gotext.parse_uint("f" * 16, base=16) == gotext.UINT64_MAX
     with pytest.raises(gotext.GoValueError, match="value out of range"):
-        gotext.parse_int(str(gotext.INT64_MAX + 1), 10)
+        gotext.parse_int(str(gotext.INT64_MAX + 1), base=10)
     with pytest.raises(gotext.GoValueError, match="invalid syntax"):
-        gotext.parse_uint("-1", 16)
+        gotext.parse_uint("-1", base=16)
     with pytest.raises(gotext.GoValueError, match="invalid syntax"):
-        gotext.parse_int("0x10", 16)
+        gotext.parse_int("0x10", base=16)
 
 
 @pytest.mark.parametrize(
@@ -60,13 +60,13 @@ def test_a_number_out_of_range_has_its_own_error() -> None:
     ],
 )
 def test_a_duration_is_printed_and_read_back(ns: int, text: str) -> None:
-    assert gotext.duration(ns) == text
+    assert gotext.duration_ns(ns) == text
     assert gotext.parse_duration_ns(text) == ns
 
 
 @given(ns=st.integers(-(1 << 62), 1 << 62))
 def test_every_duration_reads_back(ns: int) -> None:
-    assert gotext.parse_duration_ns(gotext.duration(ns)) == ns
+    assert gotext.parse_duration_ns(gotext.duration_ns(ns)) == ns
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_a_json_string_means_the_text(text: str) -> None:
     ],
 )
 def test_a_size_is_rounded_to_two_digits_or_three(n: int, text: str) -> None:
-    assert gotext.bytes_size(n) == text
+    assert gotext.decimal_size(n) == text
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,8 @@ from pyetcd import logs
 from pyetcd.logs import gotext, thread
 from pyetcd.logs.files import File, Rotation
 from pyetcd.logs.journal import Journal
-from pyetcd.logs.sinks import DescriptorSink, Sink
+from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.logs.thread import Sink
 from tests.support.waiting import HANG_SECONDS
 
 
@@ -234,7 +235,7 @@ def test_while_a_loop_runs_a_disk_that_hangs_delays_neither_it_nor_the_other_out
 
 
 def test_lines_of_all_threads_come_out_whole(tmp_path: Path) -> None:
-    logs.setup("info", "json", [File(str(tmp_path / "log"))])
+    logs.setup("info", "json", [File(str(tmp_path / "log"), None)])
 
     def tell(name: str) -> None:
         for number in range(90):
@@ -270,7 +271,7 @@ def test_lines_that_find_no_room_are_counted_where_they_are_missing(
 
 @pytest.mark.parametrize(("taken", "kept"), [(4, b"one\n"), (5, b"one\nt\n")])
 def test_a_line_that_a_full_disk_has_cut_does_not_spoil_the_next(tmp_path, taken, kept) -> None:
-    file = File(str(tmp_path / "log"))
+    file = File(str(tmp_path / "log"), None)
     write = os.write
     with mock.patch("os.write", lambda fd, data: write(fd, data[:taken])):
         assert not file.write_all(b"one\ntwo\n")
@@ -319,7 +320,7 @@ def test_an_output_that_hangs_is_closed_by_nobody_and_gets_no_lines_out_of_order
 
 
 def test_a_forked_process_writes_its_own_lines_and_none_of_its_parents(disk: Disk, tmp_path: Path) -> None:
-    file = File(str(tmp_path / "log"))
+    file = File(str(tmp_path / "log"), None)
     logs.setup("info", "json", [disk, file])
     with logs.aside():
         log.info("parent's")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.cli import gotext
+from pyetcd.logs import gotext
 
 FlagValue = str | bool | int | list[str]
 
@@ -62,7 +62,7 @@ class Flag:
         elif self.kind == "uint":
             self.value = gotext.parse_uint(text)
         elif self.kind == "uint32":
-            self.value = gotext.parse_uint32(text)
+            self.value = gotext.parse_uint(text, 32)
         elif self.kind == "duration":
             self.value = gotext.parse_duration_ns(text, with_days=self.with_days)
         elif self.kind == "strings":
@@ -79,7 +79,7 @@ class Flag:
         if isinstance(value, list):
             return f"[{','.join(value)}]"
         if isinstance(value, int):
-            return gotext.duration(value) if self.kind == "duration" else str(value)
+            return gotext.duration_ns(value) if self.kind == "duration" else str(value)
         return value
 
 

@@ -94,7 +94,7 @@ def finished(config: ServerConfig) -> ServerConfig:
     return config
 
 
-def with_defaults(config: ServerConfig, default_host: str, memory_limit: int | None = None) -> ServerConfig:
+def with_defaults(config: ServerConfig, default_host: str, memory_limit: int | None) -> ServerConfig:
     """Fill in the defaults that depend on the name, on this machine's address (empty if unknown), and on the
     bytes of memory that the process may use."""
     peers, clients, used = config.initial_advertise_peer_urls, config.advertise_client_urls, False

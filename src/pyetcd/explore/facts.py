@@ -216,7 +216,7 @@ def _vouches_for(witness: Seen, seen: Seen) -> bool:
     return is_connected or 0 < metrics.member_id == seen.member.id
 
 
-def role_of(member_id: int, leader: int, is_learner: bool, is_replica: bool = False) -> str:
+def role_of(member_id: int, leader: int, is_learner: bool, is_replica: bool) -> str:
     if is_learner:
         return "replica" if is_replica else "learner"
     if not leader:

@@ -28,7 +28,7 @@ def indented_json(text: str) -> str:
     return "".join(parts) + _ending(text)
 
 
-def one_line_json(text: str, gap: str = "") -> str:
+def one_line_json(text: str, gap: str) -> str:
     """Put a document on one line, with `gap` after each comma and colon. Raises Refused."""
     return "".join(token + gap if token in (",", ":") else token for token in _tokens(text)) + _ending(text)
 

@@ -56,7 +56,7 @@ def status_of(client: Client) -> Status | None:
         return None
 
 
-def stretch(client: Client, cursor: Cursor, *, whole: bool = False) -> Stretch:
+def stretch(client: Client, cursor: Cursor, *, whole: bool) -> Stretch:
     """Choose the revisions to replay, up to that of the cursor."""
 
     def is_kept(revision: int) -> bool:

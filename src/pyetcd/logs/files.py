@@ -52,7 +52,7 @@ class Rotation(NamedTuple):
 class File:
     """A sink that writes to a file. The constructor raises OSError if it cannot open the file."""
 
-    def __init__(self, path: str, rotation: Rotation | None = None, *, private: bool = False) -> None:
+    def __init__(self, path: str, rotation: Rotation | None, *, private: bool = False) -> None:
         self._path = path
         self._rotation = rotation
         self._limit_bytes = rotation.max_megabytes << 20 if rotation is not None else 0

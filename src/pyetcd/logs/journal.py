@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import Final
 
-from pyetcd.logs.sinks import Sink
+from pyetcd.logs.thread import Sink
 
 SOCKET: Final = "/run/systemd/journal/socket"
 # syslog priorities of debug, info, warn, error, fatal

@@ -18,7 +18,8 @@ from types import FrameType
 from typing import Final
 
 from pyetcd.logs.gotext import duration
-from pyetcd.logs.sinks import DescriptorSink, Outlet, Sink
+from pyetcd.logs.sinks import DescriptorSink, Outlet
+from pyetcd.logs.thread import Sink
 
 DEBUG: Final = 0
 INFO: Final = 1

@@ -18,8 +18,7 @@ from collections.abc import Callable
 from threading import RLock
 from typing import Final
 
-from pyetcd.logs.thread import Sink as Sink
-from pyetcd.logs.thread import SinkThread
+from pyetcd.logs.thread import Sink, SinkThread
 
 # POSIX: a pipe that polls writable takes this much without blocking.
 _PIPE_TAKES_BYTES: Final = 4096

@@ -9,7 +9,8 @@ from pyetcd import logs
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.server_config import LogConfig
 from pyetcd.logs.gotext import os_error
-from pyetcd.logs.sinks import DescriptorSink, Sink
+from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.logs.thread import Sink
 
 if TYPE_CHECKING:
     from pyetcd.logs.files import Rotation

@@ -23,7 +23,7 @@ def test_lines_come_out_in_order_however_many_batches_it_takes(tmp_path: Path) -
 
     async def write() -> None:
         with ThreadPoolExecutor(2) as executor:
-            writer = AuditWriter(File(str(path)), executor, asyncio.get_running_loop(), lambda: "now")
+            writer = AuditWriter(File(str(path), None), executor, asyncio.get_running_loop(), lambda: "now")
             for number in range(5000):
                 writer.write(b"%d" % number + b" " * 90)
                 if number % 1000 == 0:
@@ -42,7 +42,7 @@ def test_dropped_audit_lines_are_counted_in_the_file(tmp_path: Path) -> None:
         with ThreadPoolExecutor(1) as executor:
             executor.submit(goes_on.wait)  # the disk is slow
             loop = asyncio.get_running_loop()
-            writer = AuditWriter(File(str(path)), executor, loop, lambda: "now", waiting_bytes_max=100)
+            writer = AuditWriter(File(str(path), None), executor, loop, lambda: "now", waiting_bytes_max=100)
             for _ in range(15):
                 writer.write(b"x" * 10)
             goes_on.set()
@@ -63,7 +63,7 @@ def test_lines_that_the_disk_refuses_are_counted_as_lost(tmp_path: Path) -> None
     async def write() -> int:
         with ThreadPoolExecutor(1) as executor:
             loop = asyncio.get_running_loop()
-            writer = AuditWriter(File("/dev/full"), executor, loop, lambda: "now")
+            writer = AuditWriter(File("/dev/full", None), executor, loop, lambda: "now")
             writer.write(b"one")
             writer.write(b"two")
             await writer.close()

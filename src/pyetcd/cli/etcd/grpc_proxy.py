@@ -17,9 +17,9 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
-from pyetcd.cli.gotext import UINT32_MAX
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
+from pyetcd.logs.gotext import UINT32_MAX
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry

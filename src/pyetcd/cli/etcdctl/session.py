@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import Printer
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 
 if TYPE_CHECKING:
@@ -141,6 +143,6 @@ def raw(argument: str) -> bytes:
 def hex_id(argument: str, message: str) -> int:
     """Parse a hexadecimal lease ID. If it is invalid, raise Exit with the reason inserted into `message`."""
     try:
-        return gotext.parse_int(argument, 16)
+        return gotext.parse_int(argument, base=16)
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, message.format(error)) from None

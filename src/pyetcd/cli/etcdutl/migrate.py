@@ -8,13 +8,13 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.places import check_is_there, database_in, join, open_to_write, said
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.migration import CannotMigrate, change_version, set_version
 from pyetcd.cluster.versions import STORAGE_FIRST, Version
+from pyetcd.logs import gotext
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -61,7 +61,7 @@ def _target(text: str) -> Version:
         shown = gotext.quote(text)
         raise Exit(BAD_ARGS, f'wrong target version format, expected "X.Y", got {shown}')
     try:
-        major, minor = (gotext.parse_int(part, 10) for part in text.split("."))
+        major, minor = (gotext.parse_int(part, base=10) for part in text.split("."))
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, f"failed to parse target version: {error}") from None
     version = Version(major, minor)

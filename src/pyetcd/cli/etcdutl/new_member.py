@@ -77,6 +77,6 @@ async def _resolved(url: Url) -> str:
 
 
 def _quoted(text: str) -> str:
-    from pyetcd.cli.gotext import quote
+    from pyetcd.logs.gotext import quote
 
     return quote(text)

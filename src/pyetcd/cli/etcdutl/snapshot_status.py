@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pyetcd._native import crc32c, crc_of_rows
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
@@ -17,6 +16,7 @@ from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.versions import Version
+from pyetcd.logs import gotext
 from pyetcd.mvcc.record import key_of
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import DatabaseCorrupt, Pin
@@ -57,7 +57,9 @@ def status(call: Invocation) -> None:
             Column("hash", "Hash", "hash", found.hash, f"{found.hash:x}"),
             Column("revision", "Revision", "revision", found.revision, str(found.revision)),
             Column("total keys", "Keys", "totalKey", found.keys, str(found.keys)),
-            Column("total size", "Size", "totalSize", found.size_bytes, gotext.bytes_size(found.size_bytes)),
+            Column(
+                "total size", "Size", "totalSize", found.size_bytes, gotext.decimal_size(found.size_bytes)
+            ),
             Column("version", "Version", "version", found.version, found.version),
         ],
         output,

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 
 from pyetcd.cli.etcdctl.connection import balancer
-from pyetcd.cli.etcdctl.connection.balancer import Balancer
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
-from pyetcd.net.dialing import keepalive
+from pyetcd.cli.etcdctl.connection.balancer import Balancer, CallError
+from pyetcd.cli.etcdctl.connection.client import Client
+from pyetcd.net.dialing import Deadline, keepalive
 from pyetcd.proto import rpc_pb2
 from tests.support.waiting import HANG_SECONDS
 

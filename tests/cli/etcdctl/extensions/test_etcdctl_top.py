@@ -59,7 +59,9 @@ def seen(member: int, name: str, leader: int = ONE, **more: Any) -> Seen:
 
 
 def view_of(asked: list[Seen], *more: Any, others: tuple[Seen, ...] = (), note: str = "") -> ClusterView:
-    return ClusterView(Observed(0.0, (*asked, *others), endpoints=tuple(asked)), *more, note=note)
+    return ClusterView(
+        Observed(0.0, (*asked, *others), endpoints=tuple(asked)), *more, note=note, of_all=False
+    )
 
 
 CLUSTER = [

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.connection.client import CallError
+from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit

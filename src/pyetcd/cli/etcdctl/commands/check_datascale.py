@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.check import (
     compact,
@@ -13,12 +12,15 @@ from pyetcd.cli.etcdctl.commands.check import (
     tell_errors,
 )
 from pyetcd.cli.etcdctl.commands.load import Crew, Work
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit, flush
-from pyetcd.cli.etcdctl.settings import Settings, Tls
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.explore.fetching import Unknown, fetch
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline, Tls
 
 # The number of keys and of clients for each load.
 LOADS = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)}

@@ -16,12 +16,14 @@ from pyetcd.cli.etcdctl.commands.check import (
     tell_errors,
 )
 from pyetcd.cli.etcdctl.commands.load import Crew, Tally, Work
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.interrupts import Interrupts
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
+from pyetcd.net.dialing import Deadline
 
 LOADS = {"s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)}  # writes a second, clients
 DURATION_SECONDS = 60

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.keeper import HeldLease
 from pyetcd.cli.etcdctl.connection import line
-from pyetcd.cli.etcdctl.connection.client import CallError, Client
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import flush
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts

@@ -11,8 +11,9 @@ from collections.abc import Callable
 from threading import Event, Lock, Thread
 
 from pyetcd._native import ClientStream, RpcError
-from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.session import Session
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import TURNED_AWAY

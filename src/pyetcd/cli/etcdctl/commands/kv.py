@@ -9,11 +9,11 @@ import sys
 import time
 from collections.abc import Callable
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, hex_id, raw
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
+from pyetcd.logs import gotext
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
@@ -224,7 +224,7 @@ def compaction(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "compaction command needs 1 argument")
     try:
-        revision = gotext.parse_int(call.args[0], 10)
+        revision = gotext.parse_int(call.args[0], base=10)
     except gotext.GoValueError as error:
         raise Exit(ERROR, str(error)) from None
     session = Session(call)

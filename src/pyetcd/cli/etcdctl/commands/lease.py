@@ -8,12 +8,13 @@ from __future__ import annotations
 import time
 
 from pyetcd._native import RpcError
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, hex_id
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import may_reopen
 
@@ -30,7 +31,7 @@ def grant(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "lease grant command needs TTL argument")
     try:
-        ttl = gotext.parse_int(call.args[0], 10)
+        ttl = gotext.parse_int(call.args[0], base=10)
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, f"bad TTL ({error})") from None
     session = Session(call)

@@ -19,10 +19,12 @@ from multiprocessing.process import BaseProcess
 from random import Random
 from threading import Lock, Thread
 
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.session import raw
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 
 PUT = "/etcdserverpb.KV/Put"

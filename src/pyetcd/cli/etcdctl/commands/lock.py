@@ -15,7 +15,8 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes, programs
 from pyetcd.cli.etcdctl.commands.keeper import RETRY_SECONDS, SLICE_SECONDS, HeldLease
 from pyetcd.cli.etcdctl.connection import line
-from pyetcd.cli.etcdctl.connection.client import CallError, Client
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import flush
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.session import Session, raw

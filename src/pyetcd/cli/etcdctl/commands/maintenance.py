@@ -9,13 +9,15 @@ from __future__ import annotations
 import sys
 import time
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, emit, flush
 from pyetcd.cli.etcdctl.session import Session, asked_endpoints, printer_for, settings_of
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 
@@ -110,7 +112,7 @@ def _health(settings: Settings, endpoint: str) -> EndpointHealth:
         client.call("/etcdserverpb.KV/Range", request, "etcdserverpb.RangeResponse", deadline, reads=True)
     except CallError as failure:
         error = "" if failure.message == PERMISSION_DENIED else str(failure)
-    took = gotext.duration(time.monotonic_ns() - started)
+    took = gotext.duration_ns(time.monotonic_ns() - started)
     if not error:
         error = _alarms_of(client, deadline)
     client.close()
@@ -140,7 +142,7 @@ def defragment(call: Invocation) -> None:
             _ask(settings, endpoint, "Defragment", Message("etcdserverpb.DefragmentRequest"))
         except CallError as failure:
             error = str(failure)
-        took = gotext.duration(time.monotonic_ns() - started)
+        took = gotext.duration_ns(time.monotonic_ns() - started)
         if error:
             failed = True
             _complain(f"Failed to defragment etcd member[{endpoint}]. took {took}. ({error})")

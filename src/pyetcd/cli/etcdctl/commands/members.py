@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.kv import serializable
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline
 from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto.lite import Message
@@ -95,7 +97,7 @@ def move_leader(call: Invocation) -> None:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "move-leader command needs 1 argument")
     try:
-        target = gotext.parse_uint(call.args[0], 16)
+        target = gotext.parse_uint(call.args[0], base=16)
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, str(error)) from None
     settings = Settings(call)
@@ -131,7 +133,7 @@ def _member_id(call: Invocation) -> int:
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "member ID is not provided")
     try:
-        return gotext.parse_uint(call.args[0], 16)
+        return gotext.parse_uint(call.args[0], base=16)
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, f"bad member ID arg ({error}), expecting ID in Hex") from None
 

@@ -12,12 +12,14 @@ from threading import Event, Thread
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection import line
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.connection.watcher import COMPACTED, WatchRunner
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 

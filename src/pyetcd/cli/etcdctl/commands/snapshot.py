@@ -14,15 +14,17 @@ import time
 from collections.abc import Callable
 from contextlib import closing, redirect_stdout
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.commands.streams import messages
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
+from pyetcd.logs import gotext
 from pyetcd.logs.gotext import os_error
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
 from pyetcd.runtime._directories import sync_parent
 
@@ -114,8 +116,8 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
         os.close(fd)
     fields: dict[str, str | int] = {
         "endpoint": endpoint,
-        "size": gotext.bytes_size(size),
-        "took": gotext.duration(time.monotonic_ns() - started),
+        "size": gotext.decimal_size(size),
+        "took": gotext.duration_ns(time.monotonic_ns() - started),
         "etcd-version": version,
     }
     notes.info("fetched snapshot", fields, caller=f"{SAVER}:111")

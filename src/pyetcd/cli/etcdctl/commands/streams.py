@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.connection.client import REDIAL_SECONDS, CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import REDIAL_SECONDS, Client
 from pyetcd.cli.etcdctl.connection.watcher import NO_LEADER
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.net.dialing import NOT_CONNECTED
+from pyetcd.net.dialing import NOT_CONNECTED, Deadline
 from pyetcd.proto import lite
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, TURNED_AWAY, UNAVAILABLE
 
 
 def receive_all(
-    session: Session, path: str, request: lite.Message, answer_type: str, *, needs_leader: bool = False
+    session: Session, path: str, request: lite.Message, answer_type: str, *, needs_leader: bool
 ) -> Iterator[lite.Message]:
     """Send the request and yield each decoded response. Raise Exit if the stream fails."""
     try:

@@ -11,17 +11,18 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 
-from pyetcd.cli import command, gotext
+from pyetcd.cli import command
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import words
 from pyetcd.cli.etcdctl.commands import kv
-from pyetcd.cli.etcdctl.connection.client import Deadline
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.etcdctl.stdin import STDIN
 from pyetcd.cli.etcdctl.tree import del_command, get_command, put_command
 from pyetcd.cli.exits import BAD_ARGS, INVALID_INPUT, Exit
 from pyetcd.cli.usage import usage_text
+from pyetcd.logs import gotext
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 
 LAYOUT = "comparisons, success requests and failure requests each end with exactly one empty line"
@@ -99,7 +100,7 @@ def parse_compare(line: str) -> Message:
         if field == "value":
             compared = value.encode("utf-8", "surrogateescape")
         else:
-            compared = gotext.parse_int(value, 16 if field == "lease" else 10)
+            compared = gotext.parse_int(value, base=16 if field == "lease" else 10)
     except gotext.GoValueError:
         raise Exit(INVALID_INPUT, f"invalid txn compare request: {line}") from None
     if operator not in RESULTS:

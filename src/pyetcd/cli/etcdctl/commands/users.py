@@ -6,11 +6,11 @@ They wait for a server as long as it takes, whatever `--command-timeout` says, a
 from __future__ import annotations
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.connection.client import Deadline
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.etcdctl.settings import ask_password, read_password
 from pyetcd.cli.exits import BAD_ARGS, Exit
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 
 

@@ -9,13 +9,14 @@ import os
 import sys
 from collections.abc import Iterator
 
-from pyetcd.cli import command, gotext
+from pyetcd.cli import command
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import programs
 from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
+from pyetcd.logs import gotext
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message

@@ -10,14 +10,12 @@ from __future__ import annotations
 from pyetcd._native import ClientStream, RpcError
 from pyetcd._quorum import quorum_of
 from pyetcd.cli.etcdctl import notes
-from pyetcd.cli.etcdctl.connection.balancer import Balancer
-from pyetcd.cli.etcdctl.connection.balancer import CallError as CallError
+from pyetcd.cli.etcdctl.connection.balancer import Balancer, CallError
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_CONNECTION, Exit
-from pyetcd.net.dialing import Deadline as Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import AUTHENTICATE, DEADLINE_EXCEEDED, INTERNAL
-from pyetcd.proto.retries import UNAVAILABLE as UNAVAILABLE
 
 REDIAL_SECONDS = (0.05, 1.0)  # the first pause after no endpoint could be reached, and the longest
 LOGGER = "etcd-client"

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import time
 
-from pyetcd.cli.etcdctl.connection.client import Client, Deadline
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.connection.watcher import NO_LEADER, WatchRunner
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 

@@ -6,8 +6,10 @@ import time
 from collections.abc import Iterator
 
 from pyetcd._native import ClientStream, RpcError
-from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.balancer import CallError
+from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import may_reopen

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.cli import gotext
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.simple import SimplePrinter, hex_bytes
 from pyetcd.cli.exits import BAD_FEATURE, Exit
 from pyetcd.decoding import kubernetes
 from pyetcd.decoding.json_text import Json, as_object
+from pyetcd.logs import gotext
 from pyetcd.proto.lite import Message
 
 Show = Callable[[Message], None]  # prints a RangeResponse

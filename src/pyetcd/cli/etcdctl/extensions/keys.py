@@ -13,9 +13,9 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.formats.simple import hex_bytes
 from pyetcd.cli.exits import BAD_ARGS, Exit
-from pyetcd.cli.gotext import bytes_size
 from pyetcd.client.blocking.client import Client
 from pyetcd.explore import Entry
+from pyetcd.logs.gotext import decimal_size
 
 PAGE_ENTRIES = 10_000
 DEPTH_MAX = 200  # deeper folders stay closed
@@ -44,7 +44,7 @@ def keys(call: Invocation) -> None:
 
 
 def _about(entry: Entry) -> str:
-    return exploring.keys_counted(entry.count) if entry.size is None else bytes_size(entry.size)
+    return exploring.keys_counted(entry.count) if entry.size is None else decimal_size(entry.size)
 
 
 class _Walk:

@@ -13,9 +13,9 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import BAD_ARGS, Exit
-from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.table import table
 from pyetcd.explore import Database, Space, Usage, key_text
+from pyetcd.logs.gotext import decimal_size
 
 HISTORIES: tuple[Literal["latest", "all", "none"], ...] = ("latest", "all", "none")
 
@@ -43,9 +43,9 @@ def _show(found: Space, printer: Printer) -> None:
     draw = table if isinstance(printer, TablePrinter) else _columns
     parts = [draw(["SIZE", "SHARE", "KEYS", "CHANGES", "CURRENT", "HISTORY", "PREFIX"], _prefix_rows(found))]
     if changed := [entry for entry in found.most_changed if entry.version > 1]:
-        rows = [[str(entry.version), bytes_size(entry.size or 0), key_text(entry.key)] for entry in changed]
+        rows = [[str(entry.version), decimal_size(entry.size or 0), key_text(entry.key)] for entry in changed]
         parts.append(draw(["CHANGES", "VALUE", "KEY"], rows))
-    if rows := [[bytes_size(each.history), key_text(each.key)] for each in found.most_history]:
+    if rows := [[decimal_size(each.history), key_text(each.key)] for each in found.most_history]:
         parts.append(draw(["HISTORY", "KEY"], rows))
     if found.database:
         parts.append(draw(["SIZE", "SHARE", "DATABASE"], _file_rows(found, found.database)))
@@ -63,8 +63,8 @@ def _prefix_rows(found: Space) -> list[list[str]]:
             *_share(row.taken, found.total.taken),
             str(row.keys),
             str(row.changes),
-            bytes_size(row.size),
-            bytes_size(row.history) if found.replayed else "-",
+            decimal_size(row.size),
+            decimal_size(row.history) if found.replayed else "-",
             name,
         ]
         for name, row in [*named, ("(total)", found.total)]
@@ -73,7 +73,7 @@ def _prefix_rows(found: Space) -> list[list[str]]:
 
 def _file_rows(found: Space, file: Database) -> list[list[str]]:
     has_all_keys = not found.total.prefix and not found.restricted
-    quota = f", {file.size / file.quota:.0%} of the quota of {bytes_size(file.quota)}" if file.quota else ""
+    quota = f", {file.size / file.quota:.0%} of the quota of {decimal_size(file.quota)}" if file.quota else ""
     parts = (
         (found.total.size, "current keys and values"),
         (found.total.history, "history, which a compaction frees"),
@@ -85,7 +85,7 @@ def _file_rows(found: Space, file: Database) -> list[list[str]]:
 
 
 def _share(size: int, whole: int) -> list[str]:
-    return [bytes_size(size), f"{size / (whole or 1):.0%}"]
+    return [decimal_size(size), f"{size / (whole or 1):.0%}"]
 
 
 def _columns(header: list[str], rows: list[list[str]]) -> str:

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.cli import gotext
-from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
 from pyetcd.doctor.checks.surroundings import expiry_severity
@@ -19,6 +17,8 @@ from pyetcd.explore.connections import heavy_connections
 from pyetcd.explore.facts import Observed, Seen
 from pyetcd.explore.metrics import PUTS
 from pyetcd.explore.overview import overview_of
+from pyetcd.logs import gotext
+from pyetcd.logs.gotext import decimal_size
 
 Cells = dict[str, str]  # by the title of their column
 Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total
@@ -52,7 +52,7 @@ class ClusterView:
     """The state of a cluster as sampled at the time `clock`."""
 
     def __init__(
-        self, observed: Observed, hottest: Hottest | None, clock: str, *, note: str = "", of_all: bool = False
+        self, observed: Observed, hottest: Hottest | None, clock: str, *, note: str, of_all: bool
     ) -> None:
         """`note` is shown if `hottest` is None. With `of_all` the rows are members, otherwise endpoints."""
         self._observed = observed
@@ -149,7 +149,7 @@ class ClusterView:
             "PUTS/S": _rate(each.rate(PUTS)),
             "READS/S": _rate(each.reads_per_second),
             "FSYNC": _milliseconds(each.fsync_seconds),
-            "DB": bytes_size(status.db_size),
+            "DB": decimal_size(status.db_size),
             "IN USE": _percent(status.db_size_in_use, status.db_size),
             "QUOTA": _percent(status.db_size, each.quota),
             "BEHIND": str(self._revision - status.revision),
@@ -248,7 +248,7 @@ def _rate(rate: float | None) -> str:
 
 
 def _size(count: float | None) -> str:
-    return UNKNOWN if count is None else bytes_size(int(count))
+    return UNKNOWN if count is None else decimal_size(int(count))
 
 
 def _milliseconds(seconds: float | None) -> str:

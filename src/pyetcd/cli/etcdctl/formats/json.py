@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.decoding.json_text import Json, as_object, dumps
-from pyetcd.decoding.json_text import Number as Number
 from pyetcd.proto.lite import Message
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth
-from pyetcd.cli.gotext import bytes_size
+from pyetcd.logs.gotext import decimal_size
 from pyetcd.proto.lite import Message
 
 MEMBER_HEADER = ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"]
@@ -60,10 +60,10 @@ def status_row(endpoint: str, status: Message) -> list[str]:
         f"{member:x}",
         status.text("version"),
         status.text("storageVersion"),
-        bytes_size(size),
-        bytes_size(in_use),
+        decimal_size(size),
+        decimal_size(in_use),
         f"{100 - in_use * 100 // size if size else 0}%",
-        bytes_size(status.number("dbSizeQuota")),
+        decimal_size(status.number("dbSizeQuota")),
         boolean(status.number("leader") == member),
         boolean(status.flag("isLearner")),
         str(status.number("raftTerm")),

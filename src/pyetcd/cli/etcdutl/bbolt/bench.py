@@ -13,9 +13,9 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.places import said
+from pyetcd.logs import gotext
 from pyetcd.storage.bolt import Database, DatabaseError, Pin
 from pyetcd.storage.bolt.database import PAGE_SIZE
 from pyetcd.storage.files import OsFiles
@@ -156,7 +156,8 @@ class _Progress:
 def _line(name: str, count: int, took: int) -> str:
     each = took // count
     rate = SECOND_NS // each if each else 0
-    return f"# {name}\t{count}(ops)\t{gotext.duration(took)}\t({gotext.duration(each)}/op)\t({rate} op/sec)"
+    times = f"{gotext.duration_ns(took)}\t({gotext.duration_ns(each)}/op)"
+    return f"# {name}\t{count}(ops)\t{times}\t({rate} op/sec)"
 
 
 def _go_line(name: str, count: int, took: int) -> str:

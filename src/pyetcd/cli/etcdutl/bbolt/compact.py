@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import size_of_source, whole
 from pyetcd.cli.etcdutl.bbolt.texts import line
 from pyetcd.cli.etcdutl.places import said
+from pyetcd.logs import gotext
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.packing import BucketsTooDeep, pack
 

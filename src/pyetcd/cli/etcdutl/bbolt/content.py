@@ -6,10 +6,10 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import whole
 from pyetcd.cli.etcdutl.bbolt.texts import formatted, given, line, parsed, text
+from pyetcd.logs import gotext
 from pyetcd.storage.bolt import page
 from pyetcd.storage.inspection import BadPage, Inspection, Visit
 

@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import by_pages, size_of_source
 from pyetcd.cli.etcdutl.bbolt.texts import line
 from pyetcd.cli.etcdutl.places import reason, said
+from pyetcd.logs import gotext
 from pyetcd.storage import surgery
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.bolt.meta import NO_FREELIST
@@ -133,7 +133,7 @@ def _fields(given: Sequence[str]) -> dict[str, int]:
         if name not in FIELDS:
             raise ArgumentError(f"field {gotext.quote(name)} isn't allowed to be updated")
         try:
-            number = gotext.parse_uint(value, 10)
+            number = gotext.parse_uint(value, base=10)
         except gotext.GoValueError:
             quoted = gotext.quote(value)
             raise ArgumentError(f"invalid value {quoted} for field {gotext.quote(name)}") from None

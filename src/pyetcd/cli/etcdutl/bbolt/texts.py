@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import sys
 
-from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError
+from pyetcd.logs import gotext
 
 
 def formatted(data: bytes, how: str) -> str:
@@ -39,7 +39,7 @@ def parsed(written: str, how: str) -> bytes:
 def number(word: str) -> int:
     """Parse a page or item number, or raise ArgumentError."""
     try:
-        return gotext.parse_uint(word, 10)
+        return gotext.parse_uint(word, base=10)
     except gotext.GoValueError as error:
         raise ArgumentError(str(error)) from None
 

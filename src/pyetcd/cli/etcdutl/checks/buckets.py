@@ -8,10 +8,10 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.history import ADVICE
 from pyetcd.cluster.membership import BadMembership, Membership
+from pyetcd.logs import gotext
 from pyetcd.member.bootstrap.old_members import is_old, stored_conf_state
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.lease_pb2 import Lease

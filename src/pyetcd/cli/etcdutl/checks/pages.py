@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.progress import reading
+from pyetcd.logs import gotext
 from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt.meta import Meta
 from pyetcd.storage.files import Files
@@ -52,7 +52,7 @@ def check_pages(report: Report, inspected: Inspection) -> bool:
     report.fact("database", "transaction", meta.txid)
     report.fact("database", "proved by", proof)
     if size - in_use > size // 2 and size > 64 << 20:
-        free = gotext.bytes_size(size - in_use)
+        free = gotext.decimal_size(size - in_use)
         report.note(path, f"{free} of it are free pages", "Give them back: etcdutl defrag or etcdctl defrag.")
     return whole and not problems
 
