@@ -34,7 +34,7 @@ def rotation_of(text: str) -> Rotation:
     given: dict[str, Any] = {}
     for key, value in (document or {}).items():
         if (wanted := _TYPES.get(key.lower())) and value is not None:
-            if type(value) is not wanted or (wanted is int and not -(2**63) <= value < 2**63):
+            if type(value) is not wanted or (isinstance(value, int) and not -(2**63) <= value < 2**63):
                 raise ConfigError(f"invalid log rotation config: {key} must be {_FORMS[wanted]}")
             given[key.lower()] = value
     return Rotation(
