@@ -25,11 +25,12 @@ from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.auth.tokens import Tokens
-from pyetcd.config.server_config import ServerConfig
+from pyetcd.config.server_config import DiscoveryConfig, ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.discovery import DiscoveryClient
 from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster
@@ -177,9 +178,11 @@ async def _open_data(
     """Find the cluster, and open or create the data directory."""
     files, executor, rejoining = outside.files, outside.executor, outside.rejoining
     if rejoining is None:
-        beginning = await find_cluster(config, files, peer_wire, executor, initial=initial)
+        beginning = await find_cluster(config, files, peer_wire, executor, _open_registry, initial=initial)
     else:
-        beginning = await rejoining.find_cluster(peer_wire, outside.entrances.peers, executor, initial)
+        beginning = await rejoining.find_cluster(
+            peer_wire, outside.entrances.peers, executor, _open_registry, initial
+        )
     opening = partial(open_member, config, files, executor, appender, chance, cluster=beginning)
     try:
         try:
@@ -324,3 +327,9 @@ def _watch_expiry(
     expiry = Expiry(config, certificates.in_use, connected, time.time)
     expiry.export(registry)
     return expiry
+
+
+def _open_registry(config: DiscoveryConfig, files: Files) -> DiscoveryClient:
+    from pyetcd.server.registry import EtcdRegistry  # few starts need the client
+
+    return EtcdRegistry(config, files)

@@ -22,6 +22,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.endpoints import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.peer.activity import PeerActivity, connected_since
 from pyetcd.proto import errors
@@ -88,6 +89,7 @@ class Reconfiguration:
         self, peer_urls: Sequence[str], is_learner: bool, unix_seconds: int, asker: Asker = _this_member
     ) -> tuple[Member, Sequence[Member]]:
         """Add a member, and return it and the member list. Its ID is derived from its URLs and the time."""
+        _refuse_passwords(peer_urls)
         try:
             urls = [url.text for url in parse_urls(peer_urls)]
         except UrlError:
@@ -107,6 +109,7 @@ class Reconfiguration:
     async def update(
         self, id: int, peer_urls: Sequence[str], asker: Asker = _this_member
     ) -> Sequence[Member]:
+        _refuse_passwords(peer_urls)
         try:
             parse_urls(peer_urls)  # etcd skips this check, and crashes when it applies a bad URL
         except UrlError:
@@ -292,3 +295,8 @@ class Reconfiguration:
 def _rejected(why: str, fields: Mapping[str, object], error: type[errors.KnownError]) -> errors.KnownError:
     _log.warn(why, {**fields, "error": error.message})
     return error()
+
+
+def _refuse_passwords(peer_urls: Sequence[str]) -> None:
+    if password_refusal("a peer URL", peer_urls):
+        raise errors.MEMBER_BAD_URLS

@@ -32,7 +32,7 @@ from pyetcd.doctor import Effort, Observed, observe
 from pyetcd.doctor.checks.members import release
 from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.explore import Refused, key_text, rights
-from pyetcd.explore.metrics import Unknown, learners_max_at, text_at
+from pyetcd.explore.fetching import Unknown, learners_max_at, text_at
 from pyetcd.net.endpoints import Target
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
@@ -65,6 +65,7 @@ def replace(call: Invocation) -> None:
         raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
     if call.text("wal-dir") and not call.text("data-dir"):
         raise Exit(BAD_ARGS, "--wal-dir needs --data-dir, because the log and the database belong together")
+    call.refuse_passwords("peer-urls")
     try:
         given = [url.text for url in parse_urls(texts)] if (texts := call.items("peer-urls")) else []
     except UrlError as error:
