@@ -297,15 +297,15 @@ def test_secrets_that_are_named_replace_cert_manager_and_reach_every_job() -> No
 
 
 @pytest.mark.parametrize(
-    ("name", "place"),
+    "place",
     [
-        ("s3", "s3://backups/etcd?region=eu-west-1&endpoint=https://s3.example"),
-        ("bucket", "az://backups/etcd?account=store&credentials=role"),
-        ("bucket", "gs://backups/etcd"),
+        "s3://backups/etcd?region=eu-west-1&endpoint=https://s3.example",
+        "az://backups/etcd?account=store&credentials=role",
+        "gs://backups/etcd",
     ],
 )
-def test_an_archive_in_a_bucket_gets_its_credentials(name: str, place: str) -> None:
-    pod = member_pod(render({"archive": {"enabled": True, name: place, "credentialsSecret": "bucket"}}))
+def test_an_archive_in_a_bucket_gets_its_credentials(place: str) -> None:
+    pod = member_pod(render({"archive": {"enabled": True, "bucket": place, "credentialsSecret": "bucket"}}))
     assert variables(pod)["ETCD_ARCHIVE"] == place
     assert {"secretRef": {"name": "bucket"}} in pod["spec"]["containers"][0]["envFrom"]
 
@@ -409,10 +409,11 @@ def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() 
         ({"auth": {"enabled": True}}, "auth.secret"),
         ({"auth": {"enabled": "false"}}, "auth.enabled"),
         ({"archive": {"enabled": True}}, "archive.claim"),
-        ({"archive": {"enabled": True, "s3": "s3://a", "claim": "b"}}, "archive.claim"),
-        ({"archive": {"enabled": True, "s3": "bucket"}}, "archive.s3"),
+        ({"archive": {"enabled": True, "s3": ""}}, "archive.claim"),
+        ({"archive": {"enabled": True, "s3": "s3://a"}}, "archive.s3 is now archive.bucket"),
+        ({"archive": {"enabled": True, "bucket": "backups"}}, "archive.bucket"),
         ({"archive": {"enabled": True, "bucket": "gs://a", "claim": "b"}}, "archive.claim"),
-        ({"archive": {"enabled": True, "bucket": "gs://a", "s3": "s3://b"}}, "archive.s3"),
+        ({"archive": {"enabled": True, "bucket": "gs://a", "s3": "s3://b"}}, "archive.s3 is now"),
         ({"archive": {"retention": "1w"}}, "archive.retention"),
         ({"backup": {"enabled": True}}, "backup.claim"),
         ({"backup": {"keep": 0}}, "backup.keep"),

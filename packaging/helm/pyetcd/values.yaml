@@ -59,7 +59,6 @@ auth:
 archive:
   enabled: false
   bucket: ""  # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX
-  s3: ""  # the former name of `bucket`
   claim: ""
   credentialsSecret: ""  # has the cloud's variables, such as AWS_ACCESS_KEY_ID
   keySecret: ""  # its entry `key` encrypts the archive

@@ -45,7 +45,7 @@ ETCD_PEER_CERT_ALLOWED_HOSTNAME: {{ include "pyetcd.name" . }}-0.{{ $domain }}
 {{- end }}
 
 {{- if .Values.archive.enabled }}
-ETCD_ARCHIVE: {{ .Values.archive.bucket | default .Values.archive.s3 | default "/mnt/archive" | quote }}
+ETCD_ARCHIVE: {{ .Values.archive.bucket | default "/mnt/archive" | quote }}
 ETCD_ARCHIVE_RETENTION: {{ include "pyetcd.text" .Values.archive.retention }}
 {{- if .Values.archive.keySecret }}
 ETCD_ARCHIVE_KEY_FILE: /run/etcd/archive/key

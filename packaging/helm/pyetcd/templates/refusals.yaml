@@ -6,6 +6,10 @@
 {{- $recorded := dig "data" "served" "" $record -}}
 {{- $ready := dig "status" "readyReplicas" 0 $set -}}
 
+{{- if .Values.archive.s3 -}}
+  {{- fail "archive.s3 is now archive.bucket. Move the URL there. If you reuse the release's values, also pass --set archive.s3=" -}}
+{{- end -}}
+
 {{- /* Another chart's pods have their peers in a variable. */ -}}
 {{- range dig "spec" "template" "spec" "containers" list $set -}}
   {{- range .env -}}
