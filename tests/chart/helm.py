@@ -14,6 +14,7 @@ import yaml
 from tests.support.conda_programs import conda_program
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
+RELEASED = Path(__file__).with_name("pyetcd-0.7.0.tgz")  # the oldest chart from which one may upgrade
 SECONDS = 700
 
 Object = dict[str, Any]
@@ -57,9 +58,11 @@ def run_tool(name: str, *arguments: str | Path, text: str = "", kubeconfig: Path
     return done.stdout
 
 
-def render(values: Object, release: str = "store", namespace: str = "apps") -> Mapping[str, Object]:
+def render(
+    values: Object, release: str = "store", namespace: str = "apps", chart: Path = CHART
+) -> Mapping[str, Object]:
     """Return the objects by KIND/NAME."""
-    text = helm("template", release, CHART, f"--namespace={namespace}", values=values)
+    text = helm("template", release, chart, f"--namespace={namespace}", values=values)
     return {f"{each['kind']}/{each['metadata']['name']}": each for each in yaml.safe_load_all(text) if each}
 
 

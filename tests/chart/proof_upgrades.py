@@ -1,25 +1,22 @@
-"""Releases of the charts in `released` upgrade in place, and roll back. Their pods run today's image."""
+"""A release of the chart `RELEASED` upgrades in place, and rolls back. Its pods run today's image."""
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-from tests.chart.helm import CHART, Refused
+from tests.chart.helm import CHART, RELEASED, Refused
 from tests.chart.stage import WAITS, Site
 from tests.chart.witness import Witness, witnessed
 
-RELEASED = sorted(Path(__file__).with_name("released").glob("*.tgz"))
 
-pytestmark = pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.stem)
-
-
-def test_helm_upgrades_and_its_rollback_waits_for_a_member_that_is_down(site: Site, released: Path) -> None:
-    site.apply({}, chart=released)
+@pytest.mark.parametrize("has_steward", [True, False], ids=["steward", "plain"])
+def test_helm_upgrades_and_its_rollback_waits_for_a_member_that_is_down(
+    site: Site, has_steward: bool
+) -> None:
+    site.apply({"steward": {"enabled": has_steward}}, chart=RELEASED)
     members = site.settle(3)
     with witnessed(site) as witness:
-        if site.api.get("configmaps/store-steward"):
+        if has_steward:
             site.helm("upgrade", "store", CHART, "--reuse-values")
         else:
             check_that_unsafe_upgrades_are_refused(site, witness)
@@ -49,8 +46,8 @@ def check_that_unsafe_upgrades_are_refused(site: Site, witness: Witness) -> None
     site.settle(3)
 
 
-def test_a_plain_apply_upgrades_and_then_shrinks(site: Site, released: Path) -> None:
-    site.apply_plainly({}, chart=released)
+def test_a_plain_apply_upgrades_and_then_shrinks(site: Site) -> None:
+    site.apply_plainly({}, chart=RELEASED)
     members = site.settle(3)
     with witnessed(site):
         site.apply_plainly({})

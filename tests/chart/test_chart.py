@@ -15,7 +15,7 @@ import yaml
 
 from pyetcd.config.flag_table import FLAGS
 from pyetcd.config.server_config import ServerConfig
-from tests.chart.helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
+from tests.chart.helm import CHART, EVERYTHING, RELEASED, Object, Refused, helm, render, selects
 from tests.support.missing import need_program
 from tests.support.ports import free_port
 
@@ -97,11 +97,11 @@ def test_only_the_steward_or_the_user_lets_members_found(given: str, expected: t
     assert (data["ETCD_INITIAL_CLUSTER_STATE"], data["STEWARD_MAY_FOUND"]) == expected
 
 
-def test_values_that_an_earlier_chart_lacked_have_their_defaults() -> None:
+def test_sections_and_switches_that_are_left_empty_have_their_defaults() -> None:
     names = ("protectQuorum", "rbac", "steward", "sweeper", "networkPolicy", "livenessProbe")
     names += ("admissionPolicy", "peerServiceName", "selectorLabels")
     lacking = render(dict.fromkeys(names) | {"podDisruptionBudget": {"unhealthyPodEvictionPolicy": None}})
-    assert lacking == render({}), "as with --reuse-values"
+    assert lacking == render({})
     assert lacking["PodDisruptionBudget/store"]["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
 
 
@@ -366,7 +366,6 @@ def test_an_alert_fires_for_a_member_that_is_down_has_no_pod_or_needs_a_certific
         case([], "EtcdPodMissing"),
         case([*two, "1+0x10"], expiry_timestamp=23, lifetime=24),
         case([*two, "1+0x10"], "EtcdCertificateExpires", expiry_timestamp=5, lifetime=24),
-        case([*two, "1+0x10"], "EtcdCertificateExpires", expiry_timestamp=23),  # of an earlier release
     ]
     (tmp_path / "rules.yaml").write_text(json.dumps(everything["PrometheusRule/store"]["spec"]))
     (tmp_path / "cases.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": cases}))
@@ -379,15 +378,11 @@ def test_the_longest_release_name_gives_valid_names() -> None:
         assert len(thing["metadata"]["name"]) <= (52 if thing["kind"] in ("CronJob", "StatefulSet") else 63)
 
 
-def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() -> None:
-    spec = render({"replicas": 5, "initialSize": 3})["StatefulSet/store"]["spec"]
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
-    assert spec["volumeClaimTemplates"] == [{"metadata": {"name": "data"}, "spec": claim}]
-    assert spec["selector"]["matchLabels"] == {
-        "app.kubernetes.io/name": "pyetcd",
-        "app.kubernetes.io/instance": "store",
-    }
-    assert (spec["serviceName"], spec["podManagementPolicy"]) == ("store-peers", "Parallel")
+def test_the_released_charts_values_still_render_and_change_no_immutable_field() -> None:
+    reused = yaml.safe_load(helm("show", "values", RELEASED))
+    before, now = (render(reused, chart=chart)["StatefulSet/store"]["spec"] for chart in (RELEASED, CHART))
+    for field in ("volumeClaimTemplates", "selector", "serviceName", "podManagementPolicy"):
+        assert now[field] == before[field]
 
 
 @pytest.mark.parametrize(
@@ -479,7 +474,7 @@ def left_empty(*paths: str) -> Object:
 @pytest.mark.parametrize("path", [*NEEDED, "tls", "tls.peer", "service"])
 def test_a_needed_value_that_is_left_empty_is_refused_by_name(path: str) -> None:
     name = path.rpartition(".")[2]
-    with pytest.raises(Refused, match=f"missing property '{name}'|{name} is (required|empty)"):
+    with pytest.raises(Refused, match=f"missing property '{name}'|{name} is required"):
         render(left_empty(path))
 
 
@@ -489,10 +484,6 @@ def test_no_other_value_that_is_left_empty_shows_in_an_object(also_switches: boo
     objects = render(left_empty(*set(paths).difference(NEEDED)))
     text = json.dumps({**objects, "ConfigMap/store-steward": "source code"}).replace("/dev/null", "")
     assert re.findall(r".{40}(?:null|<nil>|<no value>|%!)", text) == []
-
-
-def test_a_release_can_keep_the_token_that_an_empty_value_once_gave_it() -> None:
-    assert variables(member_pod(render({"token": "null"})))["ETCD_INITIAL_CLUSTER_TOKEN"] == "null"
 
 
 def run_script(name: str, **variables: str) -> subprocess.CompletedProcess[str]:

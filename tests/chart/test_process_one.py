@@ -28,6 +28,7 @@ def run_as_process_one(script: str, folder: Path, program: str, then: str) -> in
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://127.0.0.1:2380",
         "ETCD_INITIAL_CLUSTER_TOKEN": "token",
         "STEWARD_NAMESPACE": "apps",
+        "STEWARD_PROTECTS": "true",
         "STEWARD_MAY_FOUND": "true",
     }
     return subprocess.run([*ALONE, "sh", CHART / "files" / script], env=variables, timeout=60).returncode

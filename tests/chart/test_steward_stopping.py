@@ -23,6 +23,7 @@ VARIABLES = {
     "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://store-0.invalid:2380",
     "STEWARD_ENDPOINT": "http://store-0.invalid:2379",
     "STEWARD_NAMESPACE": "apps",
+    "STEWARD_PROTECTS": "true",
     "KUBERNETES_SERVICE_HOST": "api.invalid",
     "KUBERNETES_SERVICE_PORT": "443",
 }

@@ -24,7 +24,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- ternary . (toJson .) (kindIs "string" .) | toJson -}}
 {{- end -}}
 
-{{/* Takes a switch that is on by default. `helm upgrade --reuse-values` leaves out those that an earlier chart lacked. */}}
+{{/* Takes a switch that is on by default. Helm drops the default of a value that is left empty. */}}
 {{- define "pyetcd.isOn" -}}
 {{- if ne (toString .) "false" }}true{{ end -}}
 {{- end -}}

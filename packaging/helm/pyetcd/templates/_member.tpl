@@ -4,11 +4,9 @@
 {{- $client := include "pyetcd.scheme" .Values.tls.client -}}
 {{- $peer := include "pyetcd.scheme" .Values.tls.peer -}}
 {{- $domain := include "pyetcd.domain" . -}}
-{{- /* A default would change the token of a running release, whose leader would then refuse to heal a new pod. */ -}}
-{{- $token := required `token is empty. Leave it out for a new release. If this one already runs with an empty token, set token: "null", with the quotes.` .Values.token -}}
 ETCD_AUTOPILOT: true
 ETCD_DATA_DIR: /var/lib/etcd/data
-ETCD_INITIAL_CLUSTER_TOKEN: {{ include "pyetcd.text" $token }}
+ETCD_INITIAL_CLUSTER_TOKEN: {{ include "pyetcd.text" .Values.token }}
 ETCD_LISTEN_CLIENT_URLS: {{ $client }}://0.0.0.0:2379
 ETCD_LISTEN_PEER_URLS: {{ $peer }}://0.0.0.0:2380
 {{- /* The kubelet has no client certificate, so probes get a port without TLS. */}}

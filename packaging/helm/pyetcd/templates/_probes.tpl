@@ -1,4 +1,4 @@
-{{/* A member's probes. The defaults are not in values.yaml, which `helm upgrade --reuse-values` does not read. */}}
+{{/* A member's probes. The defaults are not in values.yaml, where `helm upgrade --reuse-values` would keep the old ones. */}}
 
 {{- define "pyetcd.defaultProbes" -}}
 # A member that reads a large database, or waits for its turn to join, gets an hour.

@@ -5,8 +5,6 @@ metadata:
   name: {{ include "pyetcd.name" . }}-members
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 data:
-  {{- /* A rollback to an earlier chart reads this. */}}
-  REPLICAS: {{ int .Values.replicas | quote }}
   ETCD_INITIAL_CLUSTER: {{ include "pyetcd.initialCluster" . | quote }}
   {{- if include "pyetcd.hasSteward" . }}
   ETCD_INITIAL_CLUSTER_STATE: {{ .Values.initialClusterState | default "existing" }}

@@ -15,7 +15,7 @@ metadata:
   name: {{ $name }}-founding
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 ---
-# Helm keeps the account and its rights, because the stewards need them during a rollback to a chart that has none.
+# Helm keeps the account and its rights, because the stewards need them during a change to pods that have none.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -21,7 +21,7 @@ from log import logging_failure, say
 CLEAR_LOOKS = 3
 CUT_OFF_SECONDS = 30.0  # outlasts what DNS has cached from before the pod's start
 LAST_SECONDS = 10.0  # of the grace period, for the member's own shutdown
-PROTECTS = os.environ.get("STEWARD_PROTECTS") != "false"
+PROTECTS = os.environ["STEWARD_PROTECTS"] != "false"
 OVERRIDE = Path("/tmp/stop-anyway")  # the operator's way out that needs no network in the pod
 
 
