@@ -1,1 +1,1 @@
-"""Compares the interface with that of each release. `records.py` says how."""
+"""Holds the product to the interface that the manual shows."""

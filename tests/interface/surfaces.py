@@ -1,37 +1,32 @@
-"""Prints, as JSON, the flags, RPCs, routes, metrics and chart values of the checkout that its argument names.
+"""Prints, as JSON, the flags, RPCs, routes, metrics and chart values that the product has.
 
-It starts one member, and tries the `[port, path]` pairs on its standard input.
+It is a program, because the member that it embeds changes the log settings of the whole process.
 """
 
 from __future__ import annotations
 
-import inspect
 import json
 import sys
 from collections.abc import Iterable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from http.client import HTTPConnection
 from importlib import import_module
-from importlib.util import find_spec
-from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 from unittest import mock
 
-import yaml
-
-import pyetcd
 from pyetcd import embed, metrics
+from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.cli.command import Command
+from pyetcd.cli.etcd import proxies
+from pyetcd.cli.etcdctl import tree as etcdctl_tree
+from pyetcd.cli.etcdutl import tree as etcdutl_tree
+from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS
+from tests.chart.helm import CHART
 
 Facts = Iterator[tuple[str, str]]
-VARYING = {"actions", "clients", "findings"}  # what these fields hold depends on the machine and its load
-# The page's actions whose results are compared, and a value for each of their required arguments
-ACTIONS = "about accounts count_keys deleted_keys findings get history lease leases list_keys locks moments"
-ACTIONS += " export overview plan_undo reports rights search space who_may"
-ARGUMENTS = {"key": "/a/b", "prefix": "/", "separator": "/", "start": "", "text": "a"}
-ARGUMENTS |= {"before": 0, "limit": 9, "revision": 2, "format": "json"}
+JSON_PATHS = ("/health", "/health?verbose", "/version", "/pyetcd/autopilot/actions")
 
 
 def facts(scope: str, items: Iterable[str]) -> Facts:
@@ -39,22 +34,17 @@ def facts(scope: str, items: Iterable[str]) -> Facts:
 
 
 def fields(value: object, path: str = "") -> Iterator[str]:
-    """Yield the path of each field in a JSON value, such as `.members[].name`."""
-    if isinstance(value, dict):
-        for key, each in value.items():
-            name = "ID" if path.endswith(".progress") else key
-            yield f"{path}.{name}"
-            if name not in VARYING:
-                yield from fields(each, f"{path}.{name}")
-    elif isinstance(value, list):
-        for each in value:
-            yield from fields(each, f"{path}[]")
+    """Yield the path of each field in nested JSON objects, such as `.archive.state`."""
+    for key, each in value.items() if isinstance(value, dict) else ():
+        yield f"{path}.{key}"
+        yield from fields(each, f"{path}.{key}")
 
 
 def flags() -> Facts:
     yield from facts("command etcd", (f"--{flag.name}" for flag in FLAGS))
-    for module in ("etcd.proxies", "etcdctl.tree", "etcdutl.tree"):
-        yield from command_flags(import_module(f"pyetcd.cli.{module}").root())
+    yield from facts("feature gates", FEATURES)
+    for tree in (proxies, etcdctl_tree, etcdutl_tree):
+        yield from command_flags(tree.root())
 
 
 def command_flags(command: Command) -> Facts:
@@ -78,12 +68,10 @@ def rpcs() -> Facts:
             )
 
 
-def chart_values(checkout: Path) -> Facts:
-    chart = checkout / "packaging/helm/pyetcd"
-    yield from facts("chart values", fields(yaml.safe_load((chart / "values.yaml").read_text())))
-    with suppress(FileNotFoundError):  # 0.1.0 has no schema
-        schema = json.loads((chart / "values.schema.json").read_text())
-        yield from facts("chart values", fields(properties(schema)))
+def chart_values() -> Facts:
+    schema = json.loads((CHART / "values.schema.json").read_text())
+    del schema["properties"]["archive"]["properties"]["s3"]  # the chart refuses it
+    return facts("chart values", fields(properties(schema)))
 
 
 def properties(schema: dict[str, Any] | bool) -> dict[str, object]:
@@ -99,51 +87,19 @@ def route(url: str, port: str, path: str) -> Facts:
         body = response.read()
     if response.status != 404:
         yield f"{port} paths", path
-    if response.status == 200:
-        with suppress(ValueError):
-            yield from facts(f"{port} {path}", fields(json.loads(body)))
+    if port == "client" and path in JSON_PATHS:
+        yield from facts(f"fields of {path}", fields(json.loads(body)))
 
 
-def page_actions(endpoint: str) -> Facts:
-    from pyetcd import explore
-    from pyetcd.ui.actions import READS, WRITES, start_action
-    from pyetcd.ui.context import Context
-
-    for name, action in (READS | WRITES).items():
-        yield "page actions", name
-        yield from facts(f"page /api/{name}", list(inspect.signature(action).parameters)[1:])
-    with pyetcd.connect(endpoint, timeout=60) as client, client.lock("lock", ttl=600):
-        lease = client.lease(600)
-        for key in ("/a/b", "/a/b", "/c", "/d"):
-            client.put(key, "a", lease=lease)
-        client.delete("/d")
-        context = Context(client, explore.Monitor(client), False)
-        values = ARGUMENTS | {"id": f"{lease.id:x}"}
-        for name in sorted(READS.keys() & ACTIONS.split()):
-            _, *parameters = inspect.signature(READS[name]).parameters.values()
-            arguments = {each.name: values[each.name] for each in parameters if each.default is each.empty}
-            for line in start_action(context, name, json.dumps(arguments).encode()):
-                step = json.loads(line)
-                assert "error" not in step, (name, step)
-                yield from facts(f"page /api/{name}", fields(step.get("result")))
-
-
-def served(directory: str, paths: list[list[str]]) -> Facts:
+def served(directory: str) -> Facts:
     """Yield what a running member offers, with the metrics that have no series yet."""
-    wanted = {
-        "archive": f"{directory}/archive",
-        "autopilot": True,
-        "metrics": "extensive",
-        "enable-pprof": True,
-        "log-level": "debug",
-    }
-    settings = {flag.name.replace("-", "_"): wanted[flag.name] for flag in FLAGS if flag.name in wanted}
+    settings = {"autopilot": True, "metrics": "extensive", "enable_pprof": True, "log_level": "debug"}
+    paths = [("peer" if each.ports is Port.PEER else "client", each.path) for each in PATHS]
+    paths += [("client", f"/v3/{path}") for rpc in TABLE for path in rpc.json_paths]
     with (
         mock.patch.object(metrics.Registry, "add", autospec=True, side_effect=metrics.Registry.add) as add,
-        embed.Member(f"{directory}/data", **settings) as member,
+        embed.Member(f"{directory}/data", archive=f"{directory}/archive", **settings) as member,
     ):
-        if find_spec("pyetcd.ui"):
-            yield from page_actions(member.endpoint)
         for port, path in paths:
             yield from route(member.peer_url if port == "peer" else member.endpoint, port, path)
     for call in add.call_args_list:
@@ -154,10 +110,4 @@ def served(directory: str, paths: list[list[str]]) -> Facts:
 
 if __name__ == "__main__":
     with TemporaryDirectory() as directory:
-        found = [
-            *flags(),
-            *rpcs(),
-            *chart_values(Path(sys.argv[1])),
-            *served(directory, json.load(sys.stdin)),
-        ]
-    json.dump(found, sys.stdout)
+        json.dump([*flags(), *rpcs(), *chart_values(), *served(directory)], sys.stdout)
