@@ -16,9 +16,9 @@ PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
 TEST_REST = $(PYTEST) -m 'not clusters' $(ARGS)
 TEST_CLUSTERS = $(PYTEST) -m clusters -n $(CLUSTER_WORKERS) $(ARGS)
 PART = $(strip $(foreach word,$(ARGS),$(if $(findstring tests,$(word)),$(word))))
-# These need only the build of `make test`. A whole file of tests/client also runs against other servers.
-QUICK = $(filter-out tests/client/%,$(shell grep ^tests tests/quick.txt))
-BEYOND_QUICK = $(filter-out $(foreach path,$(QUICK),$(path) $(path)::% $(path)/% $(path)[%),$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
+# These need no optimised crate. A package's own tests are in the folder of its name.
+QUICK = $(patsubst src/pyetcd/%/,tests/%,$(wildcard src/pyetcd/*/)) tests/interface
+BEYOND_QUICK = $(filter-out $(QUICK) $(QUICK:=/%) tests/test_%,$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
 .PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
@@ -59,8 +59,8 @@ clean:  ## remove what was built (never data directories)
 
 ## Test
 
-test: $(if $(BEYOND_QUICK),current)  ## run the quick tests; ARGS=tests/mvcc runs any others
-	@scripts/setup --quick-tests
+test: $(if $(BEYOND_QUICK),current)  ## run the quick tests; ARGS=tests/raft runs any others
+	@scripts/setup $(if $(PART),--tests,--quick-tests)
 	@$(PY) scripts/compile.py --remove-stale
 	@$(BYTECODE)
 	@# The limit only ends a hang. Interpreted code on a busy machine needs a longer one than pyproject.toml's.

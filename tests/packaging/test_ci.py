@@ -59,20 +59,20 @@ def test_the_run_ends_with_what_failed_and_keeps_only_its_logs(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("arguments", "builds_all"),
+    ("arguments", "setups"),
     [
-        ("", False),
-        ("tests/member/test_short_steps.py", False),
-        ("-x tests/test_smoke.py::test_one tests/interface/test_releases.py", False),
-        ("tests/member", True),
-        ("tests/test_smoke.py tests/ui/test_ui_views.py", True),
-        ("tests/client/test_client_calls.py", True),
+        ("", ["--quick-tests"]),
+        ("tests/member", ["--tests"]),
+        (f"{ROOT}/tests/member/ tests/raft/test_node.py", ["--tests"]),
+        ("-x tests/test_smoke.py::test_one tests/interface/test_interface.py", ["--tests"]),
+        ("tests/member tests/clusters", ["", "--tests"]),
+        ("tests", ["", "--tests"]),
     ],
 )
-def test_only_tests_beyond_the_quick_ones_need_the_whole_setup(arguments: str, builds_all: bool) -> None:
+def test_only_tests_that_span_packages_need_the_whole_setup(arguments: str, setups: list[str]) -> None:
     command = ["make", "--dry-run", "--always-make", "test", f"ARGS={arguments}"]
     planned = subprocess.check_output(command, cwd=ROOT, text=True)
-    assert ("scripts/setup" in planned.splitlines()) == builds_all
+    assert re.findall(r"^scripts/setup ?(.*)", planned, re.MULTILINE) == setups
 
 
 def test_the_nightly_stage_calls_targets_that_exist(tmp_path: Path) -> None:
