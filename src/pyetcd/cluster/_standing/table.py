@@ -1,8 +1,7 @@
 """Says for each state of a member whether it starts, votes and may be healed, and what its operator does.
 
 The start, the autopilot and `etcdutl check` all ask `TABLE`. They learn the state from a marker file
-(`cluster.side_files`) or from an error (`errors`). ARCHITECTURE.md shows the table, and what leads to each
-state. A test keeps the two equal.
+(`cluster.side_files`) or from an error (`errors`). docs/internals/states.md says what leads to each state.
 """
 
 from __future__ import annotations
