@@ -105,6 +105,12 @@ pub fn percent_decode(text: &[u8]) -> String {
     String::from_utf8_lossy(&decoded).into_owned()
 }
 
+/// A message as its sender has encoded it.
+pub enum Sent {
+    Plain(Bytes),
+    Compressed(Bytes),
+}
+
 /// Cuts messages from the DATA of one stream. Holds at most one incomplete message.
 pub struct Messages {
     limit: usize,
@@ -154,6 +160,19 @@ impl Messages {
 
     /// The next whole message, None when more bytes are needed.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, Status> {
+        match self.next_as_sent()? {
+            Some(Sent::Compressed(packed)) => {
+                let whole = decompressed(&packed, self.limit);
+                self.inflated += whole.as_ref().map_or(self.limit, Bytes::len);
+                whole.map(Some)
+            }
+            Some(Sent::Plain(message)) => Ok(Some(message)),
+            None => Ok(None),
+        }
+    }
+
+    /// Like `next_message`, but leave it compressed.
+    pub fn next_as_sent(&mut self) -> Result<Option<Sent>, Status> {
         let Some((format, length)) = declared(&self.ready) else {
             self.keep_rest(0);
             return Ok(None);
@@ -177,12 +196,7 @@ impl Messages {
         }
         self.ready.advance(MESSAGE_HEADER_BYTES);
         let message = self.ready.split_to(length);
-        if format == 0 {
-            return Ok(Some(message));
-        }
-        let whole = decompressed(&message, self.limit);
-        self.inflated += whole.as_ref().map_or(self.limit, Bytes::len);
-        whole.map(Some)
+        Ok(Some(if format == 0 { Sent::Plain(message) } else { Sent::Compressed(message) }))
     }
 
     pub fn take_inflated(&mut self) -> usize {
@@ -215,7 +229,7 @@ impl Messages {
 }
 
 /// Decompress a gzip message to at most `limit` bytes. The error texts are grpc-go's.
-fn decompressed(message: &[u8], limit: usize) -> Result<Bytes, Status> {
+pub fn decompressed(message: &[u8], limit: usize) -> Result<Bytes, Status> {
     if !message.starts_with(&[0x1f, 0x8b, 8]) {
         let why = if message.is_empty() { "EOF" } else { "gzip: invalid header" };
         return Err(Status::new(INTERNAL, format!("grpc: failed to decompress the message: {why}")));

@@ -324,6 +324,12 @@ class Server:
 
         For a full stream the result exceeds `Limits.stream_backlog_bytes`, even if less is unsent.
         """
+    def send_part(self, call: int, data: Body, message_bytes: int) -> int:
+        """Like `send_many`, for a part of one message of a gRPC stream that has had a message before.
+
+        The first part comes with the size of the whole message, and the others with 0. Send nothing else
+        until it is complete. If the stream is finished before that, its client sees Unavailable.
+        """
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """Like `send_many`, for one message whose memory all the streams share."""
     def hold(self) -> None:

@@ -104,6 +104,37 @@ def test_a_heavy_connection_sends_as_it_is_answered_and_a_light_one_at_once(harn
     assert not harness.server.refusals()
 
 
+def test_compressed_requests_wait_by_their_inflated_size(harness, connect):
+    hold, count, size = connect().unary_unary("/test.Echo/Hold"), 100, 1_000_000
+    answered_at = time.monotonic()
+    calls = [hold.future(bytes(size), compression=grpc.Compression.Gzip) for _ in range(count)]
+    answered = 0
+    while answered < count:
+        until(lambda: len(held(harness)) > answered)  # noqa: B023
+        arrived = held(harness)[answered:]
+        long_waits = (time.monotonic() - answered_at) // PATIENCE_SECONDS
+        assert len(arrived) * size <= LIMIT + WINDOW + (1 + long_waits) * size
+        assert all(event.payload == bytes(size) for event in arrived)
+        answered_at = time.monotonic()
+        harness.server.reply_many([(event.call, b"done") for event in arrived])
+        answered += len(arrived)
+    assert {call.result() for call in calls} == {b"done"}
+    until(lambda: harness.server.held_bytes() == (0, 0))
+
+
+def test_a_stream_takes_a_message_in_parts_and_is_unavailable_if_it_ends_within_one(harness, connect):
+    messages = connect().stream_stream("/test.Echo/Drip")(iter([b""]), timeout=30)
+    call, server = harness.wait("OPEN")[0].call, harness.server
+    server.send_many([(call, b"before")])
+    server.send_part(call, [b"a", bytes(100_000)], 100_002)
+    server.send_part(call, b"z", 0)
+    server.send_many([(call, b"after")])
+    assert [next(messages) for _ in range(3)] == [b"before", b"a" + bytes(100_000) + b"z", b"after"]
+    server.send_part(call, b"half", 8)
+    server.finish_many([(call, 0, "")])
+    assert messages.code() == grpc.StatusCode.UNAVAILABLE
+
+
 def test_the_heaviest_connection_is_named_and_its_cancelled_requests_are_forgotten(harness, connect):
     connect().unary_unary("/test.Echo/Say")(b"light")
     hold = connect().unary_unary("/test.Echo/Hold")

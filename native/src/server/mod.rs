@@ -360,6 +360,22 @@ impl Server {
         Ok(unsent)
     }
 
+    /// Queue a part of a stream's message, and return the stream's unsent bytes (-1: the call is dead). The first part
+    /// comes with the size of the whole message, and the others with 0.
+    fn send_part(&self, call: u64, data: &Bound<'_, PyAny>, message_bytes: usize) -> PyResult<i64> {
+        let (body, bytes) = (Body::raw(data)?, sendable(message_bytes)?);
+        let known = self.known();
+        let Some(stream) = known.find(call) else { return Ok(-1) };
+        let unsent = self.grow(stream, body.len() + if bytes > 0 { MESSAGE_HEADER_BYTES } else { 0 });
+        if unsent >= 0 {
+            let body = stream.part(body, unsent, &mut known.parts.borrow_mut());
+            drop(known);
+            let begin = (bytes > 0).then_some(Command::MessageInParts { call, bytes });
+            self.lanes.command_many(begin.into_iter().chain([Command::Send { call, body }]).collect());
+        }
+        Ok(unsent)
+    }
+
     /// Queue the same message on many streams, sharing its memory; returns their unsent bytes (-1: dead).
     fn send_fanout(&self, calls: Vec<u64>, body: &Bound<'_, PyAny>) -> PyResult<Vec<i64>> {
         let known = self.known();

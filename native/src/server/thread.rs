@@ -123,6 +123,7 @@ fn carry_out(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Com
     match command {
         Command::Reply { call, body } => wire.reply(call, body),
         Command::ReplyInParts { call, bytes, backlog } => wire.reply_in_parts(call, bytes, backlog),
+        Command::MessageInParts { call, bytes } => wire.message_in_parts(call, bytes),
         Command::Finish { call, code, .. } if is_dialled(call) => dials.finish(call, code),
         Command::Finish { call, code, message } => wire.finish(call, code, message),
         Command::Send { call, body } if is_dialled(call) => dials.send(call, body),

@@ -91,7 +91,7 @@ struct Call {
     charge: Option<Charge>,
     /// The same, for a unary call.
     request: Option<Portion>,
-    /// Of a reply in parts: the bytes that Python has yet to send.
+    /// Of a reply or a message in parts: the bytes that Python has yet to send.
     owed_bytes: Option<usize>,
     description: Option<Arc<Description>>,
 }
@@ -500,6 +500,19 @@ impl Wire {
         });
     }
 
+    /// Begin a message of a stream that has had one before. `send` adds the parts.
+    pub fn message_in_parts(self: &Rc<Self>, id: u64, bytes: u32) {
+        let Some(mut call) = self.find(id) else { return };
+        if call.owed_bytes.is_some() || !matches!(call.sink, Some(Sink::H2Open)) {
+            drop(call);
+            return self.refuse(id, Status::new(grpc::INTERNAL, "internal error: a message in parts cannot begin now"));
+        }
+        self.counts.sent(call.method, bytes as usize);
+        call.owed_bytes = Some(MESSAGE_HEADER_BYTES + bytes as usize);
+        drop(call);
+        self.send(id, Body::Joined(Bytes::copy_from_slice(&message_header(bytes as usize))));
+    }
+
     pub fn finish(self: &Rc<Self>, id: u64, mut code: u32, mut message: String) {
         let Some(mut call) = self.take(id) else { return };
         self.limits.trip(message.as_bytes());
@@ -526,6 +539,10 @@ impl Wire {
             // grpc-go would report trailers after half a message as an internal error. Its own server resets too.
             (Sink::H2Open, _) if is_half_sent && status.code == grpc::DEADLINE_EXCEEDED => {
                 call.connection.answer(|session| session.reset(call.stream_id, Reason::Cancel));
+            }
+            // As after the last resort, its client sees Unavailable, and resumes a watch.
+            (Sink::H2Open, _) if is_half_sent && !call.is_unary => {
+                call.connection.answer(|session| session.reset(call.stream_id, Reason::RefusedStream));
             }
             (Sink::H2Open, kind) => {
                 let end = match kind {
@@ -571,11 +588,12 @@ impl Wire {
     pub fn send(self: &Rc<Self>, id: u64, body: Body) {
         let Some(mut call) = self.find(id) else { return };
         if let Some(owed) = call.owed_bytes {
-            call.owed_bytes = owed.checked_sub(body.len());
-            if call.owed_bytes.is_none() {
+            let Some(left) = owed.checked_sub(body.len()) else {
+                call.owed_bytes = None;
                 drop(call);
                 return self.refuse(id, Status::new(grpc::INTERNAL, WRONG_SIZE));
-            }
+            };
+            call.owed_bytes = (left > 0 || call.is_unary).then_some(left);
         } else if call.kind == Kind::Grpc {
             self.counts.sent(call.method, body.len() - MESSAGE_HEADER_BYTES);
         }

@@ -15,6 +15,7 @@ use crate::server::transport::door::{Arrival, Door};
 pub enum Command {
     Reply { call: u64, body: Body },
     ReplyInParts { call: u64, bytes: u32, backlog: Arc<Backlog> },
+    MessageInParts { call: u64, bytes: u32 },
     Finish { call: u64, code: u32, message: String },
     Send { call: u64, body: Body },
     Fanout { calls: Vec<u64>, body: Body },
@@ -37,6 +38,7 @@ impl Command {
         match self {
             Self::Reply { call, .. }
             | Self::ReplyInParts { call, .. }
+            | Self::MessageInParts { call, .. }
             | Self::Finish { call, .. }
             | Self::Send { call, .. }
             | Self::HttpReply { call, .. }

@@ -10,6 +10,7 @@
 //! * A proxy may pass a client's frames strictly in order, as HAProxy does. Then one narrow window stops all streams. If
 //!   admitted messages keep stalling while PINGs are answered, the windows stay wide, and each message waits for its turn
 //!   here, after it has arrived.
+//! * A compressed message shows its size only when it has arrived. It then waits here, compressed, for a second turn.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::frames::PING;
+use super::reader::Reader;
 use super::session::Session;
 use crate::server::accounting::gate::{self, RESERVED_FOR, SILENCE};
 use crate::server::accounting::seats::Seat;
@@ -173,6 +175,15 @@ impl Session {
         self.admission.is_in_order && bytes > FREE_BYTES && !self.admission.lets_in(stream, bytes, &self.seat)
     }
 
+    /// Like `must_wait`, for a compressed request that has this size when it is inflated.
+    pub fn must_wait_compressed(&mut self, stream: u32, bytes: usize) -> bool {
+        self.admission.deadline.is_some() && bytes > FREE_BYTES && !self.admission.lets_in(stream, bytes, &self.seat)
+    }
+
+    fn inflated_bytes(&self, stream: u32) -> Option<usize> {
+        self.streams.get(&stream)?.reader.as_ref()?.inflated_bytes()
+    }
+
     /// Open the windows of the messages whose turn has come, and all windows once memory is plentiful again.
     /// Returns the streams whose turn has come after `must_wait`.
     pub fn admit(&mut self, cx: &mut Context<'_>, limit: usize) -> Vec<u32> {
@@ -185,7 +196,7 @@ impl Session {
                 continue;
             }
             while let Some(stream) = self.admission.queues[size].admit(cx, &self.seat, limit) {
-                if self.admission.is_in_order {
+                if self.admission.is_in_order || self.inflated_bytes(stream).is_some() {
                     arrived.push(stream);
                 } else {
                     self.open_window(stream);
@@ -222,6 +233,11 @@ impl Session {
         admission.stalls = if has_moved { 1 } else { admission.stalls + 1 };
         if admission.stalls >= STALLS_IN_ORDER {
             *admission = Admission { deadline: admission.deadline, is_in_order: true, ..Admission::default() };
+            for (id, stream) in &self.streams {
+                if let Some(bytes) = stream.reader.as_ref().and_then(Reader::inflated_bytes) {
+                    admission.lets_in(*id, bytes, &self.seat);
+                }
+            }
             self.announce_window(self.wide_window);
         }
     }

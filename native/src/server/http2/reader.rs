@@ -24,6 +24,12 @@ pub enum Reader {
         opening: Opening,
         message: Bytes,
     },
+    /// The same for a compressed message, which waits as it was sent. Its turn depends on `inflated_bytes`.
+    Compressed {
+        opening: Opening,
+        packed: Bytes,
+        inflated_bytes: usize,
+    },
     /// The client's half of an open stream.
     Stream {
         call: u64,
@@ -50,11 +56,19 @@ impl Reader {
         }
     }
 
+    /// The size that a waiting compressed message will have.
+    pub fn inflated_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Compressed { inflated_bytes, .. } => Some(*inflated_bytes),
+            _ => None,
+        }
+    }
+
     /// The size of the incomplete request or message that the reader holds. A `Slot` has a charge of its own.
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
-            Self::Arrived { message, .. } => message.len(),
+            Self::Arrived { message, .. } | Self::Compressed { packed: message, .. } => message.len(),
             Self::Plain(plain) => plain.head_bytes + plain.whole.len(),
             Self::Parts(body) => body.borrow().data.len(),
         }

@@ -15,7 +15,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 
 use super::http1;
-use crate::grpc::{self, Messages, Status};
+use crate::grpc::{self, Messages, Sent, Status};
 use crate::server::accounting::gate;
 use crate::server::accounting::usage::FREE_BYTES;
 use crate::server::calls::connection::Connection;
@@ -60,6 +60,14 @@ impl Origin<'_> {
 
     fn must_wait(&self, request_bytes: usize) -> bool {
         self.connection.session().must_wait(self.stream, request_bytes)
+    }
+
+    /// Decompress a unary call's message. Returns None after failing the call.
+    fn inflate(&self, packed: &[u8]) -> Option<Bytes> {
+        let limit = self.wire.limits.recv_message_bytes;
+        let whole = grpc::decompressed(packed, limit);
+        self.note_work(whole.as_ref().map_or(limit, Bytes::len));
+        whole.map_err(|Status { code, message }| self.fail(StatusCode::OK, code, message)).ok()
     }
 
     fn charge(&self, call: u64, message_bytes: usize) {
@@ -199,6 +207,19 @@ impl Opening {
         self.announce(origin, UNARY, Payload::Bytes(message), None);
     }
 
+    /// Like `begin_unary`, but the message is inflated only to learn its size, and again when its turn comes.
+    fn begin_compressed(self, origin: &Origin<'_>, packed: Bytes) {
+        let Some(message) = origin.inflate(&packed) else { return };
+        let inflated_bytes = message.len();
+        if origin.connection.session().must_wait_compressed(origin.stream, inflated_bytes) {
+            return origin.go_on(Reader::Compressed { opening: self, packed, inflated_bytes });
+        }
+        if origin.lacks_room_for(&message) {
+            return origin.fail(StatusCode::OK, grpc::RESOURCE_EXHAUSTED, TOO_MUCH);
+        }
+        self.begin_unary(origin, message);
+    }
+
     /// Open the call and queue its first event.
     fn announce(self, origin: &Origin<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
         let (wire, began, caller) = (origin.wire, clock::now(), self.slot.caller.as_deref());
@@ -248,21 +269,24 @@ impl Reader {
         let goes_on = match &mut self {
             Self::Unary { messages, .. } => {
                 messages.feed_some(data);
-                let message = messages.next_message();
-                origin.note_work(messages.take_inflated());
-                match message {
+                match messages.next_as_sent() {
                     Ok(None) if ended => {
                         // These are grpc-go's texts for a truncated and a missing message.
                         let text = if messages.is_torn() { "unexpected EOF" } else { "EOF" };
                         return origin.fail(StatusCode::OK, grpc::UNKNOWN, text);
                     }
                     Ok(None) => true,
-                    Ok(Some(message)) if origin.lacks_room_for(&message) => {
+                    Ok(Some(Sent::Plain(message))) if origin.lacks_room_for(&message) => {
                         return origin.fail(StatusCode::OK, grpc::RESOURCE_EXHAUSTED, TOO_MUCH);
                     }
-                    Ok(Some(message)) => {
+                    Ok(Some(Sent::Plain(message))) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
                         return opening.begin_unary(origin, message);
+                    }
+                    Ok(Some(Sent::Compressed(packed))) => {
+                        let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
+                        origin.connection.session().admission.end(origin.stream); // that was for its compressed size
+                        return opening.begin_compressed(origin, packed);
                     }
                     Err(Status { code, message }) => return origin.fail(StatusCode::OK, code, message),
                 }
@@ -270,6 +294,13 @@ impl Reader {
             Self::Arrived { .. } => {
                 let Self::Arrived { opening, message } = self else { unreachable!("matched above") };
                 return opening.begin_unary(origin, message);
+            }
+            Self::Compressed { inflated_bytes, .. } => {
+                if origin.connection.session().must_wait_compressed(origin.stream, *inflated_bytes) {
+                    return origin.go_on(self);
+                }
+                let Self::Compressed { opening, packed, .. } = self else { unreachable!("matched above") };
+                return opening.begin_compressed(origin, packed);
             }
             Self::Stream { call, method, messages } => {
                 let goes_on = read_stream(origin, *call, *method, messages, data, ended);
