@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from pyetcd.mvcc.change import UNKNOWN, Change, Span
@@ -26,6 +26,9 @@ class Line:
     unsent: deque[bytes] = field(default_factory=deque)
     unsent_bytes: int = 0
     most_bytes: int = 0
+    owed_bytes: int = 0  # of a message in parts
+    parts: list[bytes] = field(default_factory=list)  # those that were read
+    sizes: deque[int] = field(default_factory=deque)  # of the messages that are not read whole
     read: list[WatchResponse] = field(default_factory=list)
     raw: list[bytes] = field(default_factory=list)
 
@@ -41,11 +44,16 @@ class FakeWire:
     def open(self, call: int) -> None:
         self.lines[call] = Line()
 
-    def _send(self, call: int, body: bytes | Sequence[bytes]) -> int:
+    def _send(self, call: int, body: bytes | Sequence[bytes], message_bytes: int | None = None) -> int:
         line = self.lines.get(call)
         if line is None:
             return -1
         data = body if isinstance(body, bytes) else b"".join(body)
+        assert (message_bytes == 0) == (line.owed_bytes > 0), "nothing else is sent within a message"
+        if message_bytes != 0:
+            line.owed_bytes = message_bytes or len(data)
+            line.sizes.append(line.owed_bytes)
+        line.owed_bytes -= len(data)
         line.unsent.append(data)
         line.unsent_bytes += len(data)
         line.most_bytes = max(line.most_bytes, line.unsent_bytes)
@@ -58,6 +66,9 @@ class FakeWire:
         self.fanouts += 1
         return [self._send(call, body) for call in calls]
 
+    def send_part(self, call: int, data: Sequence[bytes], message_bytes: int) -> int:
+        return self._send(call, data, message_bytes)
+
     def client_reads(self, call: int, messages: int = 1 << 30) -> bool:
         """Read some messages as the client. Return True if that made the stream writable again."""
         line = self.lines[call]
@@ -65,9 +76,35 @@ class FakeWire:
         for _ in range(min(messages, len(line.unsent))):
             data = line.unsent.popleft()
             line.unsent_bytes -= len(data)
-            line.raw.append(data)
-            line.read.append(WatchResponse.FromString(data))
+            line.parts.append(data)
+            if sum(map(len, line.parts)) == line.sizes[0]:
+                line.sizes.popleft()
+                line.raw.append(b"".join(line.parts))
+                line.parts.clear()
+                line.read.append(WatchResponse.FromString(line.raw[-1]))
         return was_full and line.unsent_bytes <= self.backlog_bytes_max
+
+
+class WithoutMemory:
+    """Clients that have no room for anything. `on_end(call, code)` must close the stream."""
+
+    def __init__(self, on_end: Callable[[int, int], None]) -> None:
+        self._on_end = on_end
+
+    def has_plenty(self, call: int) -> bool:
+        return False
+
+    def has_room(self, call: int, size_bytes: int) -> bool:
+        return False
+
+    def end(self, call: int, code: int, message: str) -> None:
+        self._on_end(call, code)
+
+    def may_send_ahead(self, call: int) -> bool:
+        return False
+
+    def holds_history(self, call: int) -> bool:
+        return False
 
 
 class ListEvents:

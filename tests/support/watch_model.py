@@ -11,10 +11,11 @@ from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.watch import catchup as watch_catchup
 from pyetcd.mvcc.watch import group as watch_group
 from pyetcd.mvcc.watch import hub as watch_hub
+from pyetcd.mvcc.watch import large_messages
 from pyetcd.mvcc.watch.group import Shape, WatchStream
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchResponse
-from tests.mvcc.watch_fakes import World, spans_of
+from tests.mvcc.watch_fakes import WithoutMemory, World, spans_of
 
 KEYS = [b"a", b"ab", b"b", b"c", b"d"]
 
@@ -32,7 +33,9 @@ def small_limits() -> Iterator[None]:
             NEAR_REVISIONS=4,
             ROUND_BYTES=120,
             ADMIT_PER_TURN=3,
+            HELD_BYTES=0,
         ),
+        patch.multiple(large_messages, PIECE_BYTES=40, PIECE_CHANGES=2),
         patch.multiple(watch_group, BATCH_BYTES=100, BATCH_REVISIONS=4, JOIN_PARTS=2),
         patch.multiple(watch_hub, CLOSE_PER_TURN=2, GATHER_BYTES=200),
     ):
@@ -71,6 +74,9 @@ class Twin:
         self.calls = 0
 
     # What may happen
+
+    def lose_memory(self) -> None:
+        self.world.hub.set_clients(WithoutMemory(lambda call, _: self.close(list(self.streams).index(call))))
 
     def open(self) -> None:
         self.calls += 1

@@ -21,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     CompactionResponse,
     DeleteRangeRequest,
+    DeleteRangeResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseTimeToLiveRequest,
@@ -33,6 +34,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
     WatchRequest,
+    WatchResponse,
 )
 from tests.interop.servers import Etcd
 from tests.support.real_time import again_if_late, within
@@ -184,6 +186,64 @@ def ask_without_reading(member, path, request):
     connection = socket.create_connection(("127.0.0.1", member.port))
     connection.sendall(client.data_to_send())
     return connection, client
+
+
+DELETIONS = {"key": "aw==", "range_end": "bA==", "prev_kv": True, "start_revision": KEYS + 2}
+
+
+@pytest.fixture(scope="module")
+def emptied(tmp_path_factory):
+    """A member whose last revision has deleted more values than its budget."""
+    with closing(Etcd(tmp_path_factory.mktemp("emptied"), memory_budget_bytes=BUDGET)) as member:
+        for number in range(KEYS):
+            member.put(b"k%03d" % number, VALUE)
+        member.call("KV/DeleteRange", DeleteRangeRequest(key=b"k", range_end=b"l"), DeleteRangeResponse)
+        yield member
+
+
+def assert_all_deletions(response):
+    found = [(event.kv.key, event.prev_kv.value) for event in response.events]
+    assert found == [(b"k%03d" % number, VALUE) for number in range(KEYS)]
+
+
+def test_a_revision_beyond_the_budget_costs_little_while_it_is_not_read_and_is_one_message(emptied):
+    request = ParseDict({"create_request": DELETIONS}, WatchRequest())
+    options = [("grpc.max_receive_message_length", -1)]
+    with ExitStack() as stack:
+        for _ in range(3):
+            stack.enter_context(ask_without_reading(emptied, "Watch/Watch", request)[0])
+        until(lambda: unsent_bytes(emptied) > BUDGET // 32)
+        channel = stack.enter_context(grpc.insecure_channel(f"127.0.0.1:{emptied.port}", options))
+        responses = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request.SerializeToString()]))
+        assert WatchResponse.FromString(next(responses)).created
+        assert_all_deletions(WatchResponse.FromString(next(responses)))
+        assert unsent_bytes(emptied) < BUDGET // 2
+    until(lambda: unsent_bytes(emptied) == 0)
+
+
+def test_such_a_revision_is_one_line_of_json(emptied):
+    with closing(http.client.HTTPConnection("127.0.0.1", emptied.port)) as connection:
+        connection.request("POST", "/v3/watch", json.dumps({"create_request": DELETIONS}))
+        until(lambda: unsent_bytes(emptied) > BUDGET // 32)
+        assert unsent_bytes(emptied) < BUDGET // 2
+        lines = connection.getresponse()
+        assert json.loads(lines.readline())["result"]["created"]
+        assert_all_deletions(ParseDict(json.loads(lines.readline())["result"], WatchResponse()))
+
+
+def test_such_a_revision_is_one_message_of_a_websocket(emptied):
+    frames, texts = WSConnection(ConnectionType.CLIENT), [[]]
+    with socket.create_connection(("127.0.0.1", emptied.port)) as connection:
+        connection.sendall(frames.send(Request(host="127.0.0.1", target="/v3/watch")))
+        while not list(frames.events()):
+            frames.receive_data(connection.recv(1))
+        connection.sendall(frames.send(TextMessage(json.dumps({"create_request": DELETIONS}))))
+        while len(texts) < 3:
+            frames.receive_data(connection.recv(1 << 20))
+            for event in frames.events():
+                texts[-1].append(event.data)
+                texts += [[]] * event.message_finished
+    assert_all_deletions(ParseDict(json.loads("".join(texts[1]))["result"], WatchResponse()))
 
 
 def test_a_write_whose_unread_answer_is_overtaken_by_a_compaction_is_not_called_refused(tmp_path):

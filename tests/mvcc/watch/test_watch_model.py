@@ -83,12 +83,14 @@ def run(twin: Twin, step: tuple[object, ...]) -> None:
 @settings(
     max_examples=200, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
-@given(st.integers(0, 15), st.lists(steps, min_size=30, max_size=80))
+@given(st.integers(0, 15), st.booleans(), st.lists(steps, min_size=30, max_size=80))
 def test_a_watcher_gets_every_event_once_in_order_whatever_happens(
-    before: int, history: list[tuple[object, ...]]
+    before: int, has_memory: bool, history: list[tuple[object, ...]]
 ) -> None:
     with small_limits():
         twin = Twin()
+        if not has_memory:
+            twin.lose_memory()
         for at in range(before):
             twin.write([(KEYS[at % 2], b"%d" % at)], bulk=False)
         for step in history:

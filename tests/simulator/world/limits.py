@@ -64,7 +64,9 @@ TINY: Sequence[Limits] = (
     _of("member.jobs", MAX_RUNNING=2),
     _of("member.memory_shares", RESPONSE_SHARE=0.001)
     | _of("member.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
-    | _of("member.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192),
+    | _of("member.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
+    | _of("mvcc.watch.catchup", HELD_BYTES=64)
+    | _of("mvcc.watch.large_messages", PIECE_BYTES=512, PIECE_CHANGES=16),
     _of("mvcc.left_out", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),

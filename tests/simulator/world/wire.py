@@ -217,6 +217,13 @@ class Server:
             unsent.append(-1 if connection is None else connection.send(self, joined(body)))
         return unsent
 
+    def send_part(self, call: int, data: Body, message_bytes: int) -> int:
+        connection = self._calls.get(call)
+        if not isinstance(connection, GrpcCall):
+            return -1
+        self._sending[connection] = None
+        return connection.send_part(self, joined(data), message_bytes)
+
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         whole = joined(body)
         return self.send_many([(call, whole) for call in calls])
@@ -565,6 +572,7 @@ class GrpcCall(Connection):
         self.peer = f"{self.source}:50000"
         self.meta: Meta | None = None
         self.owed_bytes: int | None = None  # of a unary response that is sent in parts
+        self._message_owed_bytes = 0  # of a stream's message that is sent in parts
         self.times_full = 0
         self._parts: list[bytes] = []
         self._full_seconds = 0.0
@@ -652,6 +660,8 @@ class GrpcCall(Connection):
         if what == "part":
             self._parts.append(data)
             return
+        if what == "last part":
+            what, data, self._parts = "message", b"".join([*self._parts, data]), []
         if what == "end" and self._parts and not data[0]:
             self._told("message", b"".join(self._parts))
         self._told(what, data)
@@ -704,13 +714,25 @@ class GrpcCall(Connection):
 
     def finish(self, code: int, message: str) -> None:
         assert code or not self.owed_bytes, "a response has the size that was announced"
+        if self._message_owed_bytes:  # the wire resets the stream
+            code, message = UNAVAILABLE, NOT_READ
         self.was_answered = self.was_answered or self.owed_bytes is not None
         self.to_client(0, "end", (code, message))
 
     def send(self, by: Server, data: bytes) -> int:
         if self.owed_bytes is not None:
             self.owed_bytes -= len(data)
-        self.to_client(len(data), "message" if self.owed_bytes is None else "part", data)
+        assert not self._message_owed_bytes, "nothing is sent within a message"
+        return self._send(by, "message" if self.owed_bytes is None else "part", data)
+
+    def send_part(self, by: Server, data: bytes, message_bytes: int) -> int:
+        assert bool(message_bytes) != bool(self._message_owed_bytes), "one message follows the other"
+        self._message_owed_bytes += message_bytes - len(data)
+        assert self._message_owed_bytes >= 0, "a message has the size that was announced"
+        return self._send(by, "part" if self._message_owed_bytes else "last part", data)
+
+    def _send(self, by: Server, what: str, data: bytes) -> int:
+        self.to_client(len(data), what, data)
         self.sent_bytes += len(data)
         backlog, limit = self.down.unsent + self._unread_bytes, client_port.STREAM_BACKLOG_BYTES
         if backlog > SMALL_BYTES and self.meta is not None and not by.has_room(self.meta):

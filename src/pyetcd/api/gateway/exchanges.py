@@ -87,6 +87,9 @@ class Exchange(ABC):
     @abstractmethod
     def sent(self, body: Body) -> int: ...
 
+    def sent_part(self, body: Body, message_bytes: int) -> int:
+        raise AssertionError("only a stream has messages in parts")
+
     # Client events from the wire
 
     def on_message(self, payload: bytes) -> None:

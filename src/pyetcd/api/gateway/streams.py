@@ -2,7 +2,7 @@
 
 Each message is a `{"result":…}` line. A failed stream ends with an `{"error":…}` line. If nothing was sent
 before the error, it also sets the HTTP status. Each line is one HTTP chunk, because clients such as etcd3gw
-parse chunk by chunk.
+parse chunk by chunk. Only a message that comes in parts, for lack of memory, takes several.
 
 Small messages are converted to JSON at once. A large one is converted in a job, and later messages queue
 behind it. Queued bytes count towards the client's backlog, so handlers pause and resume at the same limit as
@@ -28,13 +28,14 @@ from pyetcd.api.gateway.exchanges import (
     joined,
     too_large,
 )
+from pyetcd.api.gateway.json_parts import JsonParts
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local.calls import Body
-from pyetcd.proto.errors import OK, EtcdError
+from pyetcd.proto.errors import OK, UNAVAILABLE, EtcdError
 
 MESSAGES_PER_SLICE: Final = 16
 LOOKS_MAX: Final = 64  # attempts to parse one value that turns out to be incomplete
@@ -49,7 +50,9 @@ class ResponseHalf(Exchange):
         self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers
     ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
-        self._waiting: deque[bytes] = deque()
+        self._waiting: deque[tuple[bytes, int | None]] = deque()  # a part has its `message_bytes`
+        self._line: JsonParts | None = None  # of a message that has begun in parts
+        self._owed_bytes = 0  # of that message
         self._waiting_bytes = 0
         self._end: tuple[int, str] | None = None  # the final status, sent once the queue is empty
         self._has_begun = False
@@ -67,8 +70,13 @@ class ResponseHalf(Exchange):
         raise AssertionError("a stream has no single answer")
 
     def sent(self, body: Body) -> int:
-        data = joined(body)
-        self._waiting.append(data)
+        return self._queue(joined(body), None)
+
+    def sent_part(self, body: Body, message_bytes: int) -> int:
+        return self._queue(joined(body), message_bytes)
+
+    def _queue(self, data: bytes, message_bytes: int | None) -> int:
+        self._waiting.append((data, message_bytes))
         self._count_waiting(len(data))
         self._convert()
         backlog = self._unsent + self._waiting_bytes
@@ -105,10 +113,27 @@ class ResponseHalf(Exchange):
     def _convert(self) -> None:
         """Convert the queued messages to lines, in order."""
         while self._waiting and not self._converting and self._is_open:
-            self._converting = True
-            self._convert_job(self._waiting[0])
+            data, message_bytes = self._waiting[0]
+            if message_bytes is None:
+                self._converting = True
+                self._convert_job(data)
+            else:
+                self._convert_part(data, message_bytes)
         if not self._waiting and self._is_open and self._end is not None:
             self._finish(*self._end)
+
+    def _convert_part(self, data: bytes, message_bytes: int) -> None:
+        self._count_waiting(-len(self._waiting.popleft()[0]))
+        text = []
+        if self._line is None:
+            self._line, self._owed_bytes = JsonParts(self._rpc.response), message_bytes
+            text.append(_RESULT)
+        text += self._line.add(data)
+        self._owed_bytes -= len(data)
+        if not self._owed_bytes:
+            text += (self._line.end(), _LINE_END)
+            self._line = None
+        self._put_part(text, is_first=message_bytes > 0, is_last=self._line is None)
 
     def _convert_job(self, data: bytes) -> None:
         job = json_of(self._rpc.response, data, html=True)
@@ -131,13 +156,16 @@ class ResponseHalf(Exchange):
 
     def _converted(self, pieces: list[bytes]) -> None:
         self._converting = False
-        self._count_waiting(-len(self._waiting.popleft()))
+        self._count_waiting(-len(self._waiting.popleft()[0]))
         if not self._has_begun:
             self._has_begun = True
             self._begin(200, (*self._headers, *FROM_GRPC, *JSON))
         self._put([_RESULT, *pieces, _LINE_END])
 
     def _finish(self, code: int, message: str) -> None:
+        if self._line is not None:  # no error line may follow half a line
+            self._break_off(message)
+            return
         if not self._has_begun:
             kind = JSON if code else ()
             self._begin(http_status(code), (*self._headers, *kind))
@@ -159,6 +187,13 @@ class ResponseHalf(Exchange):
 
     def _put(self, line: list[bytes]) -> None:
         self._unsent = self._parts.server.send_many([(self._http, b"".join(line))])[0]
+
+    def _put_part(self, text: list[bytes], is_first: bool, is_last: bool) -> None:
+        self._put(text)
+
+    def _break_off(self, reason: str) -> None:
+        self._let_go()
+        self._parts.server.finish_many([(self._http, UNAVAILABLE, reason)])
 
     def _over(self) -> None:
         self._parts.server.finish_many([(self._http, OK, "")])

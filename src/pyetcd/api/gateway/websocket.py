@@ -217,8 +217,8 @@ class WebSocket(ResponseHalf):
         self._over()
 
     def refuse(self, error: EtcdError) -> None:
-        if self._is_open and self._json is not None:  # no other message may follow half a message
-            self._close(CloseConnection(CloseReason.INTERNAL_ERROR, error.message))
+        if self._is_open and (self._json or self._line):  # no other message may follow half a message
+            self._break_off(error.message)
         elif self._is_open:
             self._put([status_json(error.code, error.message)])
             self._let_go()
@@ -229,6 +229,13 @@ class WebSocket(ResponseHalf):
 
     def _put(self, line: list[bytes]) -> None:
         self._put_frame(_FINAL | _TEXT, [*line[:-1], line[-1].removesuffix(b"\n")])
+
+    def _put_part(self, text: list[bytes], is_first: bool, is_last: bool) -> None:
+        first_byte = (_TEXT if is_first else _CONTINUATION) | (_FINAL if is_last else 0)
+        self._put_frame(first_byte, [*text[:-1], text[-1].removesuffix(b"\n")])
+
+    def _break_off(self, reason: str) -> None:
+        self._close(CloseConnection(CloseReason.INTERNAL_ERROR, reason))
 
     def _put_frame(self, first_byte: int, text: list[bytes]) -> None:
         """wsproto would copy the text several times in one step, which holds the loop if it is long."""

@@ -36,6 +36,9 @@ class LocalReceiver(Protocol):
     def sent(self, body: Body) -> int:
         """Receive one stream message. Return the number of bytes that the client has yet to read."""
 
+    def sent_part(self, body: Body, message_bytes: int) -> int:
+        """Like `sent`, for a part of a message (see `Server.send_part`)."""
+
 
 class _Open:
     """An open call, with the details needed to count and report it when it ends."""
@@ -138,6 +141,14 @@ class LocalCalls:
             self.counts.sent(known.method, _size(body))
         return known.caller.sent(body)
 
+    def send_part(self, call: int, body: Body, message_bytes: int) -> int:
+        known = self._open.get(call)
+        if known is None:
+            return -1
+        if message_bytes:
+            self.counts.sent(known.method, message_bytes)
+        return known.caller.sent_part(body, message_bytes)
+
     def _end(self, call: int, code: int, body: Body | None, message: str = "") -> _Open | None:
         known = self._open.pop(call, None)
         if known is None or known.method < 0:
@@ -201,6 +212,12 @@ class CallRouter:
             return self._server.send_many(remote)
         backlogs = iter(self._server.send_many(remote) if remote else ())
         return [next(backlogs) if call >= 0 else local.send(call, body) for call, body in messages]
+
+    def send_part(self, call: int, data: Body, message_bytes: int) -> int:
+        """As `Server.send_part`."""
+        if call < 0:
+            return self._local.send_part(call, data, message_bytes)
+        return self._server.send_part(call, data, message_bytes)
 
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """As `Server.send_fanout`."""

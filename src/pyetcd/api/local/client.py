@@ -181,6 +181,9 @@ class LocalWatch:
         self._news.set()
         return self._unread_bytes
 
+    def sent_part(self, body: Body, message_bytes: int) -> int:
+        raise AssertionError("a watch inside this process has no budget, so its messages are whole")
+
     def replied(self, body: Body) -> None:
         """Never called: a watch is not a unary call."""
 

@@ -20,6 +20,9 @@ class SlowReaders:
     def has_plenty(self, meta: Meta) -> bool:
         return self._member.responses.has_plenty(meta)
 
+    def has_room(self, meta: Meta, size_bytes: int) -> bool:
+        return self._member.responses.has_room(meta, size_bytes)
+
     def may_send_ahead(self, meta: Meta) -> bool:
         """For a compaction. Half of the memory stays free, because these clients may never read again."""
         responses = self._member.responses

@@ -89,7 +89,7 @@ class Watch:
         hub.set_overrun(self._overrun)
         hub.set_must_wait(self._must_wait)
         if slow_readers is not None:
-            hub.set_clients(_Clients(self._open, slow_readers))
+            hub.set_clients(_Clients(self._open, slow_readers, self.end))
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
         self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
@@ -121,15 +121,13 @@ class Watch:
     def _must_wait(self, call: int) -> bool:
         """Return whether a large message must wait for memory. If so, the stream is resumed later.
 
-        Only a stream's first large message waits. A later one needs no more memory, because it is built only
-        after the client has read an earlier one.
+        The first after a wait goes on: it has had its turn, or it replaces one that the client has read.
         """
         stream = self._open.get(call)
-        return (
-            stream is not None
-            and not stream.has_begun
-            and self._waits_for_room(stream.meta, lambda: self._resume(call))
-        )
+        if stream is None:
+            return False
+        has_waited, stream.has_waited = stream.has_waited, False
+        return not has_waited and self._waits_for_room(stream.meta, lambda: self._resume(call))
 
     def _resume(self, call: int) -> None:
         stream = self._open.get(call)
@@ -151,7 +149,7 @@ class WatchCall:
         "_hub",
         "_permit",
         "_service",
-        "has_begun",
+        "has_waited",
         "meta",
         "watchers",
     )
@@ -166,7 +164,7 @@ class WatchCall:
         self._has_barred = False  # `may_hear` has stalled a watcher
         self._call = call
         self.meta = meta
-        self.has_begun = False  # it has waited for memory, or has been full
+        self.has_waited = False  # for memory or for its client, since its last large message
         self.watchers: WatchStream = hub.open(call, meta.connection)
 
     def on_message(self, payload: bytes) -> None:
@@ -261,20 +259,28 @@ class WatchCall:
         self._service.closed(self._call)
 
     def on_writable(self) -> None:
-        self.has_begun = True
-        self._hub.writable(self.watchers)
+        if self._hub.writable(self.watchers):
+            self.has_waited = True
 
 
 class _Clients:
     """A `mvcc.watch.seams.Clients`. A watcher inside this process has no stream here, and no budget."""
 
-    def __init__(self, streams: Mapping[int, WatchCall], slow_readers: SlowReaders) -> None:
+    def __init__(self, streams: Mapping[int, WatchCall], slow_readers: SlowReaders, end: Finish) -> None:
         self._streams = streams
+        self._end = end
         self._slow_readers = slow_readers
 
     def has_plenty(self, call: int) -> bool:
         stream = self._streams.get(call)
         return stream is None or self._slow_readers.has_plenty(stream.meta)
+
+    def has_room(self, call: int, size_bytes: int) -> bool:
+        stream = self._streams.get(call)
+        return stream is None or self._slow_readers.has_room(stream.meta, size_bytes)
+
+    def end(self, call: int, code: int, message: str) -> None:
+        self._end(call, code, message)
 
     def may_send_ahead(self, call: int) -> bool:
         stream = self._streams.get(call)

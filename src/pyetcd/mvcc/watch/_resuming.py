@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch.group import Shape, Watcher
+from pyetcd.mvcc.watch.group import Shape, Watcher, is_watched
 from pyetcd.mvcc.watch.seams import History
 
 CHANGES_MAX: Final = 200  # a larger revision is not searched
@@ -29,12 +28,4 @@ def _has_no_event(history: History, shape: Shape, revision: int) -> bool:
     """Return False also if the revision is too large, or not in memory yet."""
     reader = history.events(revision)
     changes = reader.read(revision, CHANGES_MAX)
-    return reader.next_revision > revision and not any(_is_watched(shape, change) for change in changes)
-
-
-def _is_watched(shape: Shape, change: Change) -> bool:
-    if shape.no_delete if change.deleted else shape.no_put:
-        return False
-    if shape.end is None:
-        return change.key == shape.key
-    return shape.key <= change.key and (not shape.end or change.key < shape.end)
+    return reader.next_revision > revision and not any(is_watched(shape, change) for change in changes)

@@ -21,6 +21,8 @@ Rules that hold here:
   itself is still readable.
 * A short history is sent as one message, as in etcd. A long one is flushed every few slices. While memory
   is short, a message has about `LIGHT_BYTES`.
+* A round holds an incomplete revision only while there is memory for it. Otherwise its watchers leave, and
+  get it in pieces (`watch.large_messages`).
 """
 
 from __future__ import annotations
@@ -28,10 +30,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import islice
 from operator import attrgetter
+from typing import Final
 
 from pyetcd.containers.turns import LIGHT_BYTES, Turns
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.watch.group import Audience, Group, Watcher
+from pyetcd.mvcc.watch.large_messages import LargeEvents
 from pyetcd.mvcc.watch.places import CATCHING_UP, QUEUED
 from pyetcd.mvcc.watch.seams import History, Loop
 from pyetcd.mvcc.watch.send import Sender, Stall
@@ -40,6 +44,8 @@ SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8
 _TURN_SLICES = 64  # then a round that has found too little to fill its stream loses the turn
 ROUND_BYTES = 1 << 20  # a round flushes at this size; what a full stream cannot take is read again
+HELD_BYTES = LIGHT_BYTES  # so much of an incomplete revision is held for a group in any case
+PART_BYTES: Final = 64  # what an event costs besides its bytes, until it is joined
 ROUND_WATCHERS = 1024
 ROUNDS = 8
 FIRST_ROUNDS = 32  # beyond those, for connections that have none, and watchers that have the turn
@@ -88,7 +94,7 @@ class Round:
 class CatchUp:
     """All watchers that are behind and whose streams are writable.
 
-    Three callbacks return watchers to the hub: `arrived` (they are up to date), `compacted` and `stall`.
+    Callbacks return watchers to the hub: `arrived` (up to date), `compacted`, `stall` and `in_pieces`.
     """
 
     def __init__(
@@ -99,6 +105,7 @@ class CatchUp:
         arrived: Callable[[list[Watcher]], None],
         compacted: Callable[[Watcher], None],
         stall: Stall,
+        in_pieces: Callable[[Watcher, LargeEvents], None],
     ) -> None:
         self._history = history
         self._sender = sender
@@ -106,6 +113,7 @@ class CatchUp:
         self._arrived = arrived
         self._compacted = compacted
         self._stall = stall
+        self._in_pieces = in_pieces
         self._queue: dict[Watcher, bool] = {}  # whether each has its stream's turn
         self._rounds: list[Round] = []
         self._turns: Turns[Round] = Turns()
@@ -257,9 +265,27 @@ class CatchUp:
             or each.slices % SLICES_PER_FLUSH == 0
         ):
             self._sender.send(audience, self._stall, before=position)
+            self._give_up_large(audience, position)
             if each.call in self._sender.full or each.slices >= _TURN_SLICES:
                 each.has_turn = False
         return bool(changes) or position > current
+
+    def _give_up_large(self, audience: Audience, revision: int) -> None:
+        """Hand over the watchers that have no room for what all rounds hold of incomplete revisions."""
+        clients = self._sender.clients
+        large = [group for group in audience.dirty if group.batches[0].size > HELD_BYTES]
+        if clients is None or not large:
+            return
+        held = sum([_held_bytes(group) for each in self._rounds for group in each.audience.dirty])
+        for group in sorted(large, key=_held_bytes, reverse=True):
+            watchers = [each for each in group.watchers() if not clients.has_room(each.stream.call, held)]
+            if watchers:
+                size, first = _held_bytes(group), group.batches[0].first_revision
+                events = LargeEvents(self._history, group.shape, first, revision)
+                for watcher in watchers:
+                    self._in_pieces(watcher, events)
+                if not group.batches:
+                    held -= size
 
     def _is_short(self, audience: Audience) -> bool:
         """Whether memory is short, judged by the round's first watcher."""
@@ -276,6 +302,10 @@ class CatchUp:
             each.audience.leave(watcher)
             watcher.next_revision = current + 1
         self._arrived(watchers)
+
+
+def _held_bytes(group: Group) -> int:
+    return sum([batch.size + PART_BYTES * len(batch.parts) for batch in group.batches])
 
 
 def _publish_few(audience: Audience, changes: list[Change]) -> int:

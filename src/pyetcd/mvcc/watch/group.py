@@ -31,6 +31,7 @@ from pyetcd.proto.splice import varint
 BATCH_BYTES = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
 BATCH_REVISIONS = 1000  # as etcd's watchBatchMaxRevs
 JOIN_PARTS = 512  # this many parts of a batch are joined, so that the wire handles few parts
+JOIN_GROUPS: Final = 8  # more groups with events share their parts, because joining copies them
 LOGGED_KEY_BYTES: Final = 256  # a debug line shows only the start of a longer key
 
 _EVENTS: Final = b"\x5a"  # WatchResponse.events
@@ -283,7 +284,11 @@ class Group:
         parts.append(event)
         batch.size += len(event)
         batch.count += 1
-        if len(parts) - batch.joined >= JOIN_PARTS and not self.fragment:
+        if (
+            len(parts) - batch.joined >= JOIN_PARTS
+            and not self.fragment
+            and len(self.audience.dirty) <= JOIN_GROUPS
+        ):
             batch.join()
 
 
@@ -363,12 +368,12 @@ class Audience:
                 continue
             if group.prev_kv:
                 if not with_previous:
-                    with_previous = _encode(deleted, record, self._previous(change))
+                    with_previous = encode_event(deleted, record, self._previous(change))
                     self.pending_bytes += len(with_previous)
                 group.add(revision, with_previous)
             else:
                 if not plain:
-                    plain = _encode(deleted, record, None)
+                    plain = encode_event(deleted, record, None)
                     self.pending_bytes += len(plain)
                 group.add(revision, plain)
 
@@ -390,7 +395,7 @@ def _name(shape: Shape, min_revision: int) -> object:
     return (shape, min_revision) if min_revision else shape
 
 
-def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
+def encode_event(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
     """An Event as field 11 of a WatchResponse (0.5 us)."""
     head = _DELETE if deleted else _PUT
     if previous is None:
@@ -399,6 +404,14 @@ def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
         return b"%b%b%b%b%b" % (_EVENTS, total, head, length, record)
     event = b"".join((head, varint(len(record)), record, _PREV_KV, varint(len(previous)), previous))
     return b"".join((_EVENTS, varint(len(event)), event))
+
+
+def is_watched(shape: Shape, change: Change) -> bool:
+    if shape.no_delete if change.deleted else shape.no_put:
+        return False
+    if shape.end is None:
+        return change.key == shape.key
+    return shape.key <= change.key and (not shape.end or change.key < shape.end)
 
 
 def _overlap(shape: Shape, span: Span) -> bool:

@@ -12,7 +12,8 @@ Rules that hold here:
 * Messages, headers and edge cases follow etcd 3.7 (server/etcdserver/api/v3rpc/watch.go and
   storage/mvcc/watch*.go), with two differences. Events of several revisions may share a message, and a
   compaction is reported immediately.
-* A slow stream costs at most the wire's backlog plus one message (see `watch.send`).
+* A slow stream costs at most the wire's backlog plus one message (see `watch.send`). A message for which
+  there is no memory is sent in pieces (see `watch.large_messages`).
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ from sortedcontainers import SortedDict
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch.catchup import CatchUp
 from pyetcd.mvcc.watch.group import Audience, Shape, Watcher, WatchStream
-from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
+from pyetcd.mvcc.watch.large_messages import LargeEvents, LargeMessages
+from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, FUTURE, GONE, IN_PIECES, LIVE, QUEUED, STALLED
 from pyetcd.mvcc.watch.progress import ProgressNotices
 from pyetcd.mvcc.watch.seams import Chance, Clients, Header, History, Loop, Wire
 from pyetcd.mvcc.watch.send import Sender, Sent
@@ -36,6 +38,8 @@ from pyetcd.proto.splice import field_bytes, field_varint
 AUTO_ID: Final = 0  # asks the hub to choose an id
 NO_ID: Final = -1  # in a response: not about one watcher
 GATHER_BYTES = 4 << 20  # buffered events of this size are sent before the end of the turn
+LIVE_CHANGES = 512  # a revision with more changes is read from the backend, in slices
+LIVE_BYTES = 4 << 20  # the same for the size of its records
 CLOSE_PER_TURN = 1024  # watchers of a closed stream taken out in one turn, about 2 ms
 
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -75,14 +79,17 @@ class WatchHub:
         self._live = Audience(history.previous_record)
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
         self._next_future = _NEVER
-        self._catch_up = CatchUp(history, self._sender, loop, self._arrived, self._compacted, self._stall)
+        self._catch_up = CatchUp(
+            history, self._sender, loop, self._arrived, self._compacted, self._stall, self._in_pieces
+        )
+        self._large = LargeMessages(self._sender, loop, self._wait_for_stream, self._resume_in_turn)
         self._progress = ProgressNotices(self._sender, history, loop, chance, progress_seconds, self.flush)
         self._closing: deque[WatchStream] = deque()
         self._flush_scheduled = False
         self._is_in_turn = False  # then `end_turn` flushes
         self.streams = 0
         self.watchers = 0
-        self._stalled: dict[Watcher, None] = {}
+        self._stalled: dict[Watcher, None] = {}  # and those that are IN_PIECES
         history.keep_history_for(self)
 
     # Numbers for metrics
@@ -124,7 +131,7 @@ class WatchHub:
     # What a compaction asks (`seams.Watchers`)
 
     def are_reading(self, revision: int) -> bool:
-        return self._catch_up.is_reading(revision)
+        return self._catch_up.is_reading(revision) or self._large.is_reading(revision)
 
     def are_waiting(self, revision: int) -> bool:
         return self._catch_up.has_queued(revision) or bool(self._stalled_before(revision))
@@ -135,7 +142,7 @@ class WatchHub:
             return False
         stalled, queued = self._stalled_before(revision), self._catch_up.queued_before(revision)
         for stream in stalled:
-            if clients.may_send_ahead(stream.call):
+            if clients.may_send_ahead(stream.call) and not self._large.writable(stream):
                 self._resume(stream)  # without a turn, which might go to a watcher that is safe
         streams = [*stalled, *[watcher.stream for watcher in queued]]
         return any(clients.holds_history(stream.call) for stream in streams)
@@ -157,6 +164,7 @@ class WatchHub:
         self.streams -= 1
         self._sender.full.add(stream.call)  # its watchers leave in slices, and get no events until then
         self._progress.stop(stream)
+        self._large.close(stream)
         self._closing.append(stream)
         if len(self._closing) == 1:
             self._close_some()
@@ -174,6 +182,7 @@ class WatchHub:
     def stop(self) -> None:
         """Stop reading the database, which may close before the watchers of closed streams are all gone."""
         self._catch_up.stop()
+        self._large.stop()
 
     def set_overrun(self, on_overrun: Callable[[int], None]) -> None:
         """Set the callback for a stream whose client keeps sending requests but reads no responses."""
@@ -181,7 +190,7 @@ class WatchHub:
         self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
 
     def set_must_wait(self, must_wait: Callable[[int], bool]) -> None:
-        """Set the question whether a large message from the history must wait. `writable` must follow."""
+        """Set the question whether a large message must wait. `writable` must follow."""
         self._sender.must_wait = must_wait
 
     def set_screen(self, screen: Callable[[Watcher], bool] | None) -> None:
@@ -191,11 +200,21 @@ class WatchHub:
     def set_clients(self, clients: Clients) -> None:
         self._sender.clients = clients
 
-    def writable(self, stream: WatchStream) -> None:
-        """Resume the stalled watchers of a stream that has become writable.
+    def writable(self, stream: WatchStream) -> bool:
+        """Go on with a stream that has become writable. Return whether anything has waited for that."""
+        if self._large.writable(stream):  # the stream's other watchers go on after that message
+            return True
+        has_waited = bool(stream.stalled)
+        self._resume_in_turn(stream)
+        return has_waited
+
+    def _resume_in_turn(self, stream: WatchStream) -> None:
+        """Resume the stalled watchers of a stream.
 
         The first message may fill it again, so the watcher that has waited longest gets the turn.
         """
+        if self._sender.is_claimed(stream.call):
+            return
         if stream.stalled and len(stream.watchers) > 1:
             first = min(stream.stalled, key=lambda each: (each.waits_since, each.next_revision))
             del stream.stalled[first], self._stalled[first]
@@ -204,6 +223,8 @@ class WatchHub:
 
     def _resume(self, stream: WatchStream) -> None:
         """Let the stalled watchers of a stream catch up, the one furthest behind first."""
+        if self._sender.is_claimed(stream.call):
+            return
         self._sender.note_writable(stream.call)
         stalled, stream.stalled = stream.stalled, {}
         for watcher in sorted(stalled, key=lambda each: each.next_revision):
@@ -290,6 +311,10 @@ class WatchHub:
             self._revision = revision
             return
         history = self._history
+        if len(changes) > 1 and _is_large(changes):
+            keys = [change.key for change in changes]
+            self.on_bulk(revision, [Span(min(keys), max(keys))])
+            return
         is_long = (
             len(changes) > 1 and history.beyond_one_slice(live.wanted_with_previous(changes)) is not None
         )
@@ -309,8 +334,8 @@ class WatchHub:
     def on_bulk(self, revision: int, spans: Sequence[Span]) -> None:
         """Make the watchers of `spans` read a new revision from the backend.
 
-        The revision either has very many changes (see `change.OnBulk`) or needs previous records that are
-        large or not in memory.
+        The revision either has very many or large changes (see `change.OnBulk`) or needs previous
+        records that are large or not in memory.
         """
         self._revision = revision
         if self._next_future <= revision:
@@ -333,6 +358,7 @@ class WatchHub:
                 watcher.next_revision = first
                 self._place(watcher)
         self._catch_up.restart()
+        self._large.restart()
         self._activate(self._revision + 1)
 
     def begin_turn(self) -> None:
@@ -403,6 +429,19 @@ class WatchHub:
         group.audience.leave(watcher)
         if watcher.place == LIVE or revision > watcher.next_revision:
             watcher.waits_since = self._sender.flushes
+        self._wait_for_stream(watcher, revision)
+
+    def _in_pieces(self, watcher: Watcher, events: LargeEvents) -> None:
+        """Take a watcher out of its round, and send it `events` in pieces."""
+        group = watcher.group
+        assert group is not None, "a watcher that catches up is in a round"
+        group.audience.leave(watcher)
+        watcher.next_revision = events.first
+        watcher.move(IN_PIECES)
+        self._stalled[watcher] = None
+        self._large.add(watcher, events)
+
+    def _wait_for_stream(self, watcher: Watcher, revision: int) -> None:
         watcher.next_revision = revision
         watcher.move(STALLED)
         watcher.stream.stalled[watcher] = None
@@ -427,6 +466,8 @@ class WatchHub:
             self._catch_up.remove(watcher)
         elif place == STALLED:
             del watcher.stream.stalled[watcher], self._stalled[watcher]
+        elif place == IN_PIECES:
+            del self._stalled[watcher]
         elif place == FUTURE:
             waiting = self._future[watcher.next_revision]
             del waiting[watcher]
@@ -437,3 +478,10 @@ class WatchHub:
         self._progress.unwant(watcher)
         del watcher.stream.watchers[watcher.id]
         self.watchers -= 1
+
+
+def _is_large(changes: Sequence[Change]) -> bool:
+    size = 0
+    for change in changes:
+        size += len(change.record)
+    return len(changes) > LIVE_CHANGES or size > LIVE_BYTES

@@ -10,6 +10,7 @@ move, and logs "watcher moved" with the reason at debug level.
     QUEUED       is behind and waits for a catch-up round       `CatchUp._queue`
     CATCHING_UP  reads history from the backend                 a group of `Round.audience`
     STALLED      waits for its stream to become writable        `WatchStream.stalled`
+    IN_PIECES    gets a revision that is too large to hold      `LargeMessages`
     COMPACTED    has ended, but keeps its ID until canceled     `WatchStream.watchers` only
     GONE         was canceled, or its stream was closed
 """
@@ -24,6 +25,7 @@ LIVE: Final = "live"
 QUEUED: Final = "queued"
 CATCHING_UP: Final = "catching-up"
 STALLED: Final = "stalled"
+IN_PIECES: Final = "in-pieces"
 COMPACTED: Final = "compacted"
 GONE: Final = "gone"
 
@@ -59,12 +61,17 @@ MOVES: Final[dict[str, dict[str, str]]] = {
     CATCHING_UP: {
         LIVE: "its round reached the current revision",
         STALLED: _STREAM_FULL,
+        IN_PIECES: "there is no memory to build its message whole",
         QUEUED: "a snapshot ended its round",
         FUTURE: "its round got ahead of the live watchers",
         GONE: _CANCELED,
     },
     STALLED: {
         QUEUED: "its stream is writable again",
+        GONE: _CANCELED,
+    },
+    IN_PIECES: {
+        STALLED: "its message was sent, or its history has changed",
         GONE: _CANCELED,
     },
     COMPACTED: {GONE: _CANCELED},

@@ -18,13 +18,13 @@ from collections.abc import Callable
 
 from pyetcd.mvcc.watch._resuming import resumes_exactly
 from pyetcd.mvcc.watch.group import Watcher, WatchStream
-from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, LIVE, QUEUED, STALLED
+from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, IN_PIECES, LIVE, QUEUED, STALLED
 from pyetcd.mvcc.watch.seams import Chance, History, Loop, Timer
 from pyetcd.mvcc.watch.send import TIMES_KEPT, Sender
 from pyetcd.proto.splice import field_varint
 
 MIN_INTERVAL_SECONDS = 0.1  # as etcd's minWatchProgressInterval
-_BEHIND = (QUEUED, CATCHING_UP, STALLED)
+_BEHIND = (QUEUED, CATCHING_UP, STALLED, IN_PIECES)
 _ALL = field_varint(2, -1)  # WatchResponse.watch_id of a notice for the whole stream
 
 

@@ -49,6 +49,7 @@ class Wire(Protocol):
 
     def send_many(self, messages: Sequence[tuple[int, bytes | Sequence[bytes]]]) -> list[int]: ...
     def send_fanout(self, calls: Sequence[int], body: bytes | Sequence[bytes]) -> list[int]: ...
+    def send_part(self, call: int, data: Sequence[bytes], message_bytes: int) -> int: ...
 
 
 class Clients(Protocol):
@@ -56,6 +57,12 @@ class Clients(Protocol):
 
     def has_plenty(self, call: int) -> bool:
         """Whether there is memory for messages of the usual size."""
+
+    def has_room(self, call: int, size_bytes: int) -> bool:
+        """Whether there is memory to hold so much for it."""
+
+    def end(self, call: int, code: int, message: str) -> None:
+        """Finish it with a gRPC status, and close it in the hub."""
 
     def may_send_ahead(self, call: int) -> bool:
         """Whether there is memory for more, although it is full."""

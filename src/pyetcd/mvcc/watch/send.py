@@ -11,6 +11,7 @@ Rules that hold here:
 * The messages of a stream keep their order. Control messages wait in a list that is sent before any events.
 * A message for many streams goes to the wire once (`send_fanout`). Messages for single streams are collected
   and passed in one call.
+* A stream that is *claimed* for a message in pieces is full, and its control messages wait too.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd.containers.turns import SMALL_BYTES
-from pyetcd.mvcc.watch.group import Audience, Cohort, EventBatch, Group, Watcher
+from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES
+from pyetcd.mvcc.watch.group import JOIN_GROUPS, Audience, Cohort, EventBatch, Group, Watcher
 from pyetcd.mvcc.watch.seams import Clients, Header, Wire
 from pyetcd.proto.splice import field_varint
 
@@ -29,7 +30,7 @@ GATHER_BYTES = 1 << 20
 OVERRUN_FACTOR: Final = 16
 TIMES_KEPT: Final = 1000
 
-_FRAGMENT = b"\x38\x01"  # WatchResponse.fragment = true
+FRAGMENT: Final = b"\x38\x01"  # WatchResponse.fragment = true
 
 Stall = Callable[[Watcher, int], None]
 
@@ -68,8 +69,9 @@ class Sender:
         self.clients: Clients | None = None
         self.screen: Callable[[Watcher], bool] | None = None  # see `WatchHub.set_screen`
         self._control_bytes: dict[int, int] = {}  # by call, since its stream has been full
+        self._claimed: dict[int, list[bytes]] = {}  # by call: the control messages that wait
         self._wire = wire
-        self._header = header
+        self.header = header
         self._backlog_bytes_max = backlog_bytes_max
         self._message_bytes_max = message_bytes_max
         self._controls: list[tuple[int, bytes]] = []
@@ -86,22 +88,29 @@ class Sender:
 
     def control(self, call: int, revision: int, fields: bytes) -> None:
         """Queue a message without events; `fields` follow the header."""
-        self._controls.append((call, self._header(revision) + fields))
+        body = self.header(revision) + fields
+        if call in self._claimed:
+            self._claimed[call].append(body)
+            self._count_unread(call, body)
+        else:
+            self._controls.append((call, body))
 
     def flush_controls(self) -> None:
         if self._controls:
             begun = self._clock()
             controls, self._controls = self._controls, []
             self.messages_sent += len(controls)
-            overrun = self._backlog_bytes_max * OVERRUN_FACTOR
             for (call, body), backlog in zip(controls, self._wire.send_many(controls), strict=True):
                 if backlog > self._backlog_bytes_max:
                     self.full.add(call)
-                    unread = self._control_bytes.get(call, self._backlog_bytes_max) + len(body)
-                    self._control_bytes[call] = unread
-                    if unread > overrun:
-                        self.on_overrun(call)
+                    self._count_unread(call, body)
             self._note(begun, len(controls), 0)
+
+    def _count_unread(self, call: int, control: bytes) -> None:
+        unread = self._control_bytes.get(call, self._backlog_bytes_max) + len(control)
+        self._control_bytes[call] = unread
+        if unread > self._backlog_bytes_max * OVERRUN_FACTOR:
+            self.on_overrun(call)
 
     def _note(self, begun: float, messages: int, events: int) -> None:
         if messages and len(self.times) < TIMES_KEPT:
@@ -119,7 +128,9 @@ class Sender:
         self.flush_controls()
         self.flushes += 1
         begun, messages, events = self._clock(), self.messages_sent, self.events_sent
-        for group in audience.take_dirty():
+        groups = audience.take_dirty()
+        free_bytes = SMALL_BYTES if revision or before else LIGHT_BYTES  # live events have been built anyway
+        for group in groups:
             batches, group.batches = group.batches, []
             if before and batches[-1].last_revision >= before:
                 group.batches.append(batches.pop())
@@ -130,19 +141,20 @@ class Sender:
                 for barred in [each for each in group.watchers() if not screen(each)]:
                     stall(barred, batches[0].first_revision)
             for at, batch in enumerate(batches):
-                if (revision or before) and batch.size > SMALL_BYTES:  # live events are in memory anyway
+                if batch.size > free_bytes:
                     self._ask_for_room([watcher.stream.call for watcher in group.watchers()])
+                is_shared = len(group.cohorts) > 1 and len(batch.parts) > 8
+                if is_shared and not group.fragment and len(groups) <= JOIN_GROUPS:
+                    batch.parts = [b"".join(batch.parts)]
                 last = at + 1 == len(batches) and not group.batches
                 self._send_batch(group, batch, (revision if last else 0) or batch.last_revision, stall)
         self._send_singles()
         self._note(begun, self.messages_sent - messages, self.events_sent - events)
 
     def _send_batch(self, group: Group, batch: EventBatch, revision: int, stall: Stall) -> None:
-        head = self._header(revision)
+        head = self.header(revision)
         group.sent = self.flushes
         group.sent_revision = batch.last_revision
-        if len(group.cohorts) > 1 and len(batch.parts) > 8 and not group.fragment:
-            batch.parts = [b"".join(batch.parts)]
         sole = group.sole
         if sole is not None:
             if sole.stream.call in self.full:
@@ -194,6 +206,47 @@ class Sender:
             if call not in self.full and self.must_wait(call):
                 self.full.add(call)
 
+    # Messages in pieces
+
+    def claim(self, watcher: Watcher) -> bool:
+        """Reserve a watcher's stream until `release`. Return False if it must become writable first."""
+        call = watcher.stream.call
+        self.flush_controls()
+        if self.screen is not None and not self.screen(watcher):
+            return False
+        self._ask_for_room([call])
+        if call in self.full:
+            return False
+        self.full.add(call)
+        self._claimed[call] = []
+        return True
+
+    def is_claimed(self, call: int) -> bool:
+        return call in self._claimed
+
+    def send_part(self, call: int, parts: list[bytes], message_bytes: int) -> bool:
+        """Send as `Wire.send_part` does. Return whether the stream must become writable before the next."""
+        return self._wire.send_part(call, parts, message_bytes) > self._backlog_bytes_max
+
+    def send_fragment(self, call: int, body: list[bytes]) -> bool:
+        """Like `send_part`, for a whole message."""
+        return self._wire.send_many([(call, body)])[0] > self._backlog_bytes_max
+
+    def release(self, call: int, events: int, is_full: bool) -> None:
+        """End a claim after the last piece of so many events."""
+        self.flushes += 1
+        self.messages_sent += 1
+        self.events_sent += events
+        self._controls += [(call, body) for body in self._claimed.pop(call)]
+        self.note_writable(call)
+        if is_full:
+            self.full.add(call)
+        self.flush_controls()
+
+    def drop_claim(self, call: int) -> None:
+        """End the claim of a closed stream, if it has one."""
+        self._claimed.pop(call, None)
+
 
 def _stall_full(cohort: Cohort, full: set[int], revision: int, stall: Stall) -> None:
     for call in cohort.members.keys() & full:
@@ -209,13 +262,13 @@ def fragments(start: bytes, events: Sequence[bytes], message_bytes_max: int) -> 
     if len(events) < 2:
         return [[start, *events]]
     bodies: list[list[bytes]] = []
-    body = [start, _FRAGMENT]
-    size = len(start) + len(_FRAGMENT)
+    body = [start, FRAGMENT]
+    size = len(start) + len(FRAGMENT)
     for event in events:
         if len(body) > 2 and size + len(event) >= message_bytes_max:
             bodies.append(body)
-            body = [start, _FRAGMENT]
-            size = len(start) + len(_FRAGMENT)
+            body = [start, FRAGMENT]
+            size = len(start) + len(FRAGMENT)
         body.append(event)
         size += len(event)
     del body[1]
