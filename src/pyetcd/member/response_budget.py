@@ -10,6 +10,7 @@ The budget also bounds the reading that one turn does for new requests. Beyond i
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Protocol
 
 from pyetcd._native import Meta
@@ -39,6 +40,8 @@ class ResponseBudget:
         self.spent_bytes = 0  # by all reads that ran at once, and the answers of jobs
         self._loop = loop
         self._kept: dict[int, int] = {}  # by connection
+        self._held: dict[int, int] = {}  # the part of that which only its client can free
+        self._held_bytes = 0
         self._overdrawn: tuple[Meta, int] | None = None  # by whom last, and what it had unsent before
         self._spent_before = 0  # this turn
 
@@ -48,6 +51,18 @@ class ResponseBudget:
         kept = self._kept.pop(meta.connection, 0) + change
         if kept:
             self._kept[meta.connection] = kept
+
+    def hold(self, meta: Meta, change: int) -> None:
+        """Like `keep`, for the memory of a response that has begun and waits for its client."""
+        self.keep(meta, change)
+        self._held_bytes += change
+        held = self._held.pop(meta.connection, 0) + change
+        if held:
+            self._held[meta.connection] = held
+
+    @property
+    def holds_much(self) -> bool:
+        return self._held_bytes > self.size_bytes // 4
 
     def kept_by(self, meta: Meta) -> int:
         return self._kept.get(meta.connection, 0) if self._kept else 0
@@ -68,7 +83,10 @@ class ResponseBudget:
 
         A connection that holds much waits until the last resort has had its time. Others wait in proportion
         to what is still unsent of the last response beyond the share, so clients that read follow at once.
+        While responses `hold` much, their connections wait until they have read them.
         """
+        if self.holds_much and meta.connection in self._held:
+            return math.inf
         wire, much = self.wire, self.size_bytes // 4
         if wire is None or self._unsent() <= self.size_bytes:
             return 0.0

@@ -24,6 +24,7 @@ from pyetcd.proto import errors
 
 KEPT_BYTES = 1 << 20  # beyond this size a response is sent in pieces
 TINY_RECORD_BYTES = 1024
+GAP_BYTES: Final = 512  # of the objects that describe one list
 _FILLER: Final = bytes(LIGHT_BYTES)
 _UNKNOWN_FIELD: Final = b"\x7a"  # field 15, length-delimited
 _FILLER_HEAD_BYTES: Final = 6
@@ -56,7 +57,7 @@ class _Records(Gap):
     """The records that a listing has measured."""
 
     def __init__(self, at: int, listing: Listing) -> None:
-        super().__init__(at, listing.size_bytes, listing.held_bytes())
+        super().__init__(at, listing.size_bytes, GAP_BYTES + listing.held_bytes())
         self.listing = listing
 
     def pieces(self, room: Room) -> Iterator[list[bytes]]:

@@ -13,7 +13,10 @@ from pyetcd._native import Meta
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.member.chores import compact_at
 from pyetcd.member.jobs import Jobs
+from pyetcd.member.response_budget import ResponseBudget, RoomOf
 from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.left_out import LeftOut
+from pyetcd.mvcc.record import KVS
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from pyetcd.storage.bolt import DatabaseError
@@ -60,6 +63,38 @@ def test_answers_that_wait_for_memory_give_way_to_a_compaction_only_near_the_quo
             assert all(errors.TIMEOUT.message in text for text in failed)
             assert {each.prev_kv.value for each in answers if isinstance(each, PutResponse)} == {VALUE}
             assert [(kv.key, kv.value) for kv in content(member)] == [(key, b"") for key in KEYS]
+
+    run(scenario())
+
+
+def test_a_connection_builds_no_more_lists_while_its_unread_ones_hold_much() -> None:
+    """Each list holds 1 MB until it is read."""
+    built: list[ReplyInPieces] = []
+
+    async def scenario() -> None:
+        loop = asyncio.get_running_loop()
+        jobs = Jobs(loop, ResponseBudget(loop, 16 << 20))
+        member, outbox = Mock(jobs=jobs, header=lambda revision: b""), Mock()
+        outbox.server.send_many.return_value, outbox.server.stalled_seconds.return_value = [1 << 30], 0.0
+        meta = Meta(peer="10.0.0.1:1", authority="", headers=[])
+
+        def build() -> Iterator[None]:
+            yield
+
+        def send(_: None) -> None:
+            left_out = LeftOut(RoomOf(jobs.budget, meta))
+            left_out.add_keys(0, KVS, [b"key"] * 125_000, 5 * 125_000)
+            built.append(ReplyInPieces(member, outbox, 1, meta, Answer(2, []), left_out))
+            built[-1].begin()
+
+        for call in range(40):
+            jobs.start(build(), send, pytest.fail, call=call, meta=meta, wanted_bytes=4 << 20)
+        await asyncio.sleep(60)
+        assert 0 < jobs.budget.kept_bytes <= jobs.budget.size_bytes
+        for number in range(40):
+            built[number].on_cancel()
+            await asyncio.sleep(1)
+        assert (jobs.budget.kept_bytes, len(jobs)) == (0, 0)
 
     run(scenario())
 

@@ -27,6 +27,7 @@ from pyetcd.storage.bolt import DatabaseError
 
 POLL_SECONDS = 0.25  # between two looks for a compaction
 URGENT_LOOKS = 120  # for which even a nearly full database waits
+CALL_BYTES: Final = 4 << 10  # the fixed cost of a call
 NOT_READ: Final = "etcdserver: the stream was ended because its client stopped reading"
 
 _log = logs.get("api")
@@ -57,38 +58,47 @@ class ReplyInPieces:
         self._tail = left_out.tail(answer.body)
         self._size_bytes = 0
         self._owed_bytes = 0  # before the tail
-        self._held_bytes = 0  # in the budget
+        self._held_bytes = 0  # in the budget; its first job counts them instead, if they are many
         self._error: Exception | None = None  # the status that follows the filler
         self._pieces = left_out.pieces(answer.body)
         self._running: JobHandle | None = None
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self) -> None:
-        body_bytes = sum(map(len, self._body))
-        size = len(self._header) + self._left_out.size_bytes + body_bytes
+        size = len(self._header) + self._left_out.size_bytes + sum(map(len, self._body))
         if size > MESSAGE_BYTES_MAX:
             text = f"grpc: trying to send message larger than max ({size} vs. {MESSAGE_BYTES_MAX})"
             self._fail(EtcdError(RESOURCE_EXHAUSTED, text))
             return
         self._size_bytes = size
         self._owed_bytes = size - len(self._header) - sum(map(len, self._tail))
-        self._hold(body_bytes + sum(gap.held_bytes for gap in self._left_out.gaps))
         self._outbox.reply_in_parts(self._call, size, self, self._answers_write)
         self._outbox.server.send_many([(self._call, self._header)])
-        self._resume(queues=True)
+        held = self._memory_bytes()
+        if held <= CALL_BYTES:
+            self._hold(held)
+        # A job that keeps memory goes before those of its connection that have yet to build their lists.
+        self._resume(queues=True, kept_bytes=held - self._held_bytes)
         self._check_reader(0)
 
+    def _memory_bytes(self) -> int:
+        return sum(map(len, self._body)) + sum(gap.held_bytes for gap in self._left_out.gaps)
+
     def _hold(self, size_bytes: int) -> None:
-        self._jobs.budget.keep(self._meta, size_bytes - self._held_bytes)
+        budget = self._jobs.budget
+        count = budget.hold if max(size_bytes, self._held_bytes) > CALL_BYTES else budget.keep
+        count(self._meta, size_bytes - self._held_bytes)
         self._held_bytes = size_bytes
 
     def on_writable(self) -> None:
         self._resume(queues=False)
 
-    def _resume(self, queues: bool) -> None:
+    def _resume(self, queues: bool, kept_bytes: int = 0) -> None:
         if self._running is None:
             job, meta = self._send(), self._meta
-            self._running = self._jobs.start(job, self._paused, self._fail, meta=meta, queues=queues)
+            self._running = self._jobs.start(
+                job, self._paused, self._fail, meta=meta, kept_bytes=kept_bytes, queues=queues
+            )
 
     def _send(self) -> Job[bool]:
         """Send until the response is complete (True) or the client is behind (False)."""
@@ -115,6 +125,8 @@ class ReplyInPieces:
         elif is_complete:
             self.on_cancel()
             self._outbox.finish_parts(self._call, Abridged([self._header, *self._body], self._size_bytes))
+        elif not self._held_bytes:
+            self._hold(self._memory_bytes())
 
     def _check_reader(self, delays: int) -> None:
         """Resume the reply if it may send ahead, or fail it if it holds memory or history for too long.
@@ -137,7 +149,7 @@ class ReplyInPieces:
     def _crowds_others(self) -> bool:
         """Whether it holds memory that is short, and of which the wire's last resort knows nothing."""
         budget = self._jobs.budget
-        return self._held_bytes > LIGHT_BYTES and budget.kept_bytes > budget.size_bytes
+        return self._held_bytes > LIGHT_BYTES and (budget.holds_much or budget.kept_bytes > budget.size_bytes)
 
     def _fail(self, error: Exception) -> None:
         """grpc-go ignores a status that follows half a message, so filler replaces the missing records."""
