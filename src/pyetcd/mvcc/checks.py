@@ -11,7 +11,7 @@ empty. After any other deletion the same put is a duplicate key, so that is the 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from pyetcd.mvcc.ranges import default_order, has_filters
 from pyetcd.proto import errors
@@ -62,19 +62,20 @@ def check_delete_range(request: DeleteRangeRequest) -> None:
         raise errors.EMPTY_KEY
 
 
-def check_txn(request: TxnRequest, max_ops: int) -> None:
+def check_txn(request: TxnRequest, max_ops: int) -> int:
     """Raise TOO_MANY_OPS, DUPLICATE_KEY or an operation's own error if the transaction is invalid.
 
-    An empty operation raises KEY_NOT_FOUND.
+    An empty operation raises KEY_NOT_FOUND. Return the number of operations in all branches.
     """
-    kinds: set[str] = set()
+    kinds: list[str] = []
     if _check_operations(request, max_ops, kinds) < 2 and NESTED not in kinds:
-        return  # a single operation cannot overlap, and most transactions update one key
+        return len(kinds)  # a single operation cannot overlap, and most transactions update one key
     _check_overlaps(request.success)
     _check_overlaps(request.failure)
     if DELETE in kinds:
         _check_from_key(request.success, None)
         _check_from_key(request.failure, None)
+    return len(kinds)
 
 
 def is_read_only(request: TxnRequest) -> bool:
@@ -112,7 +113,21 @@ def copies_values(request: object) -> bool:
     return isinstance(request, PutRequest) and request.ignore_value
 
 
-def _check_operations(request: TxnRequest, max_ops: int, kinds: set[str]) -> int:
+def copied_bytes(request: TxnRequest, size_of: Callable[[bytes], int]) -> int:
+    """Return the most that a transaction's puts with ignore_value copy. `size_of` takes a key."""
+    sizes = []
+    for operations in (request.success, request.failure):
+        size = 0
+        for operation in operations[:]:
+            if operation.HasField("request_txn"):
+                size += copied_bytes(operation.request_txn, size_of)
+            elif operation.request_put.ignore_value:
+                size += size_of(operation.request_put.key)
+        sizes.append(size)
+    return max(sizes)
+
+
+def _check_operations(request: TxnRequest, max_ops: int, kinds: list[str]) -> int:
     """Check each operation, add its kind to `kinds`, and return the length of the longer branch.
 
     Each nesting level subtracts its own operations from the limit for the levels inside it.
@@ -138,7 +153,7 @@ def _check_operations(request: TxnRequest, max_ops: int, kinds: set[str]) -> int
                 _check_operations(operation.request_txn, max_ops - count, kinds)
             else:
                 raise errors.KEY_NOT_FOUND
-            kinds.add(kind)
+            kinds.append(kind)
     return longer
 
 

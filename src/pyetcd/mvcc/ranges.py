@@ -35,6 +35,7 @@ from pyetcd.proto.splice import varint, view
 AT_ONCE_SLICES = 4  # 1,024 keys or 2 MiB, about 3 ms
 SHORT_BYTES = 64 << 10
 TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sorting
+OPERATION_BYTES: Final = 1 << 10  # of a transaction's read, from its execution until it is answered
 MAX_INT64: Final = (1 << 63) - 1
 
 Parts: TypeAlias = list[bytes]
@@ -132,6 +133,7 @@ class Ranges:
 
     def body_later(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Like `body`, but read nothing in this step."""
+        self._reader.kept_bytes += OPERATION_BYTES
         return started(self._later(request, bound, left_out))
 
     def _later(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:

@@ -291,6 +291,11 @@ class Store:
             return None
         return self._reader.record_at(key, bound_of(revision))
 
+    def record_bytes(self, key: bytes) -> int:
+        """Return the size of the record that `key` has now, or 0. A large one is not read."""
+        revision = self._reader.revision_of(key, self._writer.bound)
+        return revision and (self._index.large.size_of(revision) or len(self._reader.record(revision)))
+
     def keys_from(self, start: bytes, limit: int) -> list[bytes]:
         """Return the first live keys that are not before `start`."""
         return self._index.keys.slice(start, None, limit)

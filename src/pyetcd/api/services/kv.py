@@ -10,12 +10,14 @@ dropped, and read again by a job that waits for memory. The same holds for the r
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
+from pyetcd.api.services.pending_operations import FREE_OPERATIONS, PendingOperations
 from pyetcd.api.services.range_stream import RangeStream
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.auth.caller import NOBODY, Caller
@@ -229,6 +231,7 @@ class Write:
         self._outbox = outbox
         self._meta = meta
         self._left_out = LeftOut(RoomOf(member.responses, meta))
+        self.pending: PendingOperations | None = None  # if that counts its operations
 
     def propose(self, kind: int, payload: bytes, request: Request, call: int, cost: int) -> None:
         self._member.writes.propose(
@@ -237,6 +240,8 @@ class Write:
 
     def _finish(self, call: int, answer: Answer | None, error: Exception | None) -> None:
         member, left_out = self._member, self._left_out
+        if self.pending is not None:
+            self.pending.leave(call)
         if answer is None:
             assert error is not None, "a request ends with an answer or an error"
             left_out.close()
@@ -261,6 +266,7 @@ class KV:
         self._max_txn_ops = member.config.max_txn_ops
         self._outbox = outbox
         self._done: Done[int] = self._finish
+        self._pending = PendingOperations(outbox, member.responses.size_bytes // 4)
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.KV/Range": self.range,
             "/etcdserverpb.KV/Put": self.put,
@@ -324,14 +330,39 @@ class KV:
             payload = strict.canonical(TxnRequest, payload)
             request = deep.txn_request(payload)
         payload = strict.loggable(request, payload)
-        checks.check_txn(request, self._max_txn_ops)
+        operations = checks.check_txn(request, self._max_txn_ops)
         if checks.is_read_only(request):
             Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
+            return None
+        if operations > self._max_txn_ops:
+            self._check_copies(request, meta)
+        payload = deep.loggable(request, payload)
+        write = Write(self._member, self._outbox, meta)
+        if operations <= FREE_OPERATIONS:
+            self._propose_txn(write, payload, request, call)
         else:
-            cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
-            payload = deep.loggable(request, payload)
-            Write(self._member, self._outbox, meta).propose(TXN, payload, request, call, cost)
+            write.pending = self._pending
+            propose = partial(self._propose_txn, write, payload, request, call)
+            if self._pending.enter(call, meta.connection, operations, propose):
+                self._member.flow_reasons.waits.note("memory for responses", meta)
         return None
+
+    def _propose_txn(self, write: Write, payload: bytes, request: TxnRequest, call: int) -> None:
+        cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
+        write.propose(TXN, payload, request, call, cost)
+
+    def _check_copies(self, request: TxnRequest, meta: Meta) -> None:
+        """Refuse nested transactions that would copy more values than one without nesting can.
+
+        All members copy them in one step and keep them until their commit. Once the entry is in the log, it
+        is too late to refuse.
+        """
+        member = self._member
+        limit = self._max_txn_ops * member.config.max_receive_bytes
+        if checks.copied_bytes(request, self._store.record_bytes) > limit:
+            if member.auth.enabled:  # only who may write these keys learns of their size
+                member.checks.txn(member.identity.caller(meta) or NOBODY, request)
+            raise errors.REQUEST_TOO_LARGE
 
     def compact(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(CompactionRequest, payload)
