@@ -42,7 +42,9 @@ def test_a_request_shows_what_its_response_may_have(path, request_, returns):
 def test_lists_wait_for_earlier_ones_and_for_their_reader_but_not_for_other_connections():
     async def scenario():
         unsent, begun = {1: 0, 2: 0}, []
-        admission = Admission(asyncio.get_running_loop(), lambda meta: unsent[meta.connection])
+        admission = Admission(
+            asyncio.get_running_loop(), lambda meta: unsent[meta.connection], lambda: sum(unsent.values())
+        )
         for call, connection in enumerate([1] * 7 + [2]):
             admission.enter(
                 call, SimpleNamespace(connection=connection), Returns.A_LIST, partial(begun.append, call)
@@ -56,6 +58,29 @@ def test_lists_wait_for_earlier_ones_and_for_their_reader_but_not_for_other_conn
         unsent[1] = 0
         await asyncio.sleep(1)
         assert begun[5:] == [5]
+
+    virtual_time.run(scenario())
+
+
+def test_connections_share_the_bounds_but_one_that_holds_nothing_gets_a_list():
+    async def scenario():
+        unsent, begun = dict.fromkeys(range(12), 0), []
+        admission = Admission(
+            asyncio.get_running_loop(), lambda meta: unsent[meta.connection], lambda: sum(unsent.values())
+        )
+
+        def ask(connection, count):
+            for call in range(10 * connection, 10 * connection + count):
+                meta = SimpleNamespace(connection=connection)
+                admission.enter(call, meta, Returns.A_LIST, partial(begun.append, connection))
+
+        for connection in range(5):
+            ask(connection, 4)
+        assert [begun.count(connection) for connection in range(5)] == [4, 4, 3, 1, 1]
+        unsent.update(dict.fromkeys(range(5, 11), UNREAD_BYTES_MAX // 2))
+        ask(5, 1)
+        ask(11, 1)
+        assert begun[13:] == [11]
 
     virtual_time.run(scenario())
 

@@ -1,8 +1,11 @@
-"""Bounds the responses that one client's connection can make the proxy hold.
+"""Bounds the responses that clients can make the proxy hold.
 
 A response arrives whole, and its size shows only then. So only a few calls that may return records go to the
 cluster at once, and none while the connection has left much unread. The others wait in their order. A client
 that reads nothing does not make them wait for good, because the wire then ends its unread responses.
+
+All connections together have bounds too. But a connection that holds nothing may always have one call of each
+kind under way, so no client stops another.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from enum import Enum
 from typing import Final
 
 from pyetcd._native import Meta
+from pyetcd.containers.turns import LIGHT_BYTES
 from pyetcd.proto import strict
 from pyetcd.proto.plain_put import plain_get, plain_put
 from pyetcd.proto.rpc_pb2 import (
@@ -27,7 +31,8 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.proxy.kv import DELETE_RANGE, PUT, RANGE, TXN
 
 UNREAD_BYTES_MAX: Final = 96 << 20  # as for a member's responses; a few stalled watch streams take less
-POLL_SECONDS: Final = 0.005  # between two looks at a connection that has left so much unread
+SHARES: Final = 2  # all connections together may have so many times what one may have
+POLL_SECONDS: Final = 0.005  # between two looks at a connection that waits for memory
 _TIME_TO_LIVE: Final = "/etcdserverpb.Lease/LeaseTimeToLive"
 _LEASES: Final = "/etcdserverpb.Lease/LeaseLeases"
 
@@ -82,11 +87,18 @@ class _Line:
 
 
 class Admission:
-    """`unsent_bytes` tells what the connection of a call has left unread."""
+    """`unsent_bytes` tells what the connection of a call has left unread, and `all_unsent_bytes` the sum."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, unsent_bytes: Callable[[Meta], int]) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        unsent_bytes: Callable[[Meta], int],
+        all_unsent_bytes: Callable[[], int],
+    ) -> None:
         self._loop = loop
         self._unsent_bytes = unsent_bytes
+        self._all_unsent_bytes = all_unsent_bytes
+        self._further = dict.fromkeys(Returns, 0)  # calls under way beyond the first of each line
         self._lines: dict[tuple[int, Returns], _Line] = {}
         self._by_call: dict[int, _Line] = {}
 
@@ -105,7 +117,9 @@ class Admission:
         line = self._by_call.pop(call, None)
         if line is None:
             return
-        line.under_way.discard(call)
+        if call in line.under_way:
+            line.under_way.remove(call)
+            self._further[line.returns] -= bool(line.under_way)
         line.waiting.pop(call, None)
         if not line.waiting and not line.under_way:
             del self._lines[line.meta.connection, line.returns]
@@ -116,10 +130,14 @@ class Admission:
     def _let_in(self, line: _Line) -> None:
         line.is_due = False
         while line.waiting and len(line.under_way) < line.returns.value and not line.is_due:
-            if self._unsent_bytes(line.meta) > UNREAD_BYTES_MAX:
+            if line.under_way and self._further[line.returns] >= SHARES * line.returns.value:
+                return  # until one of its calls ends
+            unsent = self._unsent_bytes(line.meta)
+            if unsent > LIGHT_BYTES and unsent > SHARES * UNREAD_BYTES_MAX - self._all_unsent_bytes():
                 line.is_due = True
                 self._loop.call_later(POLL_SECONDS, self._let_in, line)
             else:
                 call, begin = line.waiting.popitem(last=False)
+                self._further[line.returns] += bool(line.under_way)
                 line.under_way.add(call)
                 begin()

@@ -74,7 +74,7 @@ class Front:
         self._loop = loop
         self._paths = list(unary)
         self._unary = list(unary.values())
-        self._admission = Admission(loop, server.unsent_bytes)
+        self._admission = Admission(loop, server.unsent_bytes, lambda: server.held_bytes()[1])
         self._streams = list(streams.values())
         self._http = http
         self._replied = replied
