@@ -20,6 +20,7 @@ from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeAlias
 
 from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.large_records import LARGE_BYTES
 from pyetcd.mvcc.ranges import KEY, MAX_INT64, Parts, kvs, resolve, sort_key, upper_end
 from pyetcd.mvcc.reader import SLICE_KEYS, Reader
@@ -57,75 +58,109 @@ def range_stream(
     `has_room(more)` says whether an unfinished message of that size may be kept.
     Raises COMPACTED or FUTURE_REVISION, at the start or when a compaction comes in between.
     """
-    revision = resolve(request.revision, current, reader.compact_revision)
-    bound = bound_of(revision)
-    start, end = request.key, _end_of(request)
+    reading = _Reading(reader, request, current, target_bytes, has_room)
     if request.count_only:
-        counting = reader.count(start, end, bound)
-        count = yield from _unpinned(counting, revision, reader)
-        parts = [b"\x20" + varint(count)] if count else []
-        yield StreamMessage(current, parts, sum(map(len, parts)))
+        last = yield from reading.last_message([], 0, request.key)
+        yield last
         return
     total_limit = request.limit if request.limit > 0 else MAX_INT64
     limit = (
         MAX_INT64 if request.limit < 0 else min(FIRST_LIMIT, total_limit)
     )  # negative: one message, as etcd
     sent = 0
-    rows = _Rows(reader, start, end, bound, total_limit + 1)
+    rows = _Rows(reader, request.key, _end_of(request), reading.bound, total_limit + 1)
     while True:
         while rows.slice_is_needed(limit):
-            if revision < reader.compact_revision:
-                raise errors.COMPACTED
+            reading.check_revision()
             if not rows.read_slice() or len(rows.revisions) > SLICE_KEYS:
                 yield None
-        parts = []
-        found: list[bytes] = []
+        parts, taken = yield from reading.fill(rows.revisions, min(limit, len(rows.revisions)))
+        last_key, revisions = rows.take(taken)
+        if request.sort_target != KEY:
+            parts = _sorted(request, revisions, parts)
+        sent += taken
+        if not rows.revisions:
+            last = yield from reading.last_message(parts, sent, None)
+            yield last
+            return
+        if sent == total_limit:
+            last = yield from reading.last_message([*parts, MORE], sent, last_key + b"\0")
+            yield last
+            return
+        size = sum(map(len, parts))
+        yield StreamMessage(0, parts, size)
+        response_bytes = size + len(varint(current)) + len(varint(taken + 1)) + 6
+        limit = min(_next_limit(taken, response_bytes, target_bytes), total_limit - sent)
+
+
+class _Reading:
+    """Reads the records of one stream at its revision. The arguments are those of `range_stream`."""
+
+    def __init__(
+        self,
+        reader: Reader,
+        request: RangeRequest,
+        current: int,
+        target_bytes: int,
+        has_room: Callable[[int], bool] | None,
+    ) -> None:
+        self._revision = resolve(request.revision, current, reader.compact_revision)
+        self.bound = bound_of(self._revision)
+        self._reader = reader
+        self._request = request
+        self._current = current
+        self._target_bytes = target_bytes
+        self._has_room = has_room
+
+    def check_revision(self) -> None:
+        if self._revision < self._reader.compact_revision:
+            raise errors.COMPACTED
+
+    def fill(self, revisions: list[int], wanted: int) -> Job[tuple[Parts, int]]:
+        """Read up to `wanted` records for one message, and return them with their number.
+
+        They are encoded, unless they have yet to be sorted.
+        """
+        reader, request, has_room = self._reader, self._request, self._has_room
+        parts: Parts = []
         taken = size = 0
-        wanted = min(limit, len(rows.revisions))
         while taken < wanted and (size < MESSAGE_BYTES_MAX or request.limit < 0):
-            is_short = request.limit >= 0 and has_room is not None and not has_room(size + target_bytes)
+            is_short = request.limit >= 0 and has_room is not None and not has_room(size + self._target_bytes)
             if is_short and size >= LIGHT_BYTES:
                 break
             if taken and not is_short:
-                yield None
-            some = rows.revisions[taken : min(taken + SLICE_KEYS, wanted)]
+                yield
+            some = revisions[taken : min(taken + SLICE_KEYS, wanted)]
             del some[_few(reader, some) if is_short else reader.index.large.slice_end(some, 0) :]
-            while revision >= reader.compact_revision and not reader.has(some):
-                yield None
-            if revision < reader.compact_revision:
-                raise errors.COMPACTED
+            while self._revision >= reader.compact_revision and not reader.has(some):
+                yield
+            self.check_revision()
             records = reader.records(some)
             if request.sort_target == KEY:
                 records = kvs(request, records)
-                parts += records
-            else:
-                found += records
+            parts += records
             size += reader.keep(records)
             taken += len(some)
         reader.kept_bytes -= size  # the wire counts the message from here on
-        last_key, revisions = rows.take(taken)
-        more = bool(rows.revisions)
-        if found:
-            order = [
-                sort_key(request.sort_target, b"", revision, record)
-                for revision, record in zip(revisions, found, strict=True)
-            ]
-            parts += kvs(request, [found[at] for at in sorted(range(len(found)), key=order.__getitem__)])
-        size = sum(map(len, parts))
-        sent += len(revisions)
-        if not more or sent == total_limit:
-            count = sent
-            if more:
-                parts.append(MORE)
-                rest = reader.count(last_key + b"\0", end, bound)
-                count += yield from _unpinned(rest, revision, reader)
-            if count:
-                parts.append(b"\x20" + varint(count))
-            yield StreamMessage(current, parts, sum(map(len, parts)))
-            return
-        yield StreamMessage(0, parts, size)
-        response_bytes = size + len(varint(current)) + len(varint(len(revisions) + 1)) + 6
-        limit = min(_next_limit(len(revisions), response_bytes, target_bytes), total_limit - sent)
+        return parts, taken
+
+    def last_message(self, parts: Parts, count: int, rest: bytes | None) -> Job[StreamMessage]:
+        """End the stream with `parts`. The keys from `rest` on are added to `count`."""
+        if rest is not None:
+            counting = self._reader.count(rest, _end_of(self._request), self.bound)
+            count += yield from _unpinned(counting, self._revision, self._reader)
+        if count:
+            parts.append(b"\x20" + varint(count))
+        return StreamMessage(self._current, parts, sum(map(len, parts)))
+
+
+def _sorted(request: RangeRequest, revisions: list[int], records: list[bytes]) -> Parts:
+    """Encode the records of one message in the order of the request's sort target."""
+    order = [
+        sort_key(request.sort_target, b"", revision, record)
+        for revision, record in zip(revisions, records, strict=True)
+    ]
+    return kvs(request, [records[at] for at in sorted(range(len(records)), key=order.__getitem__)])
 
 
 class _Rows:
