@@ -114,10 +114,15 @@ def test_a_sort_target_without_an_order_sorts_each_message_and_loses_nothing() -
     assert [(kv.key, kv.value) for kv in keys_only[0].kvs] == [(b"000000", b""), (b"000001", b"")]
 
 
-@pytest.mark.parametrize(("has_room", "sizes"), [(True, [10, 2]), (False, [1] * 12)])
-def test_a_message_ends_early_if_there_is_no_room(has_room: bool, sizes: list[int]) -> None:
+@pytest.mark.parametrize(
+    ("has_room", "limit", "sizes"),
+    [(True, 0, [10, 2]), (False, 0, [1] * 12), (True, -1, [12]), (False, -1, [1] * 12)],
+)
+def test_a_message_ends_early_if_there_is_no_room(has_room: bool, limit: int, sizes: list[int]) -> None:
     store = filled(12, bytes(SLICE_BYTES // 3))
-    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT, lambda more: has_room)
+    stream = store.range_stream(
+        RangeRequest(key=b"0", range_end=b"\0", limit=limit), LIMIT, lambda more: has_room
+    )
     found = [RangeResponse.FromString(b"".join(message.body)) for message in stream if message is not None]
     assert [len(message.kvs) for message in found] == sizes
     assert [kv.key for message in found for kv in message.kvs] == [b"%06d" % number for number in range(12)]

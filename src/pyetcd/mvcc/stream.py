@@ -31,6 +31,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint
 
 FIRST_LIMIT = 10
+NEGATIVE_LIMIT = 1 << 15  # the same for a negative limit, for which etcd sends one message of any size
 MESSAGE_BYTES_MAX = 16 << 20  # a message ends early at this size, where large values follow small ones
 
 
@@ -64,9 +65,7 @@ def range_stream(
         yield last
         return
     total_limit = request.limit if request.limit > 0 else MAX_INT64
-    limit = (
-        MAX_INT64 if request.limit < 0 else min(FIRST_LIMIT, total_limit)
-    )  # negative: one message, as etcd
+    limit = NEGATIVE_LIMIT if request.limit < 0 else min(FIRST_LIMIT, total_limit)
     sent = 0
     rows = _Rows(reader, request.key, _end_of(request), reading.bound, total_limit + 1)
     while True:
@@ -124,8 +123,8 @@ class _Reading:
         reader, request, has_room = self._reader, self._request, self._has_room
         parts: Parts = []
         taken = size = 0
-        while taken < wanted and (size < MESSAGE_BYTES_MAX or request.limit < 0):
-            is_short = request.limit >= 0 and has_room is not None and not has_room(size + self._target_bytes)
+        while taken < wanted and size < MESSAGE_BYTES_MAX:
+            is_short = has_room is not None and not has_room(size + self._target_bytes)
             if is_short and size >= LIGHT_BYTES:
                 break
             if taken and not is_short:
