@@ -88,7 +88,7 @@ def test_the_watcher_that_stalled_first_goes_on_first_and_then_the_one_furthest_
         history.hub.writable(stream)
         for waiting in ([3, 7], [3]):
             await asyncio.sleep(0)
-            assert [id for id, each in stream.watchers.items() if each.place == QUEUED] == waiting
+            assert [id for id, each in stream.watchers.items() if each.state == QUEUED] == waiting
 
     asyncio.run(scenario())
 

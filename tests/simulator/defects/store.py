@@ -147,7 +147,7 @@ IMAGINED = (
         "progress is told to a watcher that is behind",
         (
             "mvcc/watch/progress.py",
-            "watcher.place == LIVE and watcher.start_revision",
+            "watcher.state == LIVE and watcher.start_revision",
             "watcher.start_revision",
         ),
         schedule="a_watch_that_catches_up_misses_nothing",

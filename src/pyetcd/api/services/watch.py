@@ -222,7 +222,7 @@ class WatchCall:
         for watcher in list(self.watchers.watchers.values()):
             if self._call not in self._service.reviews.open:
                 return
-            refusal = None if watcher.place in (COMPACTED, GONE) else self._refusal(watcher)
+            refusal = None if watcher.state in (COMPACTED, GONE) else self._refusal(watcher)
             if refusal is not None and not self._ends_with_login():
                 self._hub.cancel(self.watchers, watcher.id, _as_go_prints(refusal))
             yield

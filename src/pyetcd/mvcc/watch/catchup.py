@@ -149,7 +149,7 @@ class CatchUp:
 
     def remove(self, watcher: Watcher) -> None:
         """Remove a watcher that is QUEUED or CATCHING_UP."""
-        if watcher.place == QUEUED:
+        if watcher.state == QUEUED:
             del self._queue[watcher]
         else:
             assert watcher.group is not None, "a watcher that catches up is in a round"

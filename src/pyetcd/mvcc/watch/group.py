@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 from pyetcd import logs
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch.index import WatchIndex
-from pyetcd.mvcc.watch.places import GONE, MOVES, NEW
+from pyetcd.mvcc.watch.places import GONE, MOVES, NEW, WatcherState
 from pyetcd.proto.splice import varint
 
 BATCH_BYTES = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
@@ -74,7 +74,7 @@ class WatchStream:
 
 
 class Watcher:
-    """One watcher. `place` is one of `watch.places`.
+    """One watcher. `state` is one of `watch.places`.
 
     The watcher has been sent all its events before `next_revision`. That field does not advance while the
     watcher is LIVE or CATCHING_UP, because its group tracks the position.
@@ -89,9 +89,9 @@ class Watcher:
         "id",
         "joined",
         "next_revision",
-        "place",
         "shape",
         "start_revision",
+        "state",
         "stream",
         "told_revision",
         "waits_since",
@@ -105,7 +105,7 @@ class Watcher:
         self.next_revision = start_revision
         self.compacted = 0  # the compact revision when it was created
         self.checked = 0  # for the hub's screen: the last change of rights that it has passed
-        self.place = NEW
+        self.state: WatcherState = NEW
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.heard_revision = 0  # of that event
@@ -113,23 +113,23 @@ class Watcher:
         self.joined = 0  # the last flush before it joined its group
         self.waits_since = 0  # the flush that first stalled it at `next_revision`
 
-    def move(self, place: str) -> None:
+    def move(self, state: WatcherState) -> None:
         """Record a move of `watch.places.MOVES`. The caller updates the containers that hold the watcher."""
-        assert place in MOVES[self.place], f"a watcher cannot move from {self.place} to {place}"
+        assert state in MOVES[self.state], f"a watcher cannot move from {self.state} to {state}"
         if _log.enabled(logs.DEBUG):
-            self._log_move(place)
-        self.place = place
+            self._log_move(state)
+        self.state = state
 
-    def _log_move(self, place: str) -> None:
+    def _log_move(self, state: WatcherState) -> None:
         fields: dict[str, object] = {
             "stream": self.stream.call,
             "watch-id": self.id,
             "key": self.shape.key[:LOGGED_KEY_BYTES],
-            "from": self.place,
-            "to": place,
-            "reason": MOVES[self.place][place],
+            "from": self.state,
+            "to": state,
+            "reason": MOVES[self.state][state],
         }
-        if place != GONE:  # canceling does not bring `next_revision` up to date
+        if state != GONE:  # canceling does not bring `next_revision` up to date
             fields["next-revision"] = self.next_revision
         _log.debug("watcher moved", fields)
 

@@ -2,7 +2,7 @@
 
 Changes arrive through `on_change`, in revision order. The hub buffers them until `flush` at the end of the
 turn, so one message can carry many events. A watcher that is behind reads from the backend instead (see
-`watch.catchup`). `watch.places` lists where a watcher can be and why it moves.
+`watch.catchup`). `watch.places` lists a watcher's states and why it moves.
 
 Rules that hold here:
 
@@ -389,7 +389,7 @@ class WatchHub:
         self._flush_scheduled = False
         self.flush()
 
-    # Moves between places (see `watch.places`)
+    # Moves between states (see `watch.places`)
 
     def _place(self, watcher: Watcher) -> None:
         """Put a watcher where its next revision belongs."""
@@ -427,7 +427,7 @@ class WatchHub:
         group = watcher.group
         assert group is not None, "only who hears can be stalled"
         group.audience.leave(watcher)
-        if watcher.place == LIVE or revision > watcher.next_revision:
+        if watcher.state == LIVE or revision > watcher.next_revision:
             watcher.waits_since = self._sender.flushes
         self._wait_for_stream(watcher, revision)
 
@@ -459,16 +459,16 @@ class WatchHub:
 
     def _remove(self, watcher: Watcher) -> None:
         """Take a watcher out of wherever it is."""
-        place = watcher.place
-        if place == LIVE:
+        state = watcher.state
+        if state == LIVE:
             self._live.leave(watcher)
-        elif place in (QUEUED, CATCHING_UP):
+        elif state in (QUEUED, CATCHING_UP):
             self._catch_up.remove(watcher)
-        elif place == STALLED:
+        elif state == STALLED:
             del watcher.stream.stalled[watcher], self._stalled[watcher]
-        elif place == IN_PIECES:
+        elif state == IN_PIECES:
             del self._stalled[watcher]
-        elif place == FUTURE:
+        elif state == FUTURE:
             waiting = self._future[watcher.next_revision]
             del waiting[watcher]
             if not waiting:

@@ -198,7 +198,7 @@ class LargeMessages:
     def _step(self, message: _Message) -> bool:
         """Do about one piece of work. Return False if nothing could be read yet."""
         watcher, events, sender = message.watcher, message.events, self._sender
-        if events.is_lost or not (message.has_begun or watcher.place == IN_PIECES):
+        if events.is_lost or not (message.has_begun or watcher.state == IN_PIECES):
             self._give_up(message)
         elif not events.is_measured:
             return events.measure()
@@ -255,7 +255,7 @@ class LargeMessages:
         messages.popleft()
         if not messages:
             del self._by_stream[stream]
-        if watcher.place == IN_PIECES:
+        if watcher.state == IN_PIECES:
             self._leave(watcher, next_revision)
         if stream.call not in self._sender.full:
             self._resume(stream)

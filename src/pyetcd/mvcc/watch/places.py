@@ -1,9 +1,9 @@
-"""The places where a watcher can be, and the moves between them.
+"""The states of a watcher, and the moves between them.
 
-A watcher is in exactly one place. Only `Watcher.move` changes it. That method asserts that `MOVES` lists the
+A watcher is in exactly one state. Only `Watcher.move` changes it. That method asserts that `MOVES` lists the
 move, and logs "watcher moved" with the reason at debug level.
 
-    place        the watcher                                    it is kept in
+    state        the watcher                                    it is kept in
     NEW          is being created
     FUTURE       waits for its start revision                   `WatchHub._future`
     LIVE         receives each change as it happens             a group of `WatchHub._live`
@@ -17,7 +17,11 @@ move, and logs "watcher moved" with the reason at debug level.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal, TypeAlias
+
+WatcherState: TypeAlias = Literal[
+    "new", "future", "live", "queued", "catching-up", "stalled", "in-pieces", "compacted", "gone"
+]
 
 NEW: Final = "new"
 FUTURE: Final = "future"
@@ -34,7 +38,7 @@ _STREAM_FULL: Final = "its stream is full"
 _HISTORY_LOST: Final = "its next revision is compacted"
 
 # MOVES[from][to] is the reason for the move.
-MOVES: Final[dict[str, dict[str, str]]] = {
+MOVES: Final[dict[WatcherState, dict[WatcherState, str]]] = {
     NEW: {
         LIVE: "it starts at the next revision",
         QUEUED: "it starts at a past revision",

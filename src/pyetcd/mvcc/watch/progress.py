@@ -91,7 +91,7 @@ class ProgressNotices:
 
     def answer(self, stream: WatchStream) -> None:
         """Send a notice for the whole stream if all its watchers are live. The caller has just flushed."""
-        watchers = [watcher for watcher in stream.watchers.values() if watcher.place != COMPACTED]
+        watchers = [watcher for watcher in stream.watchers.values() if watcher.state != COMPACTED]
         if not watchers or stream.call in self._sender.full:
             return
         revision = self._history.revision
@@ -107,8 +107,8 @@ class ProgressNotices:
         One that has an event of the current revision needs none. Early Go clients of 3.5 resume at the
         revision of a notice, so they would get that event again.
         """
-        watchers = [watcher for watcher in stream.watchers.values() if watcher.place != COMPACTED]
-        if stream.call in self._sender.full or any(each.place in _BEHIND for each in watchers):
+        watchers = [watcher for watcher in stream.watchers.values() if watcher.state != COMPACTED]
+        if stream.call in self._sender.full or any(each.state in _BEHIND for each in watchers):
             return False
         for watcher in watchers:
             if watcher not in stream.progress and not resumes_exactly(watcher, self._history, skips_repeats):
@@ -122,4 +122,4 @@ class ProgressNotices:
 
 def _has_all(watcher: Watcher, revision: int) -> bool:
     """Return whether the watcher has all events up to the current `revision`, and has started by then."""
-    return watcher.place == LIVE and watcher.start_revision <= revision
+    return watcher.state == LIVE and watcher.start_revision <= revision
