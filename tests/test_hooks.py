@@ -21,7 +21,7 @@ EXCEPTIONS = {
     "member/applying/state.py": {"before_commit"},  # the applied index in each commit
     "member/instruments.py": {"gatherers"},  # the samples of histograms
     "mvcc/deletion.py": {"on_forgotten"},  # freeing memory in slices
-    "mvcc/watch/hub.py": {"on_overrun", "must_wait", "screen"},  # flow control, and reviews of rights
+    "mvcc/watch/hub.py": {"screen"},  # reviews of rights
     "peer/port.py": {"on_request"},  # all requests of peers
 }
 

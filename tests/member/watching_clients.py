@@ -29,6 +29,8 @@ class Streams:
             header,
             loop,
             random.Random(1),
+            must_wait=lambda call: False,
+            on_overrun=lambda call: None,
             backlog_bytes_max=self.backlog_bytes_max,
         )
         member.store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)

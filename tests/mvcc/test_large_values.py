@@ -10,10 +10,9 @@ import pytest
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch.group import Shape
-from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
-from tests.mvcc.watch_fakes import FakeWire, NoChance, header
+from tests.mvcc.watch_fakes import FakeWire, hub_of
 
 VALUE, KEYS = bytes(200_000), [b"k%03d" % number for number in range(60)]
 GETS = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=key)) for key in KEYS])
@@ -66,7 +65,7 @@ def test_a_catch_up_reads_each_record_once_and_again_only_what_a_full_stream_has
         store = Store(backend, Book(), Background())
         for key in KEYS:
             store.put_simple(key, VALUE)
-        hub = WatchHub(store, wire, header, asyncio.get_running_loop(), NoChance(), backlog_bytes_max=1 << 20)
+        hub = hub_of(store, wire, asyncio.get_running_loop(), backlog_bytes_max=1 << 20)
         wire.open(1)
         stream, backend.scanned = hub.open(1), 0
         hub.create(stream, 0, Shape(b"k", b"l"), start_revision=1)

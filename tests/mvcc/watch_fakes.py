@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from pyetcd.mvcc.change import UNKNOWN, Change, Span
 from pyetcd.mvcc.seams import Watchers
 from pyetcd.mvcc.watch.hub import WatchHub
+from pyetcd.mvcc.watch.seams import History, Loop, Wire
 from pyetcd.proto.rpc_pb2 import WatchResponse
 from pyetcd.proto.splice import ResponseHeaders, key_value
 from tests.support.clock import Clock
@@ -212,6 +214,28 @@ def header(revision: int) -> bytes:
     return ResponseHeaders(0xC1, 0xA1).encode(revision, 2)
 
 
+def hub_of(
+    history: History,
+    wire: Wire,
+    loop: Loop,
+    backlog_bytes_max: int,
+    must_wait: Callable[[int], bool] = lambda call: False,
+    **options: Any,
+) -> WatchHub:
+    """Return a hub that ends no stream for its unread answers."""
+    return WatchHub(
+        history,
+        wire,
+        header,
+        loop,
+        NoChance(),
+        must_wait=must_wait,
+        on_overrun=lambda call: None,
+        backlog_bytes_max=backlog_bytes_max,
+        **options,
+    )
+
+
 @dataclass
 class World:
     """A hub with its fakes."""
@@ -219,18 +243,18 @@ class World:
     backlog_bytes_max: int = 1 << 20
     message_bytes_max: int = 2 << 20
     progress_seconds: float = 600.0
+    must_wait: bool = False
 
     def __post_init__(self) -> None:
         self.loop = Clock(0.0)
         self.history = ListHistory()
         self.wire = FakeWire(self.backlog_bytes_max)
-        self.hub = WatchHub(
+        self.hub = hub_of(
             self.history,
             self.wire,
-            header,
             self.loop,
-            NoChance(),
-            backlog_bytes_max=self.backlog_bytes_max,
+            self.backlog_bytes_max,
+            lambda call: self.must_wait,
             message_bytes_max=self.message_bytes_max,
             progress_seconds=self.progress_seconds,
         )

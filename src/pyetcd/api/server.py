@@ -131,6 +131,8 @@ class ClientServer:
             member.header,
             loop,
             chance,
+            must_wait=lambda call: self._watches.must_wait(call),
+            on_overrun=lambda call: self._watches.overrun(call),
             backlog_bytes_max=STREAM_BACKLOG_BYTES,
             message_bytes_max=config.max_request_bytes + GRPC_OVERHEAD_BYTES,
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
@@ -179,7 +181,7 @@ class ClientServer:
         client, places = LocalClient(member, self.hub, outbox.local, reviews), Places()
         holder_of = partial(Holder, member.identity)
         readers = SlowReaders(member, outbox)
-        watches = Watch(
+        self._watches = watches = Watch(
             self.hub,
             leadership,
             outbox.finish,

@@ -15,13 +15,12 @@ from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch import catchup as watch_catchup
 from pyetcd.mvcc.watch.group import Shape, WatchStream
-from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.writer import AT_ONCE_KEYS
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
 from pyetcd.storage import schema
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
-from tests.mvcc.watch_fakes import FakeWire, NoChance, header
+from tests.mvcc.watch_fakes import FakeWire, hub_of
 
 KEYS = 3 * AT_ONCE_KEYS
 BACKLOG_BYTES = 1 << 20
@@ -38,7 +37,7 @@ class Watched:
         self.backend, self.background, self.wire = MemoryBackend(), Background(), FakeWire(BACKLOG_BYTES)
         store = self.store = Store(self.backend, Book(), self.background)
         loop = asyncio.get_running_loop()
-        self.hub = WatchHub(store, self.wire, header, loop, NoChance(), backlog_bytes_max=BACKLOG_BYTES)
+        self.hub = hub_of(store, self.wire, loop, backlog_bytes_max=BACKLOG_BYTES)
         store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)
         self.prompt: list[WatchStream] = []
         for number in range(KEYS):

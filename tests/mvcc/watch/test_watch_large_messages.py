@@ -92,8 +92,7 @@ def test_many_groups_share_the_events_of_a_revision_instead_of_copying_them() ->
 
 
 def test_a_large_live_event_waits_for_memory_and_a_small_one_does_not() -> None:
-    world = World()
-    world.hub.set_must_wait(lambda call: True)
+    world = World(must_wait=True)
     world.wire.open(1)
     world.hub.create(world.hub.open(1), 1, ALL)
     for value in (bytes(50_000), bytes(100_000)):

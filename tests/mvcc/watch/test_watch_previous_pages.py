@@ -9,10 +9,9 @@ from itertools import count
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch.group import Shape
-from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, DeleteRangeResponse
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
-from tests.mvcc.watch_fakes import FakeWire, NoChance, header
+from tests.mvcc.watch_fakes import FakeWire, hub_of
 
 DELETION = DeleteRangeRequest(key=b"k", range_end=b"l", prev_kv=True)
 
@@ -53,7 +52,7 @@ def test_a_small_deletion_lists_its_keys_once_their_pages_have_come() -> None:
 def test_a_compaction_keeps_the_previous_value_that_a_watcher_waits_for() -> None:
     async def run() -> None:
         (store, backend), wire = cold_store(), FakeWire(1 << 20)
-        hub = WatchHub(store, wire, header, asyncio.get_running_loop(), NoChance(), backlog_bytes_max=1 << 20)
+        hub = hub_of(store, wire, asyncio.get_running_loop(), backlog_bytes_max=1 << 20)
         store.watch(hub.on_change, hub.on_bulk, hub.restored)
         wire.open(1)
         hub.create(hub.open(1), 0, Shape(b"k1", None, prev_kv=True))

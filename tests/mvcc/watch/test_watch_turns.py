@@ -10,10 +10,9 @@ from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch import catchup
 from pyetcd.mvcc.watch.catchup import ADMIT_PER_TURN, ROUNDS
 from pyetcd.mvcc.watch.group import Shape
-from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.watch.places import QUEUED
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
-from tests.mvcc.watch_fakes import FakeWire, ListHistory, NoChance, header
+from tests.mvcc.watch_fakes import FakeWire, ListHistory, hub_of
 
 VALUE, COUNT, BACKLOG_BYTES = bytes(100_000), 300, 1 << 30
 GREEDY, LIGHT = 1, 2
@@ -25,7 +24,8 @@ class History:
         for _ in range(COUNT):
             self.store.put_simple(b"k", VALUE)
         loop = asyncio.get_running_loop()
-        self.hub = WatchHub(self.store, self.wire, header, loop, NoChance(), backlog_bytes_max=BACKLOG_BYTES)
+        self.must_wait = lambda call: False
+        self.hub = hub_of(self.store, self.wire, loop, BACKLOG_BYTES, lambda call: self.must_wait(call))
 
     def watch(self, connection, key, start_revision):
         stream = self.hub.open(len(self.wire.lines) + 1, connection)
@@ -58,13 +58,13 @@ def test_a_short_history_does_not_wait_for_another_connections_long_ones():
 def test_a_stream_that_must_wait_gets_its_events_later():
     async def scenario():
         history, asked = History(), []
-        history.hub.set_must_wait(lambda call: not asked.append(call))
+        history.must_wait = lambda call: not asked.append(call)
         stream = history.watch(GREEDY, b"k", 1)
         for _ in range(COUNT):
             await asyncio.sleep(0)
         assert asked == [stream.call]
         assert history.events(stream) == 0
-        history.hub.set_must_wait(lambda call: False)
+        history.must_wait = lambda call: False
         history.hub.writable(stream)
         while history.hub.slow_watchers:
             await asyncio.sleep(0)
@@ -78,7 +78,7 @@ def test_the_watcher_that_stalled_first_goes_on_first_and_then_the_one_furthest_
 
     async def scenario():
         history = History()
-        history.hub.set_must_wait(lambda call: True)
+        history.must_wait = lambda call: True
         stream = history.watch(GREEDY, b"k", history.store.revision)
         history.hub.create(stream, 3, Shape(b"k", None), history.store.revision)
         history.hub.create(stream, 7, Shape(b"k", None), 1)
@@ -103,7 +103,7 @@ class SharedStream:
         monkeypatch.setattr(catchup, "ROUND_BYTES", 4000)
         self.history, self.wire = ListHistory(), FakeWire(4000)
         loop = asyncio.get_running_loop()
-        self.hub = WatchHub(self.history, self.wire, header, loop, NoChance(), backlog_bytes_max=4000)
+        self.hub = hub_of(self.history, self.wire, loop, backlog_bytes_max=4000)
         for _ in range(400):
             self.put(b"old", bytes(1000))
         self.wire.open(1)

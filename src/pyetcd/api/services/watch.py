@@ -86,8 +86,6 @@ class Watch:
         self.reviews = reviews
         self._open: dict[int, WatchCall] = {}
         self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.Watch/Watch": self.watch}
-        hub.set_overrun(self._overrun)
-        hub.set_must_wait(self._must_wait)
         if slow_readers is not None:
             hub.set_clients(_Clients(self._open, slow_readers, self.end))
 
@@ -118,7 +116,7 @@ class Watch:
             self._leadership.forget(call)
             self._hub.close(stream.watchers)
 
-    def _must_wait(self, call: int) -> bool:
+    def must_wait(self, call: int) -> bool:
         """Return whether a large message must wait for memory. If so, the stream is resumed later.
 
         The first after a wait goes on: it has had its turn, or it replaces one that the client has read.
@@ -134,7 +132,7 @@ class Watch:
         if stream is not None:
             stream.on_writable()
 
-    def _overrun(self, call: int) -> None:
+    def overrun(self, call: int) -> None:
         _log.warn("closing a watch stream whose client does not read", {"call": call})
         self.end(call, RESOURCE_EXHAUSTED, OVERRUN)
 

@@ -64,6 +64,8 @@ class WatchHub:
         loop: Loop,
         chance: Chance,
         *,
+        must_wait: Callable[[int], bool],
+        on_overrun: Callable[[int], None],
         backlog_bytes_max: int,
         message_bytes_max: int = DEFAULT_MESSAGE_BYTES,
         progress_seconds: float = DEFAULT_PROGRESS_SECONDS,
@@ -71,11 +73,23 @@ class WatchHub:
         """`backlog_bytes_max` is the wire's Limits.stream_backlog_bytes.
 
         `message_bytes_max` is the size at which responses are fragmented: max-request-bytes plus 512 KiB.
+
+        `must_wait(call)` returns whether a large message must wait for memory. If so, `writable` must follow.
+        `on_overrun(call)` ends a stream whose client keeps sending requests but reads no responses. It is
+        deferred, because it closes a stream that the hub may be working on.
         """
         self._history = history
         self._loop = loop
         self._revision = history.revision  # the last revision published to the live watchers
-        self._sender = Sender(wire, header, backlog_bytes_max, message_bytes_max, loop.time)
+        self._sender = Sender(
+            wire,
+            header,
+            backlog_bytes_max,
+            message_bytes_max,
+            loop.time,
+            must_wait,
+            lambda call: loop.call_soon(lambda: on_overrun(call)),
+        )
         self._live = Audience(history.previous_record)
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
         self._next_future = _NEVER
@@ -183,15 +197,6 @@ class WatchHub:
         """Stop reading the database, which may close before the watchers of closed streams are all gone."""
         self._catch_up.stop()
         self._large.stop()
-
-    def set_overrun(self, on_overrun: Callable[[int], None]) -> None:
-        """Set the callback for a stream whose client keeps sending requests but reads no responses."""
-        # The callback is deferred, because it closes a stream that the hub may be working on.
-        self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
-
-    def set_must_wait(self, must_wait: Callable[[int], bool]) -> None:
-        """Set the question whether a large message must wait. `writable` must follow."""
-        self._sender.must_wait = must_wait
 
     def set_screen(self, screen: Callable[[Watcher], bool] | None) -> None:
         """Set the question whether a watcher may get events. If not, it stalls until `writable`."""

@@ -47,7 +47,7 @@ class Sender:
     """Passes watch responses to the wire.
 
     `message_bytes_max` is the size at which responses are fragmented. `backlog_bytes_max` is the wire's
-    backlog limit.
+    backlog limit. `WatchHub` explains the two callbacks.
     """
 
     def __init__(
@@ -57,6 +57,8 @@ class Sender:
         backlog_bytes_max: int,
         message_bytes_max: int,
         clock: Callable[[], float],
+        must_wait: Callable[[int], bool],
+        on_overrun: Callable[[int], object],
     ) -> None:
         self.full: set[int] = set()  # the calls of full streams
         self.flushes = 0
@@ -64,8 +66,8 @@ class Sender:
         self.messages_sent = 0
         self.times: list[Sent] = []  # up to TIMES_KEPT; the metrics drain it
         self._clock = clock
-        self.on_overrun: Callable[[int], object] = lambda call: None  # the `Watch` service ends the call
-        self.must_wait: Callable[[int], bool] = lambda call: False  # `Watch` asks the memory budget
+        self._on_overrun = on_overrun
+        self._must_wait = must_wait
         self.clients: Clients | None = None
         self.screen: Callable[[Watcher], bool] | None = None  # see `WatchHub.set_screen`
         self._control_bytes: dict[int, int] = {}  # by call, since its stream has been full
@@ -110,7 +112,7 @@ class Sender:
         unread = self._control_bytes.get(call, self._backlog_bytes_max) + len(control)
         self._control_bytes[call] = unread
         if unread > self._backlog_bytes_max * OVERRUN_FACTOR:
-            self.on_overrun(call)
+            self._on_overrun(call)
 
     def _note(self, begun: float, messages: int, events: int) -> None:
         if messages and len(self.times) < TIMES_KEPT:
@@ -203,7 +205,7 @@ class Sender:
 
     def _ask_for_room(self, calls: list[int]) -> None:
         for call in calls:
-            if call not in self.full and self.must_wait(call):
+            if call not in self.full and self._must_wait(call):
                 self.full.add(call)
 
     # Messages in pieces
