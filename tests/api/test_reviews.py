@@ -45,7 +45,16 @@ class Scene(World):
         reviews = Reviews(auth, self.hub, self.loop, self.failures)
         holder_of = partial(Holder, Identity(auth, False))
         leadership = Leadership(Mock(leader=1, is_learner=False))
-        self._service = Watch(self.hub, leadership, self._finish, lambda *_: None, holder_of, reviews)
+        self._service = Watch(
+            self.hub,
+            leadership,
+            self._finish,
+            lambda *_: None,
+            holder_of,
+            reviews,
+            lambda meta, resume: False,
+            Mock(has_plenty=lambda meta: True),
+        )
 
     def _finish(self, call: int, code: int, message: str) -> None:
         self.ended[call] = code, message

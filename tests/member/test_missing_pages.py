@@ -372,7 +372,7 @@ async def told_what_was_before(member: Member) -> object:
 
 
 async def streamed(member: Member) -> object:
-    messages = member.store.range_stream(RangeRequest(**ALL), 1 << 20)
+    messages = member.store.range_stream(RangeRequest(**ALL), 1 << 20, lambda more: True)
     parts: list[bytes] = []
     for message in messages:
         parts += message.body if message is not None else ()

@@ -57,7 +57,7 @@ def test_a_compaction_removes_nothing_from_the_database_that_has_replaced_its_ow
 
 def test_a_stream_ends_when_the_database_is_replaced() -> None:
     backend, store = written()
-    stream = store.range_stream(EVERYTHING, 1 << 20)
+    stream = store.range_stream(EVERYTHING, 1 << 20, lambda more: True)
     assert next(stream) is not None
     store.replace(finish(restore(backend)))
     with pytest.raises(errors.LEADER_CHANGED):
@@ -154,7 +154,9 @@ def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
 def test_a_stream_that_waits_for_a_page_notices_a_compaction() -> None:
     async def work() -> None:
         backend, store = written()
-        stream = store.range_stream(RangeRequest(key=b"\0", range_end=b"\0", revision=21), 1 << 20)
+        stream = store.range_stream(
+            RangeRequest(key=b"\0", range_end=b"\0", revision=21), 1 << 20, lambda more: True
+        )
         assert next(stream) is not None  # the rows of the second message have been read ahead
         disk = backend.paging = Disk()
         assert [next(stream) for _ in range(5)] == [None] * 5

@@ -24,7 +24,7 @@ def filled(count: int, value: bytes = b"v") -> Store:
 
 def messages(store: Store, request: RangeRequest, limit: int = LIMIT) -> list[RangeResponse]:
     found = []
-    for message in store.range_stream(request, limit):
+    for message in store.range_stream(request, limit, lambda more: True):
         if message is not None:
             assert message.size == sum(map(len, message.body))
             response = RangeResponse.FromString(b"".join(message.body))
@@ -63,7 +63,9 @@ def test_only_the_last_message_has_header_count_and_more() -> None:
 
 def test_a_stream_shows_the_revision_it_began_at() -> None:
     store = filled(100)
-    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0", keys_only=True), LIMIT)
+    stream = store.range_stream(
+        RangeRequest(key=b"0", range_end=b"\0", keys_only=True), LIMIT, lambda more: True
+    )
     first = next(stream)
     assert isinstance(first, StreamMessage)
     store.delete_range(DeleteRangeRequest(key=b"000050", range_end=b"\0"))
@@ -76,7 +78,7 @@ def test_a_stream_shows_the_revision_it_began_at() -> None:
 
 def test_a_stream_without_a_revision_outlasts_a_compaction_before_its_first_slice() -> None:
     store = filled(5)
-    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT, lambda more: True)
     store.put_simple(b"x", b"y")
     store._reader.compact_revision = store.revision
     [message] = filter(None, stream)
@@ -85,7 +87,7 @@ def test_a_stream_without_a_revision_outlasts_a_compaction_before_its_first_slic
 
 def test_a_stream_fails_when_a_compaction_overtakes_it() -> None:
     store = filled(100)
-    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT, lambda more: True)
     next(stream)
     store.put_simple(b"x", b"y")
     reader: Reader = store._reader
@@ -93,9 +95,9 @@ def test_a_stream_fails_when_a_compaction_overtakes_it() -> None:
     with pytest.raises(COMPACTED):
         list(stream)
     with pytest.raises(COMPACTED):
-        next(store.range_stream(RangeRequest(key=b"0", revision=5), LIMIT))
+        next(store.range_stream(RangeRequest(key=b"0", revision=5), LIMIT, lambda more: True))
     with pytest.raises(FUTURE_REVISION):
-        next(store.range_stream(RangeRequest(key=b"0", revision=500), LIMIT))
+        next(store.range_stream(RangeRequest(key=b"0", revision=500), LIMIT, lambda more: True))
 
 
 def test_a_sort_target_without_an_order_sorts_each_message_and_loses_nothing() -> None:
@@ -130,6 +132,6 @@ def test_a_message_ends_early_if_there_is_no_room(has_room: bool, limit: int, si
 
 def test_all_slices_of_a_message_count_as_kept_until_it_is_complete() -> None:
     store = filled(10, bytes(SLICE_BYTES // 3))
-    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT, lambda more: True)
     assert [store.kept_bytes // SLICE_BYTES for _ in stream] == [1, 2, 3, 0]
     assert store.kept_bytes == 0

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.proto._namespace import remove_prefix
+from pyetcd.proto._namespace import prefixed_span, remove_prefix
 from pyetcd.proto.errors import COMPACTED
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.rpc_pb2 import RangeRequest, TxnResponse, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
 from pyetcd.proxy.kv import RANGE, TXN
-from pyetcd.proxy.namespace import NamespaceKv, prefixed_span
+from pyetcd.proxy.namespace import NamespaceKv
 from pyetcd.proxy.remotes import Remote, Remotes
 from pyetcd.proxy.watch_line import WatchLine
 

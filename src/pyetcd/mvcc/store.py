@@ -254,7 +254,7 @@ class Store:
         return Answer(self._writer.revision, [KVS(len(record)), record, COUNT_ONE])
 
     def range_stream(
-        self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool] | None = None
+        self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool]
     ) -> Stream:
         """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration.
 

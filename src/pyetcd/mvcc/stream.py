@@ -52,7 +52,7 @@ def range_stream(
     request: RangeRequest,
     current: int,
     target_bytes: int,
-    has_room: Callable[[int], bool] | None = None,
+    has_room: Callable[[int], bool],
 ) -> Stream:
     """Answer `request` at its revision, or at `current`. `target_bytes`: the request size limit.
 
@@ -101,7 +101,7 @@ class _Reading:
         request: RangeRequest,
         current: int,
         target_bytes: int,
-        has_room: Callable[[int], bool] | None,
+        has_room: Callable[[int], bool],
     ) -> None:
         self._revision = resolve(request.revision, current, reader.compact_revision)
         self.bound = bound_of(self._revision)
@@ -124,7 +124,7 @@ class _Reading:
         parts: Parts = []
         taken = size = 0
         while taken < wanted and size < MESSAGE_BYTES_MAX:
-            is_short = has_room is not None and not has_room(size + self._target_bytes)
+            is_short = not has_room(size + self._target_bytes)
             if is_short and size >= LIGHT_BYTES:
                 break
             if taken and not is_short:

@@ -21,9 +21,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pyetcd.proto._namespace import prefixed_span
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import Span
-from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.watch_line import WatchLine
 from pyetcd.proxy.watch_news import News
 

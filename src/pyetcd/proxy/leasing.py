@@ -23,6 +23,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd.proto import strict
+from pyetcd.proto._namespace import prefixed_span
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, INTERNAL, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.retries import TOO_LATE
@@ -45,7 +46,6 @@ from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
 from pyetcd.proxy.leased_keys import REVOKE, HeldKey, LeasedKeys
 from pyetcd.proxy.members import GRANT
-from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.sparing import rejoin, sparing
 from pyetcd.proxy.upstream import Upstream, status_text
 

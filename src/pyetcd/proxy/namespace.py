@@ -10,8 +10,6 @@ from google.protobuf.message import Message
 
 from pyetcd.proto import strict
 from pyetcd.proto._namespace import TIME_TO_LIVE, add_prefix, remove_prefix
-from pyetcd.proto._namespace import prefixed_span as prefixed_span
-from pyetcd.proto.key_ranges import prefix_end as prefix_end  # the first release offered it here
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     DeleteRangeResponse,

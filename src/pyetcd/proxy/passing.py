@@ -98,14 +98,14 @@ class PassedStream(OneRequest[bytes]):
         path: str,
         call: int,
         caller: CallContext,
-        paused: dict[PassedStream, None] | None = None,
+        paused: dict[PassedStream, None],
     ) -> None:
         self._upstream = upstream
         self._outbox = outbox
         self._path = path
         self._call = call
         self._caller = caller
-        self._paused = {} if paused is None else paused
+        self._paused = paused
         self._line: Line | None = None
         self._unread = 0  # messages received but not yet acknowledged with `Line.read`
 

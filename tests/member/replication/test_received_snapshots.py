@@ -187,7 +187,7 @@ def test_a_range_whose_client_does_not_read_ends(tmp_path: Path) -> None:
     async def act(network: Network, leader: Member, other: Member) -> None:
         await asyncio.gather(*(put(leader, b"key-%03d" % number, bytes(5000)) for number in range(KEYS)))
         await level(leader, other)
-        stream = other.store.range_stream(EVERYTHING, 1 << 20)
+        stream = other.store.range_stream(EVERYTHING, 1 << 20, lambda more: True)
         while next(stream) is None:
             continue
         await fall_behind(network, leader, other)

@@ -74,8 +74,8 @@ class Watch:
         permit: Permit,
         holder_of: Callable[[Meta], Holder],
         reviews: Reviews,
-        waits_for_room: WaitsForRoom = lambda meta, resume: False,
-        slow_readers: SlowReaders | None = None,
+        waits_for_room: WaitsForRoom,
+        slow_readers: SlowReaders,
     ) -> None:
         self._waits_for_room = waits_for_room
         self._hub = hub
@@ -86,8 +86,7 @@ class Watch:
         self.reviews = reviews
         self._open: dict[int, WatchCall] = {}
         self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.Watch/Watch": self.watch}
-        if slow_readers is not None:
-            hub.set_clients(_Clients(self._open, slow_readers, self.end))
+        hub.set_clients(_Clients(self._open, slow_readers, self.end))
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
         self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
