@@ -254,7 +254,7 @@ class Store:
         return Answer(self._writer.revision, [KVS(len(record)), record, COUNT_ONE])
 
     def range_stream(
-        self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool] | None = None
+        self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool]
     ) -> Stream:
         """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration.
 
@@ -290,6 +290,11 @@ class Store:
         if revision < self._reader.compact_revision:
             return None
         return self._reader.record_at(key, bound_of(revision))
+
+    def record_bytes(self, key: bytes) -> int:
+        """Return the size of the record that `key` has now, or 0. A large one is not read."""
+        revision = self._reader.revision_of(key, self._writer.bound)
+        return revision and (self._index.large.size_of(revision) or len(self._reader.record(revision)))
 
     def keys_from(self, start: bytes, limit: int) -> list[bytes]:
         """Return the first live keys that are not before `start`."""

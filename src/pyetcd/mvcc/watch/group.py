@@ -25,12 +25,13 @@ from typing import Final, NamedTuple
 from pyetcd import logs
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch.index import WatchIndex
-from pyetcd.mvcc.watch.places import GONE, MOVES, NEW
+from pyetcd.mvcc.watch.places import GONE, MOVES, NEW, WatcherState
 from pyetcd.proto.splice import varint
 
 BATCH_BYTES = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
 BATCH_REVISIONS = 1000  # as etcd's watchBatchMaxRevs
 JOIN_PARTS = 512  # this many parts of a batch are joined, so that the wire handles few parts
+JOIN_GROUPS: Final = 8  # more groups with events share their parts, because joining copies them
 LOGGED_KEY_BYTES: Final = 256  # a debug line shows only the start of a longer key
 
 _EVENTS: Final = b"\x5a"  # WatchResponse.events
@@ -73,7 +74,7 @@ class WatchStream:
 
 
 class Watcher:
-    """One watcher. `place` is one of `watch.places`.
+    """One watcher. `state` is one of `watch.places`.
 
     The watcher has been sent all its events before `next_revision`. That field does not advance while the
     watcher is LIVE or CATCHING_UP, because its group tracks the position.
@@ -88,9 +89,9 @@ class Watcher:
         "id",
         "joined",
         "next_revision",
-        "place",
         "shape",
         "start_revision",
+        "state",
         "stream",
         "told_revision",
         "waits_since",
@@ -104,7 +105,7 @@ class Watcher:
         self.next_revision = start_revision
         self.compacted = 0  # the compact revision when it was created
         self.checked = 0  # for the hub's screen: the last change of rights that it has passed
-        self.place = NEW
+        self.state: WatcherState = NEW
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.heard_revision = 0  # of that event
@@ -112,23 +113,23 @@ class Watcher:
         self.joined = 0  # the last flush before it joined its group
         self.waits_since = 0  # the flush that first stalled it at `next_revision`
 
-    def move(self, place: str) -> None:
+    def move(self, state: WatcherState) -> None:
         """Record a move of `watch.places.MOVES`. The caller updates the containers that hold the watcher."""
-        assert place in MOVES[self.place], f"a watcher cannot move from {self.place} to {place}"
+        assert state in MOVES[self.state], f"a watcher cannot move from {self.state} to {state}"
         if _log.enabled(logs.DEBUG):
-            self._log_move(place)
-        self.place = place
+            self._log_move(state)
+        self.state = state
 
-    def _log_move(self, place: str) -> None:
+    def _log_move(self, state: WatcherState) -> None:
         fields: dict[str, object] = {
             "stream": self.stream.call,
             "watch-id": self.id,
             "key": self.shape.key[:LOGGED_KEY_BYTES],
-            "from": self.place,
-            "to": place,
-            "reason": MOVES[self.place][place],
+            "from": self.state,
+            "to": state,
+            "reason": MOVES[self.state][state],
         }
-        if place != GONE:  # canceling does not bring `next_revision` up to date
+        if state != GONE:  # canceling does not bring `next_revision` up to date
             fields["next-revision"] = self.next_revision
         _log.debug("watcher moved", fields)
 
@@ -283,7 +284,11 @@ class Group:
         parts.append(event)
         batch.size += len(event)
         batch.count += 1
-        if len(parts) - batch.joined >= JOIN_PARTS and not self.fragment:
+        if (
+            len(parts) - batch.joined >= JOIN_PARTS
+            and not self.fragment
+            and len(self.audience.dirty) <= JOIN_GROUPS
+        ):
             batch.join()
 
 
@@ -363,12 +368,12 @@ class Audience:
                 continue
             if group.prev_kv:
                 if not with_previous:
-                    with_previous = _encode(deleted, record, self._previous(change))
+                    with_previous = encode_event(deleted, record, self._previous(change))
                     self.pending_bytes += len(with_previous)
                 group.add(revision, with_previous)
             else:
                 if not plain:
-                    plain = _encode(deleted, record, None)
+                    plain = encode_event(deleted, record, None)
                     self.pending_bytes += len(plain)
                 group.add(revision, plain)
 
@@ -390,7 +395,7 @@ def _name(shape: Shape, min_revision: int) -> object:
     return (shape, min_revision) if min_revision else shape
 
 
-def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
+def encode_event(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
     """An Event as field 11 of a WatchResponse (0.5 us)."""
     head = _DELETE if deleted else _PUT
     if previous is None:
@@ -399,6 +404,14 @@ def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
         return b"%b%b%b%b%b" % (_EVENTS, total, head, length, record)
     event = b"".join((head, varint(len(record)), record, _PREV_KV, varint(len(previous)), previous))
     return b"".join((_EVENTS, varint(len(event)), event))
+
+
+def is_watched(shape: Shape, change: Change) -> bool:
+    if shape.no_delete if change.deleted else shape.no_put:
+        return False
+    if shape.end is None:
+        return change.key == shape.key
+    return shape.key <= change.key and (not shape.end or change.key < shape.end)
 
 
 def _overlap(shape: Shape, span: Span) -> bool:
