@@ -37,7 +37,6 @@ from pyetcd.cluster.heirs import descends, is_replacement, replacement_ids
 from pyetcd.cluster.identity import DataOwner
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication._succession import Choose
-from pyetcd.member.replication._succession import Choose
 from pyetcd.peer.answers import ClusterInfo
 from pyetcd.proto._replicas import unmarked
 

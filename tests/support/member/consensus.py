@@ -33,9 +33,8 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import Wal
-from tests.support.direct_storage import open_wal
+from tests.support.direct_storage import close_now, open_wal
 from tests.support.member.rights import AllRights
-from tests.support.direct_storage import close_now
 
 MEMBER = 0x8E9E05C52164694D
 DEADLINE_SECONDS = 60.0
