@@ -99,6 +99,9 @@ class WithoutMemory:
     def has_room(self, call: int, size_bytes: int) -> bool:
         return False
 
+    def copies(self, call: int) -> int:
+        return 0
+
     def end(self, call: int, code: int, message: str) -> None:
         self._on_end(call, code)
 

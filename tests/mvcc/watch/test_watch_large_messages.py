@@ -80,6 +80,20 @@ def test_a_stream_ends_if_the_rest_of_its_message_is_lost(is_restored: bool) -> 
     assert (world.read_all(), world.ends) == ([(1, 0)], [UNAVAILABLE])
 
 
+@pytest.mark.parametrize(("copies", "fanouts"), [(0, 1), (3, 0)])
+def test_streams_share_a_whole_message_unless_their_copies_lack_room(copies: int, fanouts: int) -> None:
+    world, clients = World(backlog_bytes_max=1 << 30), WithoutMemory(pytest.fail)
+    clients.has_room, clients.copies = lambda call, size: size < 10_000_000, lambda call: copies
+    world.hub.set_clients(clients)
+    for call in range(1, 5):
+        world.wire.open(call)
+        world.hub.create(world.hub.open(call), 1, ALL)
+    world.write(*[(key, VALUE) for key in KEYS])
+    world.loop.settle()
+    world.wire.client_reads(4)
+    assert (world.wire.fanouts, len(world.wire.lines[4].read[1].events)) == (fanouts, len(KEYS))
+
+
 def test_many_groups_share_the_events_of_a_revision_instead_of_copying_them() -> None:
     world = World()
     for call in range(1, 21):

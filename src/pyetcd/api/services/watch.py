@@ -43,6 +43,7 @@ WaitsForRoom = Callable[[Meta, Callable[[], None]], bool]
 MALFORMED = "grpc: failed to unmarshal the received message: proto: cannot parse invalid wire-format data"
 OVERRUN = "etcdserver: too many requests on a watch stream whose answers are not read"
 
+_JSON_COPIES = 3  # the gateway joins a message, converts it, and joins the text
 _SMALLEST_KEY = b"\x00"
 _NO_PUT, _NO_DELETE = WatchCreateRequest.NOPUT, WatchCreateRequest.NODELETE
 _NO_END = b"\x00"
@@ -275,6 +276,9 @@ class _Clients:
     def has_room(self, call: int, size_bytes: int) -> bool:
         stream = self._streams.get(call)
         return stream is None or self._slow_readers.has_room(stream.meta, size_bytes)
+
+    def copies(self, call: int) -> int:
+        return _JSON_COPIES if call < 0 and call in self._streams else 0
 
     def end(self, call: int, code: int, message: str) -> None:
         self._end(call, code, message)

@@ -278,10 +278,11 @@ class CatchUp:
             return
         held = sum([_held_bytes(group) for each in self._rounds for group in each.audience.dirty])
         for group in sorted(large, key=_held_bytes, reverse=True):
-            watchers = [each for each in group.watchers() if not clients.has_room(each.stream.call, held)]
+            size = _held_bytes(group)
+            wanted = held + size * sum([clients.copies(each.stream.call) for each in group.watchers()])
+            watchers = [each for each in group.watchers() if not clients.has_room(each.stream.call, wanted)]
             if watchers:
-                size, first = _held_bytes(group), group.batches[0].first_revision
-                events = LargeEvents(self._history, group.shape, first, revision)
+                events = LargeEvents(self._history, group.shape, group.batches[0].first_revision, revision)
                 for watcher in watchers:
                     self._in_pieces(watcher, events)
                 if not group.batches:

@@ -61,6 +61,9 @@ class Clients(Protocol):
     def has_room(self, call: int, size_bytes: int) -> bool:
         """Whether there is memory to hold so much for it."""
 
+    def copies(self, call: int) -> int:
+        """How many copies it makes of a whole message, which other streams would share."""
+
     def end(self, call: int, code: int, message: str) -> None:
         """Finish it with a gRPC status, and close it in the hub."""
 
