@@ -1,6 +1,6 @@
 //! Parses PEM files leniently.
 //!
-//! Unlike Go, we accept a byte order mark, UTF-16 and whitespace around lines. Windows editors and shells produce them.
+//! Unlike Go, we accept a byte order mark, also that of UTF-16, and whitespace around lines, as Windows writes them.
 
 use std::borrow::Cow;
 
@@ -52,7 +52,7 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
 /// The content of every block of a kind. None if one of them is damaged, or if DER lies among the text.
 pub fn all_or_none(file: &[u8], kind: &str) -> Option<Vec<Vec<u8>>> {
     let found: Vec<_> = blocks(file).into_iter().filter(|block| block.kind == kind).map(|block| block.der).collect();
-    let text = decoded(file);
+    let text = decoded(file).replace('\0', ""); // so that a block in UTF-16 without a mark counts as damaged
     let count = |edge: &str| text.matches(&format!("{edge} {kind}")).count();
     (count("BEGIN") == found.len() && count("END") == found.len() && !text.contains(OID_TAG)).then_some(found)
 }
@@ -71,19 +71,7 @@ fn text(file: &[u8]) -> String {
 }
 
 fn decoded(file: &[u8]) -> Cow<'_, str> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        Cow::Owned(String::from_utf16_lossy(&units))
-    };
-    match file {
-        [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8_lossy(rest),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a byte order mark, a zero byte in the first character reveals UTF-16.
-        [first, 0, ..] if *first != 0 => utf16(file, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => utf16(file, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file),
-    }
+    encoding_rs::UTF_8.decode(file).0
 }
 
 /// The certificates of a file.

@@ -246,7 +246,7 @@ def saved(text: bytes) -> dict[str, bytes]:
         "lines of Windows": text.replace(b"\n", b"\r\n"),
         "a byte order mark": b"\xef\xbb\xbf" + text,
         "UTF-16": plain.encode("utf-16"),
-        "UTF-16, the other way round, unmarked": plain.encode("utf-16-be"),
+        "UTF-16, the other way round": f"\ufeff{plain}".encode("utf-16-be"),
         "indented": text.replace(b"\n", b"\n    "),
         "no last line end, and another file behind it": text.rstrip(b"\n") + text,
         "text around it": b"Bag Attributes\n    friendlyName: x\nsubject=CN = x\n" + text + b"\n\n# end\n",
@@ -325,6 +325,10 @@ def armoured(der: bytes) -> bytes:
 TWO_LISTS: dict[str, tuple[Callable[[bytes, bytes], bytes], bytes]] = {
     "PEM": (lambda one, two: armoured(one) + b"Issuer: x\n" + armoured(two), b" revoked"),
     "UTF-16": (lambda one, two: (armoured(one) + armoured(two)).decode().encode("utf-16"), b" revoked"),
+    "PEM, then UTF-16": (
+        lambda one, two: armoured(one) + armoured(two).decode().encode("utf-16-le"),
+        b"malformed crl",
+    ),
     "DER, then PEM": (lambda one, two: one + armoured(two), b" revoked"),
     "PEM, then DER": (lambda one, two: armoured(one) + two, b"malformed crl"),
     "without its end": (lambda one, two: armoured(one) + armoured(two)[:-40], b"malformed crl"),

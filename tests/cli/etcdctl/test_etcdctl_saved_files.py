@@ -22,7 +22,7 @@ FORMS: dict[str, Save] = {
     "clean": str.encode,
     "byte order mark": lambda text: text.encode("utf-8-sig"),
     "UTF-16 with CRLF": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
-    "UTF-16 without a mark": lambda text: text.encode("utf-16-be"),
+    "UTF-16, big-endian": lambda text: f"\ufeff{text}".encode("utf-16-be"),
     "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
     "trailing blanks": lambda text: text.replace("\n", " \t\n").encode(),
     "empty lines at the end": lambda text: text.encode() + b"\n\n",
