@@ -237,7 +237,7 @@ def test_before_anybody_serves_and_after_the_end_requests_are_put_off(net: Net) 
         one = Member(1)
         one.wire.on_request = one.wire._not_ready
         assert (await asked(one, "GET", "/members"))[0] == 503
-        one.wire.on_request = one.port._request
+        one.wire.on_request = one.port.handle
         await one.transport.stop()
         assert (await asked(one, "POST", "/raft", HEARTBEAT))[0] == 503
         assert one.raft.strangers == []
