@@ -49,15 +49,14 @@ def check(run: Run) -> None:
     moments += [
         each.invoked - ROUNDING_SECONDS for each in choice.sample(answered, min(len(answered), MOMENTS))
     ]
-    store = run.cluster.archive
-    based_at = min(at for name, at in store.stored_at.items() if name.endswith(".base"))
+    based_at = run.cluster.archive.first_base_at()
     for unix_ms in (int((EPOCH + each) * 1000) for each in moments):
         moment = unix_ms / 1000 - EPOCH
         before, after = moment - FLOAT_SECONDS, moment + ROUNDING_SECONDS + FLOAT_SECONDS
         least = max((revision for at, revision in known if at < before), default=0)
         unasked = (each.revision for each in answered if each.changed and each.invoked > after)
         most = min(unasked, default=math.inf) - 1
-        _check_moment(catalogs, unix_ms, least, most, is_due=based_at < before and most < math.inf)
+        check_moment(catalogs, unix_ms, least, most, is_due=based_at < before and most < math.inf)
 
 
 def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
@@ -78,7 +77,7 @@ def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
         )
 
 
-def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float, *, is_due: bool) -> None:
+def check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float, *, is_due: bool) -> None:
     """A moment `is_due` if a base was stored before it, and a write was asked for after it."""
     moment = unix_ms / 1000 - EPOCH
     try:

@@ -4,6 +4,11 @@ from tests.simulator.defects.defect import defect
 
 DEFECTS = (
     defect(
+        "wrong account: an archive's window begins only with its last base",
+        ("archive/catalog.py", "return self.bases[0].moment", "return self.bases[-1].moment"),
+        schedule="a_moment_between_two_bases",
+    ),
+    defect(
         "wrong account: a leader takes each round of heartbeats for answered",
         ("member/ticker.py", "answered = self._node.answered_round()", "answered = math.inf"),
         schedule="a_leader_without_a_quorum_confirms_no_forwarded_renewal",

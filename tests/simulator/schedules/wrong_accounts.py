@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.proto.rpc_pb2 import MemberListRequest, MemberListResponse, PutRequest
+from tests.simulator.checks.archive_history import check_moment
 from tests.simulator.checks.availability import Availability
-from tests.simulator.loads.flood import POLL_SECONDS, check_pipeline
+from tests.simulator.loads.flood import POLL_SECONDS, Flood, _database_bytes, check_pipeline
 from tests.simulator.loads.kept_leases import granted
 from tests.simulator.loads.probes import Monitor
+from tests.simulator.schedules.archive import archived, now_ms, write
 from tests.simulator.schedules.stage import KV, MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world import limits
 from tests.simulator.world.client import Stream
@@ -74,7 +77,30 @@ async def the_status_of_a_slow_log_moves_on(stage: Stage) -> None:
     monitoring.cancel()
 
 
+async def a_moment_between_two_bases(stage: Stage) -> None:
+    [machine], store = stage.machines, stage.cluster.archive
+    await archived(stage)
+    revision = await write(stage, machine, 1)
+    unix_ms, is_due = now_ms(stage), store.first_base_at() < stage.world.now
+    await asyncio.sleep(0.1)
+    await archived(stage, await write(stage, machine, 60))
+    check_moment(store.catalogs(), unix_ms, revision, revision, is_due=is_due)
+
+
+async def lists_that_are_not_read(stage: Stage) -> None:
+    """The flood's bound on responses follows the database on the disk."""
+    [machine] = stage.machines
+    for number in range(10):
+        await stage.put(machine, b"%d" % number, VALUE)
+    await asyncio.sleep(1.0)
+    for _ in range(3):
+        await Flood(stage.around, stage.cluster, stage.around)._read(machine)
+    assert _database_bytes(machine) == machine.member.backend.size_bytes
+
+
 SCHEDULES = (
+    Schedule(a_moment_between_two_bases, size=1, settings={"archive": ArchiveConfig("simulated", 1.0, 2.0)}),
+    Schedule(lists_that_are_not_read, size=1),
     Schedule(a_list_of_members_waits_for_the_entries),
     Schedule(a_put_without_a_deadline_is_cancelled),
     Schedule(bursts_at_a_leader_and_a_follower, settings={"max_request_bytes": 2 * len(VALUE)}),

@@ -39,7 +39,7 @@ class SimulatedStore:
 
     def __init__(self) -> None:
         self.objects: dict[str, bytes] = {}
-        self.stored_at: dict[str, float] = {}  # when each was last written in full
+        self._stored_at: dict[str, float] = {}  # when each was last written in full
         self.conflicts = 0
         self.reads = 0
         self.is_full = False
@@ -100,7 +100,7 @@ class SimulatedStore:
         if self.kills(name):
             self.objects[name], self.kills = data[: len(data) // 2], lambda name: False
             raise PowerCut
-        self.stored_at[name] = current().world.now
+        self._stored_at[name] = current().world.now
         if self.loses_answer(name):
             raise Unavailable(f"{TROUBLE}: the answer is lost")
         if self.repeats(name):
@@ -133,6 +133,9 @@ class SimulatedStore:
     def spoil(self, name: str) -> None:
         data = self.objects[name]
         self.objects[name] = data[:-1] + bytes([data[-1] ^ 1])
+
+    def first_base_at(self) -> float:
+        return min(at for name, at in self._stored_at.items() if name.endswith(".base"))
 
     def has_logins(self) -> bool:
         entries = (
