@@ -22,7 +22,7 @@ def test_too_many_logins_at_once_are_refused_and_as_many_are_taken_afterwards(
 
     async def run() -> None:
         with ThreadPoolExecutor(1) as executor:
-            hashing = passwords.Passwords(executor, 1, passwords.COST_MIN)
+            hashing = passwords.Passwords(executor, 1, passwords.COST_MIN, lambda: None)
             for _ in range(2):
                 ends = await asyncio.gather(
                     *(hashing.hash("secret") for _ in range(4)), return_exceptions=True

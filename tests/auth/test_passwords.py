@@ -32,7 +32,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 def check(password: str, stored: bytes | None, example: bytes | None, cost: int = CHEAP) -> bool:
     async def whole() -> bool:
         with ThreadPoolExecutor(1) as executor:
-            return await Passwords(executor, 1, cost).check(password, stored, example)
+            return await Passwords(executor, 1, cost, lambda: None).check(password, stored, example)
 
     return asyncio.run(whole())
 

@@ -95,9 +95,7 @@ def _decoy(cost: int) -> bytes:
 class Passwords:
     """Hashes in `executor`, `width` at a time."""
 
-    def __init__(
-        self, executor: Executor, width: int, cost: int, on_refused: Callable[[], None] = lambda: None
-    ) -> None:
+    def __init__(self, executor: Executor, width: int, cost: int, on_refused: Callable[[], None]) -> None:
         self._on_refused = on_refused
         self._executor = executor
         self._cost = cost

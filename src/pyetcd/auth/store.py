@@ -63,15 +63,11 @@ _log = logs.get("auth")
 class AuthStore:
     """The auth state. `enabled` and `revision` are plain attributes, because hot paths read them."""
 
-    def __init__(
-        self, backend: AuthBackend, tokens: Tokens, hash_now: Callable[[bytes], bytes] | None = None
-    ) -> None:
-        """`hash_now` replaces the hashing of plain passwords. It must give all members the same result."""
+    def __init__(self, backend: AuthBackend, tokens: Tokens) -> None:
         self.enabled = False
         self.revision = 0
         self.tokens = tokens
         self._accounts = Accounts(backend)
-        self._hash_now = hash_now
         self._access: dict[str, Access] = {}
         self._passwords: dict[str, tuple[bytes, int]] = {}  # each user's hash, and the revision that set it
         self._loaded_revision = 0  # up to which those revisions are only upper bounds
@@ -490,8 +486,6 @@ class AuthStore:
 
     def _password(self, name: str, plain: str, hashed: str) -> bytes:
         if plain and not hashed:
-            if self._hash_now is not None:
-                return self._hash_now(plain.encode())
             return hashed_alike(plain.encode(), f"{name} {self.revision}".encode())
         text = hashed.replace("\r", "").replace("\n", "")
         if _BASE64.fullmatch(text) is None:

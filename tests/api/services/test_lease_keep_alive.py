@@ -648,8 +648,10 @@ def test_renewals_that_wait_at_a_go_leader_hold_up_no_other_stream(bursts: int) 
         line, node = Line(), SimpleNamespace(lead=2, term=1, is_leader=False)
         cluster = small_cluster.membership(small_cluster.member(1), small_cluster.member(2))
         calls = SimpleNamespace(renew=renew, renew_many=AsyncMock(return_value=None))
-        leader = Leader(cluster, node, ServerConfig().request_timeout_seconds)
-        line.member.leader_leases = LeaderLeases(line.leases, node, leader, calls, asyncio.create_task)
+        leader = Leader(cluster, node, ServerConfig().request_timeout_seconds, lambda url: 0)
+        line.member.leader_leases = LeaderLeases(
+            line.leases, node, leader, calls, asyncio.create_task, 2.0, 2.0
+        )
         for _ in range(bursts):
             await asyncio.sleep(10)
             flood(line.open(CALL + 1, Mock()), 100)

@@ -41,7 +41,7 @@ class Asking:
     def __init__(self) -> None:
         self.node = FakeNode(lead=2)
         self.cluster = membership(member(1), member(2, *URLS), member(3))
-        self.leader = Leader(self.cluster, self.node, TIMEOUT_SECONDS)
+        self.leader = Leader(self.cluster, self.node, TIMEOUT_SECONDS, lambda url: 0)
         self.answers: dict[str, object] = {}
         self.asked: list[str] = []
 
@@ -246,6 +246,8 @@ def test_a_forwarded_request_is_answered_exactly_once(answer: object, told: str)
             asking.leader,
             FakeCalls(answer),
             lambda work: tasks.append(asyncio.get_running_loop().create_task(work)),
+            2.0,
+            2.0,
         )
         elsewhere.renew(
             7,
@@ -276,6 +278,8 @@ class Forwarding:
             self.asking.leader,
             self,
             lambda work: self._tasks.append(asyncio.create_task(work)),
+            2.0,
+            2.0,
         )
 
     async def renew(self, url: Url, lease_id: int, seconds: float) -> int:

@@ -74,9 +74,9 @@ class RequestLimits:
         identity: Callers,
         outbox: Outbox,
         clock: Callable[[], float],
-        refusals: Reasons | None = None,
+        refusals: Reasons,
     ) -> None:
-        self._refusals = refusals or Reasons()
+        self._refusals = refusals
         self._users = TokenBuckets(per_user, "user", clock) if per_user else None
         self._connections = TokenBuckets(per_connection, "connection", clock) if per_connection else None
         self._identity = identity

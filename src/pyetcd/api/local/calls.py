@@ -75,9 +75,7 @@ class LocalCalls:
     unary calls that take longer than `slow_seconds` are reported to `on_slow`; 0 disables this.
     """
 
-    def __init__(
-        self, clock: Callable[[], float], slow_seconds: float = 0.0, on_slow: OnSlow = ignore_slow
-    ) -> None:
+    def __init__(self, clock: Callable[[], float], slow_seconds: float, on_slow: OnSlow) -> None:
         self.counts = LocalCounts(0)
         self.slow_seconds = slow_seconds
         self.on_slow = on_slow

@@ -46,8 +46,8 @@ def created_at(key: bytes, revision: int) -> Compare:
     return Compare(key=key, target=Compare.CREATE, result=Compare.EQUAL, create_revision=revision)
 
 
-def only_if(compare: Compare, then: RequestOp, otherwise: RequestOp | None = None) -> TxnRequest:
-    return TxnRequest(compare=[compare], success=[then], failure=[otherwise] if otherwise else [])
+def only_if(compare: Compare, then: RequestOp) -> TxnRequest:
+    return TxnRequest(compare=[compare], success=[then])
 
 
 async def session(client: LocalClient, lease: int) -> int:

@@ -63,7 +63,7 @@ class Quota:
     """The room left in this member's database."""
 
     def __init__(
-        self, backend: Backend, limit: int | None, max_request_bytes: int, admit: Admit | None = None
+        self, backend: Backend, limit: int | None, max_request_bytes: int, admit: Admit | None
     ) -> None:
         self.limit_bytes = limit
         self.on_exceeded: Callable[[], None] = lambda: None  # `Writes.raise_no_space`

@@ -28,11 +28,7 @@ class Leader:
     """Sends requests to the current leader. Use it only on the loop. `rank` is `UrlOrder.rank`."""
 
     def __init__(
-        self,
-        cluster: Membership,
-        node: Node,
-        timeout_seconds: float,
-        rank: Callable[[str], int] = lambda url: 0,
+        self, cluster: Membership, node: Node, timeout_seconds: float, rank: Callable[[str], int]
     ) -> None:
         self._rank = rank
         self._cluster = cluster

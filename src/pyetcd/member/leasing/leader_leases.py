@@ -28,7 +28,6 @@ from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
 from pyetcd.raft import Node
 
-ASK_SECONDS = 2.0  # for one answer, before another URL is tried
 LINGER_SECONDS = 0.005
 UNDER_WAY_MAX = 32 * BATCH_MAX  # renewals; each takes up to 1 KiB while it waits
 _BUSY_RENEWALS_PER_SECOND = 200  # up to this rate, lingering would seldom find a second renewal
@@ -54,8 +53,8 @@ class LeaderLeases:
         leader: Leader,
         calls: Calls,
         spawn: Callable[[Coroutine[None, None, None]], None],
-        ask_seconds: float = ASK_SECONDS,
-        again_seconds: float = 0.0,
+        ask_seconds: float,
+        again_seconds: float,
     ) -> None:
         """A URL gets `ask_seconds` for its answer. If it stays silent, it gets at least `again_seconds` the
         next time: its connection may have died, but the leader may also be waiting for its disk."""
