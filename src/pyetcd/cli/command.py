@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import Flag
 from pyetcd.logs import gotext
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 
 SUGGESTION_DISTANCE = 2
 

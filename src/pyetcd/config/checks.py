@@ -24,7 +24,7 @@ from pyetcd.config.server_config import (
 from pyetcd.config.sizes import parse_size
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 
 ELECTION_MS_MAX: Final = 50_000

@@ -29,7 +29,7 @@ from pyetcd.logs.gotext import (
     parse_int,
     parse_uint,
 )
-from pyetcd.net.endpoints import without_passwords
+from pyetcd.net.passwords import without_passwords
 from pyetcd.net.urls import Url, UrlError, parse_urls
 
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates

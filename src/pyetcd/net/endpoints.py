@@ -6,14 +6,11 @@ out. `Target.problem` holds the message that Go's dialler would give.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable
 from typing import Final
 
 TLS_NEVER: Final = "never"
 TLS_ALWAYS: Final = "always"
 TLS_AS_CONFIGURED: Final = "as configured"
-_PASSWORD: Final = r"(?<=://)[^/?#,:]*:[^,]*@"  # with its user
 
 
 class Target:
@@ -62,24 +59,6 @@ class Target:
         host, _, port = self.authority.rpartition(":")
         name = host if host and port.isdigit() else self.authority
         return name.removeprefix("[").removesuffix("]")
-
-
-def without_passwords(text: str) -> str:
-    """Replace the user and the password of each URL in a text by stars."""
-    return re.sub(_PASSWORD, "***@", text) if "@" in text else text
-
-
-def password_refusal(name: str, urls: Iterable[str]) -> str:
-    """Return why the URLs of the setting `name` are refused if one has a password, or else "".
-
-    Logs, errors and the member list show URLs. An endpoint may lack its scheme.
-    """
-    whole = (url if "://" in url or url.startswith(("unix:", "unixs:")) else f"://{url}" for url in urls)
-    if any(without_passwords(url) != url for url in whole):
-        return (
-            f"{name} has a password, which would be shown and never used: remove what stands before the host"
-        )
-    return ""
 
 
 def _authority(file_name: str) -> str:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from pyetcd.logs.gotext import quote
-from pyetcd.net.endpoints import without_passwords
+from pyetcd.net.passwords import without_passwords
 
 
 class UrlError(ValueError):

@@ -23,7 +23,7 @@ from pyetcd.cli.flag import Flag
 from pyetcd.logs import gotext
 from pyetcd.logs.gotext import os_error
 from pyetcd.net.dialing import AROUND_TOKEN, Tls, split_user, uses_tls
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 
 PREFIX = "ETCDCTL_"

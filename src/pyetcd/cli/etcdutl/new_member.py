@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pyetcd.cluster.bootstrap import BadCluster, NewCluster, new_cluster
 from pyetcd.cluster.members import Member
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 from pyetcd.net.same_urls import (
     address_text,
     advertising_problem,

@@ -22,7 +22,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.peer.activity import PeerActivity, connected_since
 from pyetcd.proto import errors

@@ -164,7 +164,7 @@ class Writes:
         left_out: LeftOut | None = None,
     ) -> bytes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
-        later called with `call` and the outcome. `meta` identifies the caller and has its deadline."""
+        later called with `call` and the outcome. `meta` has the caller and its deadline."""
         if cost and not self._quota.has_room(cost):
             self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)

@@ -185,7 +185,7 @@ class Installer:
     ) -> None:
         self._config = config
         self._files = opened.files
-        self._data_dir = opened.place
+        self._data_dir = opened.data_dir
         self._snapshots = opened.snapshots
         self._backend = opened.backend
         self._lessor = lessor

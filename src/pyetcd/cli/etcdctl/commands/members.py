@@ -12,7 +12,7 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
-from pyetcd.net.endpoints import password_refusal
+from pyetcd.net.passwords import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto.lite import Message
 

@@ -1,0 +1,27 @@
+"""Finds the passwords in URLs, to hide or refuse them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+_PASSWORD: Final = r"(?<=://)[^/?#,:]*:[^,]*@"  # with its user
+
+
+def without_passwords(text: str) -> str:
+    """Replace the user and the password of each URL in a text by stars."""
+    return re.sub(_PASSWORD, "***@", text) if "@" in text else text
+
+
+def password_refusal(name: str, urls: Iterable[str]) -> str:
+    """Return why the URLs of the setting `name` are refused if one has a password, or else "".
+
+    Logs, errors and the member list show URLs. An endpoint may lack its scheme.
+    """
+    whole = (url if "://" in url or url.startswith(("unix:", "unixs:")) else f"://{url}" for url in urls)
+    if any(without_passwords(url) != url for url in whole):
+        return (
+            f"{name} has a password, which would be shown and never used: remove what stands before the host"
+        )
+    return ""
