@@ -8,7 +8,7 @@ WORKERS ?= $(shell echo $$(($$(nproc) < 8 ? $$(nproc) * 2 : 16)))
 CLUSTER_WORKERS ?= $(shell echo $$((($(WORKERS) + 1) / 2)))
 SECONDS ?= 600
 ENGINE ?= docker
-ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
+ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/base/runtime/version.py)
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
@@ -232,4 +232,4 @@ docs:  ## build the documentation site into build/site; compiles nothing
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 
 kubernetes:  ## regenerate the tables that decode Kubernetes' objects (needs Go)
-	cd scripts/kubernetes && go run . >../../src/pyetcd/decoding/kubernetes_tables.py
+	cd scripts/kubernetes && go run . >../../src/pyetcd/proto/decoding/kubernetes_tables.py

@@ -6,10 +6,10 @@ import random
 from itertools import chain
 from pathlib import Path
 
-from pyetcd.mvcc.revision import bucket_key, revision_of
 from pyetcd.proto.splice import key_value
-from pyetcd.storage.backend import COMMIT_BYTES, Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.mvcc.revision import bucket_key, revision_of
+from pyetcd.store.storage.backend import COMMIT_BYTES, Backend
+from pyetcd.store.storage.files import OsFiles
 
 HISTORY_EVERY = 9  # every ninth object has an older version, so a compaction frees a tenth of the database
 KEPT_ENTRIES = 5000  # of the log; a new member needs a snapshot once there were more

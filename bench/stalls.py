@@ -21,10 +21,6 @@ from pathlib import Path
 import grpc
 from google.protobuf.message import Message
 
-from pyetcd.mvcc.answer import finish
-from pyetcd.mvcc.restore import restore
-from pyetcd.mvcc.seams import NoLeases
-from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -32,8 +28,12 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.mvcc.seams import NoLeases
+from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.interop.servers import CHANNEL_OPTIONS, Etcd
 from tests.support.direct_storage import close_now
 

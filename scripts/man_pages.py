@@ -9,13 +9,13 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from pyetcd.base.runtime.version import SERVER_VERSION
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcd.help import feature_lines
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
 from pyetcd.cli.flag import Flag
 from pyetcd.config.flag_table import FLAGS, SECTIONS
-from pyetcd.runtime.version import SERVER_VERSION
 
 SEE_ALSO = ("etcd", "etcdctl", "etcdutl")
 

@@ -59,8 +59,8 @@ def serving(data_dir: str) -> Iterator[str]:
 
 
 def main(expected: str) -> None:
-    import pyetcd.mvcc.store as hot
-    from pyetcd.runtime.version import SERVER_VERSION
+    import pyetcd.store.mvcc.store as hot
+    from pyetcd.base.runtime.version import SERVER_VERSION
 
     found = "interpreted" if str(hot.__file__).endswith(".py") else "compiled"
     assert found == expected, f"{hot.__file__} is {found}, not {expected}"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from pyetcd.logs import lines
+from pyetcd.base.logs import lines
 
 settings.register_profile(
     "pyetcd", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]

@@ -110,7 +110,7 @@ def test_all_modules_load_and_have_no_import_cycle() -> None:
     subprocess.run([sys.executable, "-c", f"import {', '.join(graph.static_order())}"], check=True)
 
 
-@pytest.mark.parametrize("name", ["src/pyetcd/mvcc/writer.py", "src/pyetcd/proto/errors.py"])
+@pytest.mark.parametrize("name", ["src/pyetcd/store/mvcc/writer.py", "src/pyetcd/proto/errors.py"])
 def test_a_compiled_or_interpreted_source_that_was_edited_since_is_named(tmp_path: Path, name: str) -> None:
     group = replace(compiled["PRODUCT"], build=tmp_path)
     made_of = group.digests()

@@ -46,7 +46,7 @@ pub fn sorted_bytes(items: Vec<Bound<'_, PyBytes>>) -> Vec<Bound<'_, PyBytes>> {
 /// The bytes object and the table's entry beside each value.
 const OVERHEAD_BYTES: usize = 160;
 
-/// Bytes by number, in two generations (`mvcc/record_cache.py`). Numbers beyond 64 bits are never cached.
+/// Bytes by number, in two generations (`store/mvcc/record_cache.py`). Numbers beyond 64 bits are never cached.
 #[pyclass(module = "pyetcd._native")]
 pub struct Cache {
     young: FxHashMap<u64, Py<PyBytes>>,

@@ -1,4 +1,4 @@
-//! Converts numbers to and from keys that sort as they do (`mvcc/revision.py`).
+//! Converts numbers to and from keys that sort as they do (`store/mvcc/revision.py`).
 //!
 //! A key is the big-endian word of the bits from `shift` up, a separator, and the word of the bits below `shift`
 //! without the lowest. Python converts whatever does not fit this form or 64 bits.

@@ -1,6 +1,6 @@
 //! Lookups of many keys in a B+tree of pages, straight from the memory map.
 //!
-//! `storage/bolt/page.py` documents the layout. Rules that hold here:
+//! `store/storage/bolt/page.py` documents the layout. Rules that hold here:
 //! * If checksums are given, every page is verified before use.
 //! * No read leaves the map, even if pages are corrupt. Any inconsistency returns None; the caller then repeats the
 //!   lookup in Python to identify the page.

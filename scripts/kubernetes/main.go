@@ -1,4 +1,4 @@
-// Command kubernetes prints pyetcd.decoding.kubernetes_tables: numbers, names and kinds of the fields of the objects
+// Command kubernetes prints pyetcd.proto.decoding.kubernetes_tables: numbers, names and kinds of the fields of the objects
 // that Kubernetes keeps in its stable API groups, read off its Go types. `make kubernetes` runs it.
 package main
 

@@ -20,10 +20,10 @@ from google.protobuf.descriptor_pb2 import (
 )
 from grpc_tools import protoc
 
-from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.interceptors.permissions import RPCS
-from pyetcd.api.routes import Need
 from pyetcd.proto import errors as etcd_errors
+from pyetcd.server.api.gateway.paths import PATHS
+from pyetcd.server.api.interceptors.permissions import RPCS
+from pyetcd.server.api.routes import Need
 from reference.markdown import code, prose, table
 
 SOURCE = Path(__file__).parents[2] / "src"
@@ -32,7 +32,7 @@ SERVICE, METHOD, MESSAGE, ENUM, FIELD, VALUE = 6, 2, 4, 5, 2, 2  # as descriptor
 
 SERVICES_HEAD = """# API: services and paths
 
-*Generated from the `.proto` files in `src/pyetcd/proto` and the table in `src/pyetcd/api/routes.py`.*
+*Generated from the `.proto` files in `src/pyetcd/proto` and the table in `src/pyetcd/server/api/routes.py`.*
 
 gRPC and the JSON gateway share the client port. A gateway path takes a POST with the request as JSON
 ([Messages](messages.md)). Bytes are base64, and 64-bit integers may be strings or numbers. A stream is one

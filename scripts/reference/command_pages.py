@@ -14,7 +14,7 @@ from reference.markdown import block, code, prose, table
 
 ETCDCTL_HEAD = f"""# etcdctl: commands and flags
 
-*Generated from the command tree (`src/pyetcd/cli/etcdctl/tree.py`).*
+*Generated from the command tree (`src/pyetcd/cli/etcdctl/tree/__init__.py`).*
 
 Every global flag has a variable: `{PREFIX}` and the flag's name in capitals with underscores, as
 `{PREFIX}ENDPOINTS`. Setting both a flag and its variable is an error.

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from pyetcd.base.metrics import Registry
 from pyetcd.config.config_file import nested_keys
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, ValueKind
 from pyetcd.config.no_effect import FLAGS as WITHOUT_EFFECT
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.metrics import Registry
 from reference.markdown import code, prose, table
 
 HEAD = """# etcd: flags, variables, configuration file

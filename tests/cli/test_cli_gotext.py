@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyetcd.base import gotext
 from pyetcd.cli.flag import split_list
-from pyetcd.logs import gotext
 
 
 @pytest.mark.parametrize(

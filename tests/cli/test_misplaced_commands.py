@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.archive.archive_tools import tool
+from tests.server.archive.archive_tools import tool
 
 
 @pytest.mark.parametrize(

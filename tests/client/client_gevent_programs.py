@@ -9,7 +9,7 @@ from pathlib import Path
 import gevent.monkey
 
 from pyetcd._native import Channel
-from pyetcd.client import _green
+from pyetcd.client import green
 from pyetcd.client.blocking import runtime
 
 STATUS = "/etcdserverpb.Maintenance/Status"
@@ -53,7 +53,7 @@ def import_in_several_threads(folder):
 
     def use(delay_seconds):
         gevent.sleep(delay_seconds)
-        return _green.gevent("slow").STATE
+        return green.gevent("slow").STATE
 
     pool, later = gevent.get_hub().threadpool, TURN_SECONDS / 3
     uses = [pool.spawn(use, 0), pool.spawn(use, later), gevent.spawn(use, later), gevent.spawn(use, later)]

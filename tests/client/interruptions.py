@@ -9,7 +9,7 @@ from pathlib import Path
 import pyetcd.client
 
 CLIENT = Path(pyetcd.client.__file__).parent
-STATELESS = ("arguments.py", "codec.py", "deadlines.py", "forks.py", "_green.py", "policy.py", "txn.py")
+STATELESS = ("arguments.py", "codec.py", "deadlines.py", "forks.py", "green.py", "policy.py", "txn.py")
 TRANSPORT = ("balancer.py", "connection.py", "runtime.py", "unread.py", "watch.py", "watch_stream.py")
 # Python runs handlers at the start of a function, after a call of one in C, and in a loop. It also reports a
 # line where it runs none: between the end of a block and its `__exit__`, and in lines without a call.

@@ -86,7 +86,7 @@ def end_tokens(root):
 
 def test_mirrors_and_registrations_outlast_a_lost_permission(root, connect, relay, caplog, monkeypatch):
     for kind in ("aio", "blocking"):
-        monkeypatch.setattr(f"pyetcd.client.{kind}._feed.REFUSED_PAUSE_SECONDS", 0.05)
+        monkeypatch.setattr(f"pyetcd.client.{kind}.feed.REFUSED_PAUSE_SECONDS", 0.05)
     app = connect(relay.url, user="app:pw")
     for start in (app.mirror, lambda key: app.register(key, "v")):
         with pytest.raises(pyetcd.PermissionDenied):

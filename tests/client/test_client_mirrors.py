@@ -15,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 
 import pyetcd
-from pyetcd.client._mirrored import difference
-from pyetcd.client.blocking._replica import Replica
+from pyetcd.client.blocking.mirror_state import Replica
+from pyetcd.client.mirrored import difference
 from pyetcd.client.txn import delete, put, when
 from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd
 from tests.support.waiting import until
@@ -301,7 +301,7 @@ def test_a_new_reader_does_not_hold_the_mirror_up_and_a_closed_one_keeps_nothing
         return difference(*arguments)
 
     mirror = other.mirror()
-    monkeypatch.setattr("pyetcd.client.blocking._replica.difference", after_a_change)
+    monkeypatch.setattr("pyetcd.client.blocking.mirror_state.difference", after_a_change)
     changes = mirror.changes()
     assert [summary(changes.next(PATIENCE)) for _ in range(2)] == [[], [("put", "k", "v")]]
     backlog = weakref.ref(changes._backlog)
@@ -311,7 +311,7 @@ def test_a_new_reader_does_not_hold_the_mirror_up_and_a_closed_one_keeps_nothing
 
 @only_pyetcd
 def test_a_slow_callback_delays_nothing_and_is_told_what_was_merged(other, monkeypatch):
-    monkeypatch.setattr("pyetcd.client._mirrored.BACKLOG_BYTES_MAX", 1)
+    monkeypatch.setattr("pyetcd.client.mirrored.BACKLOG_BYTES_MAX", 1)
     resume, seen, state = threading.Event(), [], {}
     other.put("a/old", "v")
     mirror = other.mirror("a/", on_change=lambda change: resume.wait(PATIENCE) and seen.append(change))

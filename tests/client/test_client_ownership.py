@@ -6,8 +6,8 @@ from weakref import ref
 
 import pytest
 
-from pyetcd.client import _ownership
-from pyetcd.client._ownership import Attempt
+from pyetcd.client import ownership
+from pyetcd.client.ownership import Attempt
 
 
 class Lock:
@@ -45,9 +45,9 @@ def attempts(letters):
 def test_a_call_means_the_callers_slot_or_for_a_stranger_the_only_one(slots, caller, meant, released, left):
     made = attempts(slots + "x")
     slots, caller = [made[each] for each in slots], caller and [made[each] for each in caller]
-    assert _ownership.meant(slots, caller) == [made[each] for each in meant]
-    assert _ownership.released(slots, caller, slots[-2:], by_block=False) is made.get(released)
-    assert _ownership.released(slots, caller, slots[-2:], by_block=True) is made.get(left)
+    assert ownership.meant(slots, caller) == [made[each] for each in meant]
+    assert ownership.released(slots, caller, slots[-2:], by_block=False) is made.get(released)
+    assert ownership.released(slots, caller, slots[-2:], by_block=True) is made.get(left)
 
 
 def test_a_block_is_the_first_that_its_task_has_entered_since():
@@ -55,23 +55,23 @@ def test_a_block_is_the_first_that_its_task_has_entered_since():
     for at, each in enumerate(slots):
         each.asked_at = at
     slots[2].task = "other"
-    assert [_ownership.entered(slots, "task", since) for since in (0, 1, 5)] == [slots[0], slots[3], None]
+    assert [ownership.entered(slots, "task", since) for since in (0, 1, 5)] == [slots[0], slots[3], None]
 
 
 def test_a_child_inherits_only_the_latest_attempt_and_gives_back_none():
     lock, (first, second, third) = Lock(), attempts("abc").values()
-    _ownership.remember(lock, [first, second])
+    ownership.remember(lock, [first, second])
     child = contextvars.copy_context()
-    assert child.run(_ownership.recall, lock, "child") == [second]
-    child.run(_ownership.remember, lock, [third])
-    assert _ownership.recall(lock, "task") == [first, second]
-    assert not _ownership.recall(Lock(), "task")
+    assert child.run(ownership.recall, lock, "child") == [second]
+    child.run(ownership.remember, lock, [third])
+    assert ownership.recall(lock, "task") == [first, second]
+    assert not ownership.recall(Lock(), "task")
 
 
 def test_a_context_keeps_nothing_of_a_lock_that_is_gone():
     attempt = Attempt("task", None, is_block=False)
-    _ownership.remember(Lock(), [attempt])
+    ownership.remember(Lock(), [attempt])
     attempt = ref(attempt)
-    _ownership.remember(Lock(), [Attempt("task", None, is_block=False)])
+    ownership.remember(Lock(), [Attempt("task", None, is_block=False)])
     gc.collect()
     assert attempt() is None

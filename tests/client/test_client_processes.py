@@ -59,7 +59,9 @@ def test_creating_an_asyncio_client_loads_no_slow_module(server):
     loaded = python(
         "-c", f"import sys; before = set(sys.modules); {program}; print(*sys.modules.keys() - before)"
     )
-    assert not {"asyncio", "inspect", "logging", "pyetcd.logs", "pyetcd.proto.lite"} & set(loaded.split())
+    assert not {"asyncio", "inspect", "logging", "pyetcd.base.logs", "pyetcd.proto.lite"} & set(
+        loaded.split()
+    )
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ import pytest
 import pyetcd
 from pyetcd.client.aio import leases as aio_leases
 from pyetcd.client.blocking import leases as blocking_leases
-from pyetcd.client.blocking._workers import IDLE_MAX, Job
 from pyetcd.client.blocking.runtime import _WORKERS_MAX
+from pyetcd.client.blocking.workers import IDLE_MAX, Job
 from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd, sibling_of
 from tests.support.real_time import again_if_late, within
 from tests.support.waiting import until, until_async
@@ -77,7 +77,7 @@ def test_a_write_that_arrives_late_does_not_replace_a_rival(other, monkeypatch):
 @only_pyetcd
 def test_the_key_moves_without_a_gap_from_a_lease_that_the_server_still_has(client, other, monkeypatch):
     for kind in ("aio", "blocking"):
-        monkeypatch.setattr(f"pyetcd.client.{kind}._registration.CHECK_SECONDS", 0.05)
+        monkeypatch.setattr(f"pyetcd.client.{kind}.registration.CHECK_SECONDS", 0.05)
     with client.register("k", "v", ttl=LONG), other.watch("k") as watch:
         lease = other.get("k").lease
         lose_only_in_the_client(lease)

@@ -8,7 +8,7 @@ from tests.client.interruptions import CLIENT
 
 ALARMS = """
 import contextlib, signal
-from pyetcd.client._thread_lock import ThreadLock
+from pyetcd.client.thread_lock import ThreadLock
 
 def use_until_the_alarm(lock):
     signal.setitimer(signal.ITIMER_REAL, 1e-4)
@@ -32,4 +32,4 @@ def test_no_alarm_leaves_the_lock_held():
 def test_the_client_makes_no_lock_of_another_kind():
     makes_lock = re.compile(r"\b(RLock|allocate_lock|threading\.(Lock|Condition))\b")
     makers = [path.name for path in CLIENT.rglob("*.py") if makes_lock.search(path.read_text())]
-    assert makers == ["_thread_lock.py"]
+    assert makers == ["thread_lock.py"]

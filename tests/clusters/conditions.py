@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 import pyetcd
-from pyetcd.doctor.checks import surroundings
 from pyetcd.explore.fetching import scrape
 from pyetcd.explore.metrics import Scrape
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, AlarmType
+from pyetcd.tools.doctor.checks import surroundings
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, GO36, OURS

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pyetcd
-from pyetcd.doctor import Finding, Report, examine
+from pyetcd.tools.doctor import Finding, Report, examine
 from tests.clusters.cluster import Cluster
 
 BIN = Path(sys.executable).parent

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member as MemberRecord
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_message
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import Member as MemberRecord
 from tests.clusters.hostile import Pretender
 
 M = MessageType

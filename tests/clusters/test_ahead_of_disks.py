@@ -17,7 +17,7 @@ from urllib.request import urlopen
 import pytest
 
 import pyetcd
-from pyetcd.doctor import examine
+from pyetcd.tools.doctor import examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import hang_disk, metrics_of, preload
 from tests.clusters.conftest import BUILD_SECONDS, SEED

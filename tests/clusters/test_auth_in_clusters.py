@@ -35,9 +35,9 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member

@@ -24,9 +24,9 @@ import grpc
 import pytest
 
 import pyetcd
-from pyetcd.autopilot.decisions import Applicant
-from pyetcd.autopilot.pleas import ID_REQUEST, IdRequest
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, DeleteRangeRequest, DeleteRangeResponse
+from pyetcd.server.autopilot.decisions import Applicant
+from pyetcd.server.autopilot.id_requests import ID_REQUEST, IdRequest
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.examining import shell

@@ -16,11 +16,11 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     DeleteRangeResponse,
 )
-from tests.api.scrape import scrape_url
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
+from tests.server.scrape import scrape_url
 from tests.support.clusters.corruption import (
     FOUND_SECONDS,
     KEYS,

@@ -15,12 +15,12 @@ from urllib.request import urlopen
 import pytest
 
 import pyetcd
-from pyetcd.archive.layout import Timeline, timeline_name, timelines
-from pyetcd.archive.objects import open_objects
-from pyetcd.doctor import Effort, examine, observing
 from pyetcd.explore.fetching import fetch
-from pyetcd.explore.observer import _status_in
+from pyetcd.explore.observing.observer import _status_in
 from pyetcd.proto.errors import DAMAGED
+from pyetcd.server.archive.layout import Timeline, timeline_name, timelines
+from pyetcd.server.archive.objects import open_objects
+from pyetcd.tools.doctor import Effort, examine, observing
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import PRECIOUS, damage_page, hang_disk, metrics_of, preload
 from tests.clusters.conftest import Start

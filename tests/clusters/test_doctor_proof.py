@@ -17,8 +17,8 @@ import grpc
 import pytest
 
 import pyetcd
-from pyetcd.doctor import Finding, Report, examine
-from pyetcd.explore.facts import CROWDED_SHARE
+from pyetcd.explore.observing.facts import CROWDED_SHARE
+from pyetcd.tools.doctor import Finding, Report, examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import CONDITIONS, PRECIOUS, SECONDS, Condition, DeadShadow, UnstartedLearner
 from tests.clusters.examining import environment

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.member.replication._succession import PROBATION_SECONDS
+from pyetcd.member.leadership.succession import PROBATION_SECONDS
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.programs import GO, OURS

@@ -12,7 +12,6 @@ import grpc
 import pytest
 
 import pyetcd
-from pyetcd.doctor import Finding, examine
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
@@ -21,6 +20,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.tools.doctor import Finding, examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import hang_disk, preload
 from tests.clusters.conftest import Start

@@ -10,7 +10,7 @@ import grpc
 
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
-from pyetcd.storage.bolt import meta
+from pyetcd.store.storage.bolt import meta
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.hostile import Pretender

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 import pyetcd
-from pyetcd.doctor import Effort, examine, observing
-from pyetcd.explore.observer import Observer
-from tests.api.scrape import scrape_url
+from pyetcd.explore.observing.observer import Observer
+from pyetcd.tools.doctor import Effort, examine, observing
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.examining import report_on
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
+from tests.server.scrape import scrape_url
 from tests.support.certificates import Authority
 from tests.support.clusters.autopilot import is_healed
 from tests.support.clusters.corruption import (

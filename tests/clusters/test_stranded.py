@@ -16,11 +16,11 @@ import pytest
 
 import pyetcd
 from pyetcd.config.server_config import DiscoveryConfig
-from pyetcd.doctor import examine
 from pyetcd.proto.retries import TURNED_AWAY, metadata
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest
 from pyetcd.server.registry import EtcdRegistry
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.tools.doctor import examine
 from tests.cli.etcdctl.ctl_runner import RUN_ETCDCTL, Etcdctl
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import hang_disk, preload
@@ -29,7 +29,7 @@ from tests.clusters.members import Member
 from tests.clusters.programs import OURS
 from tests.clusters.proxies import State
 from tests.go_programs import go_program
-from tests.proxy.running import proxy
+from tests.server.proxy.running import proxy
 from tests.support.certificates import Authority
 from tests.support.ports import free_port
 

@@ -20,7 +20,7 @@ from tests.clusters.conftest import BUILD_SECONDS
 from tests.clusters.programs import OURS
 from tests.clusters.proxies import State
 from tests.go_programs import go_program
-from tests.proxy.running import proxy
+from tests.server.proxy.running import proxy
 
 pytestmark = pytest.mark.timeout(BUILD_SECONDS)
 

@@ -11,14 +11,14 @@ import pytest
 import pyetcd
 from pyetcd.cli.etcdctl.extensions.replace import _note_for, _write
 from pyetcd.client.txn import get, when
-from pyetcd.doctor import Report, examine
-from pyetcd.explore import observer
-from pyetcd.explore.facts import Observed
-from tests.archive.archive_tools import SECONDS, archived, tool
+from pyetcd.explore.observing import observer
+from pyetcd.explore.observing.facts import Observed
+from pyetcd.tools.doctor import Report, examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.from_afar import hidden_cluster, route_to
 from tests.clusters.programs import GO, OURS
+from tests.server.archive.archive_tools import SECONDS, archived, tool
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first

@@ -9,14 +9,14 @@ from types import ModuleType
 
 import pytest
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.cli.etcd import main
 from pyetcd.config.assemble import with_fields
 from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, ValueKind
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import DescriptorSink
-from pyetcd.mvcc import store
 from pyetcd.server.host import Host
+from pyetcd.store.mvcc import store
 
 CLIENT = ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:0"]
 

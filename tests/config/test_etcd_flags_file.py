@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.config.checks import ConfigError, compaction_retention_ns, validate
 from pyetcd.config.config_file import UrlKeyError, parse_file
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import DescriptorSink
 
 
 def test_an_empty_file_is_the_default() -> None:

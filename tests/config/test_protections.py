@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api.tls.certificates import Certificates
-from pyetcd.api.tls.self_signed import with_certificates
 from pyetcd.config.assemble import from_settings
 from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.config_file import check_ignored_settings, parse_file
 from pyetcd.config.flags import parse_arguments, without_secrets
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.storage.files import OsFiles
+from pyetcd.server.port.tls.certificates import Certificates
+from pyetcd.server.port.tls.self_signed import with_certificates
+from pyetcd.store.storage.files import OsFiles
 
 SECURE = "https://127.0.0.1:1"
 CLIENT_CHECKS = ["--client-crl-file=f", "--client-cert-allowed-hostname=a"]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pyetcd.base.logs.files import Rotation
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.rotation_config import rotation_of
 from pyetcd.config.server_config import DEFAULT_LOG_ROTATION
-from pyetcd.logs.files import Rotation
 
 DEFAULT = Rotation(max_megabytes=100, max_age_days=0, max_backups=0, local_time=False, compress=False)
 

@@ -9,11 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from pyetcd.cluster.bootstrap import read_metadata
-from pyetcd.mvcc.answer import finish
-from pyetcd.mvcc.restore import restore
-from pyetcd.mvcc.seams import NoLeases
-from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     CompactionResponse,
@@ -24,10 +19,15 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.raft import ConfState
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Database
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import HardState, LogEntry, Wal, read_only
+from pyetcd.store.cluster.bootstrap import read_metadata
+from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.mvcc.seams import NoLeases
+from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import HardState, LogEntry, Wal, read_only
 from tests.crash.crash_member import Crashable
 from tests.support.direct_storage import DirectAppender, close_now, open_wal
 

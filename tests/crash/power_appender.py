@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
-from pyetcd.storage.files import Files
+from pyetcd.store.storage.files import Files
 
 
 class PowerAppender:

@@ -22,9 +22,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Database, page
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Database, page
+from pyetcd.store.storage.files import OsFiles
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import Seed, copy_file, keys_of, recut
 

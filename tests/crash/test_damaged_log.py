@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import LogEntry, Replay, read_only
-from pyetcd.storage.wal.tail import SECTOR_BYTES
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import LogEntry, Replay, read_only
+from pyetcd.store.storage.wal.tail import SECTOR_BYTES
 from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
 from tests.support.direct_storage import close_now

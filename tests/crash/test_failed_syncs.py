@@ -13,10 +13,10 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.api.tls.new_certificate import make
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Database
-from pyetcd.storage.files import OsFiles
+from pyetcd.server.port.tls.new_certificate import make
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
 from tests.crash.crash_member import Crashable
 from tests.support.volumes import BLOCK, KINDS, Volume, extents_of, mounted
 

@@ -62,7 +62,7 @@ def short_files(bytes_max: int, segment_bytes: int) -> None:
 
 def failing_syncs(begun: Path, after: int) -> None:
     """The database's syncs fail (the log's are native), `after` of them after there is a file `begun`."""
-    from pyetcd.storage.files import OsFiles
+    from pyetcd.store.storage.files import OsFiles
 
     calls = 0
 

@@ -20,9 +20,9 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Database
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
 from tests.crash.crash_member import ROUNDS, SEED, Crashable
 from tests.crash.crash_seed import MANY_KEYS as KEYS
 from tests.crash.crash_seed import REVISED_KEYS, REVISIONS, copy

@@ -33,7 +33,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.raft import EntryType
-from pyetcd.storage.schema import revision_key
+from pyetcd.store.storage.schema import revision_key
 from tests.crash.crash_member import ROUNDS, SEED, Crashable
 from tests.crash.crash_seed import Seed, append, edit, keys_of
 

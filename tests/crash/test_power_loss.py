@@ -19,14 +19,12 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import Message
 
-from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.opening import open_member
 from pyetcd.member.member import Member
+from pyetcd.member.peer.wire import PeerWire
 from pyetcd.member.replication import retention
-from pyetcd.mvcc.answer import Answer, finish
-from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -41,8 +39,10 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.wal import WalError
+from pyetcd.store.cluster.datadir import DataDirError
+from pyetcd.store.mvcc.answer import Answer, finish
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.wal import WalError
 from tests.crash.crash_member import ROUNDS, SEED
 from tests.crash.power_appender import PowerAppender
 from tests.support.member.building import build_member

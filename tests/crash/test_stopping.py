@@ -13,7 +13,6 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from pyetcd.api import server
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -32,6 +31,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.server.api import server
 from tests.crash.crash_check import check
 from tests.crash.crash_load import Ledger, Load
 from tests.crash.crash_member import ROUNDS, Crashable

@@ -14,13 +14,13 @@ import pytest
 from reference.markdown import read_table
 from reference.support_page import DIFFERENCES, names_of_etcd, pairs_of_etcd
 
-from pyetcd.api import routes
-from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.config import no_effect
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import BY_NAME, FLAGS, ValueKind
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
+from pyetcd.server.api import routes
+from pyetcd.server.api.gateway.paths import PATHS
+from pyetcd.server.api.server import STREAMS, UNARY
 from tests.docs.compatibility import Row, table
 from tests.interop.servers import Etcd
 

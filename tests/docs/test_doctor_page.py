@@ -15,7 +15,7 @@ QUOTED = re.compile(r"`([\w-]+)`")
 def severities_in_the_code() -> dict[str, set[str]]:
     """Return, for each check, the source text of the severities with which it builds a `Finding`."""
     found = defaultdict(set)
-    for path in (ROOT / "src/pyetcd/doctor").rglob("*.py"):
+    for path in (ROOT / "src/pyetcd/tools/doctor").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "Finding":
                 check, severity, *_ = node.args

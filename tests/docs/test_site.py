@@ -14,14 +14,14 @@ from xml.etree import ElementTree
 import pytest
 
 import pyetcd
-from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcd import proxies
 from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
 from pyetcd.config.flag_table import FLAGS, ValueKind
 from pyetcd.proto.errors import EtcdError
+from pyetcd.server.api.gateway.paths import PATHS
+from pyetcd.server.api.server import STREAMS, UNARY
 from tests.docs.compatibility import table
 from tests.docs.console import blocks
 

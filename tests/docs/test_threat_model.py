@@ -45,7 +45,7 @@ def test_every_promise_has_tests_that_exist() -> None:
 def test_promises_in_every_form_and_tests_that_are_gone_are_found() -> None:
     page = "\n## Protections\n\n### Part\n\nProse.\n\n- Short.\n- Two\n  lines.\n\n## Next\n\nMore."
     assert promises(page) == ["Prose.", "Short.", "Two lines."]
-    assert not exists("tests/test_rooms.py::test_every")
+    assert not exists("tests/test_imports.py::test_every")
     assert not exists("tests/gone.py::test_moved")
 
 

@@ -7,8 +7,8 @@ import re
 import pytest
 
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.explore import facts
-from pyetcd.member import _stalls
+from pyetcd.explore.observing import facts
+from pyetcd.member.health import stalls
 from tests.support.pages import ROOT
 
 PAGE = (ROOT / "docs/reference/failures.md").read_text()
@@ -42,12 +42,12 @@ def default_of(words: str) -> float:
 
 
 def test_every_threshold_of_a_member_has_a_row() -> None:
-    assert {name for name in vars(_stalls) if name.isupper()} - {"IDLE"} == set(WORDS)
+    assert {name for name in vars(stalls) if name.isupper()} - {"IDLE"} == set(WORDS)
 
 
 @pytest.mark.parametrize("name", WORDS)
 def test_its_row_has_the_default(name: str) -> None:
-    seconds = getattr(_stalls, name) * UNITS[name.rpartition("_")[2]]
+    seconds = getattr(stalls, name) * UNITS[name.rpartition("_")[2]]
     assert {default_of(words) for words in WORDS[name]} == {seconds}
 
 

@@ -17,8 +17,9 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd import OutcomeUnknown, embed, logs, testing
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd import OutcomeUnknown, embed, testing
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 from tests.support.ports import free_port
 

@@ -8,8 +8,8 @@ from urllib.request import urlopen
 import pytest
 
 from pyetcd import embed
-from pyetcd.cluster.versions import SERVER, Version
-from pyetcd.member.admin.version_keeper import VersionKeeper
+from pyetcd.member.membership.version_keeper import VersionKeeper
+from pyetcd.store.cluster.versions import SERVER, Version
 
 
 def test_a_member_serves_only_after_a_late_decision(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

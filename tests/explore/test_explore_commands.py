@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from pyetcd.client.blocking.client import Client, connect
-from tests.archive.archive_tools import archived
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.cluster import until
 from tests.explore.explore_data import CONFIG_MAP, contents, fill, stored
 from tests.interop.servers import Etcd
+from tests.server.archive.archive_tools import archived
 
 PATIENT = {"ETCDCTL_COMMAND_TIMEOUT": "50s"}
 

@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 
-from pyetcd.explore import Imported, Refused, _etcd_files, _spool, parse_import
-from pyetcd.explore.importing import stream_import
+from pyetcd.explore import Imported, Refused, parse_import
+from pyetcd.explore.files import etcd_files, spool
+from pyetcd.explore.files.importing import stream_import
 
 LEASE = 0x694D9A3B5C7E1F05
 LOCK = b"/lock/%x" % LEASE
@@ -31,8 +32,8 @@ def exported(*records: str) -> bytes:
     return ('{"header":{"revision":9},"kvs":[\n' + ",\n".join(records) + '\n],"count":2}\n').encode()
 
 
-def stream(data: bytes, items: _spool.Spool, step: int, **choices: Any) -> list[str]:
-    assert _etcd_files.can_stream(data[:256])
+def stream(data: bytes, items: spool.Spool, step: int, **choices: Any) -> list[str]:
+    assert etcd_files.can_stream(data[:256])
     rest = (data[at : at + step] for at in range(256, len(data), step))
     return stream_import(
         data[:256], rest, items, **{"prefix": b"", "strip_prefix": b"", "skip_leased": True} | choices
@@ -40,7 +41,7 @@ def stream(data: bytes, items: _spool.Spool, step: int, **choices: Any) -> list[
 
 
 def streamed(data: bytes, **choices: Any) -> Imported:
-    with closing(_spool.Spool()) as items:
+    with closing(spool.Spool()) as items:
         warnings = stream(data, items, 7, **choices)
         return Imported("etcd", dict(items), warnings)
 
@@ -64,9 +65,9 @@ def test_a_stream_is_refused_wherever_it_is_cut() -> None:
 
 
 def test_a_stream_keeps_its_values_out_of_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_spool, "MEMORY_BYTES", 1000)
+    monkeypatch.setattr(spool, "MEMORY_BYTES", 1000)
     data = exported(*(record(b"%d" % number, bytes(20_000)) for number in range(200)))
-    with closing(_spool.Spool()) as items:
+    with closing(spool.Spool()) as items:
         tracemalloc.start()
         try:
             stream(data, items, 50_000)
@@ -78,8 +79,8 @@ def test_a_stream_keeps_its_values_out_of_memory(monkeypatch: pytest.MonkeyPatch
 
 
 def test_a_stream_names_the_limit_that_it_meets(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(_spool, "MEMORY_BYTES", 100)
-    monkeypatch.setattr(_etcd_files, "RECORD_BYTES_MAX", 1000)
+    monkeypatch.setattr(spool, "MEMORY_BYTES", 100)
+    monkeypatch.setattr(etcd_files, "RECORD_BYTES_MAX", 1000)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "none"))
     assert len(streamed(GOOD).items) == 2
     for size, cause in ((200, "set TMPDIR"), (2000, "record is larger")):

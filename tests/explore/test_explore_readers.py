@@ -15,7 +15,7 @@ import yaml
 
 from pyetcd import explore
 from pyetcd.client.results import KeyValue
-from pyetcd.explore.exporting import _Writer
+from pyetcd.explore.files.exporting import _Writer
 from tests.support.conda_programs import pinned_program
 from tests.support.counted_work import Work
 from tests.support.missing import need_program

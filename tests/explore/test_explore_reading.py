@@ -18,7 +18,7 @@ from pyetcd.client.errors import PermissionDenied, Unavailable
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.explore import cursor, finish, replay
 from pyetcd.explore.fetching import fetch
-from pyetcd.explore.overview import overview_of
+from pyetcd.explore.observing.overview import overview_of
 from pyetcd.net.dialing import Deadline
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.programs import OURS
@@ -252,7 +252,7 @@ def test_a_restricted_user_sees_the_readable_ranges(server: Etcd, root: Client) 
 def patient_monitor(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each overview waits for its own sample."""
     for limit in "WAIT_SECONDS", "REQUEST_SECONDS", "SILENCE_SECONDS":
-        monkeypatch.setattr(f"pyetcd.explore.observer.{limit}", 60)
+        monkeypatch.setattr(f"pyetcd.explore.observing.observer.{limit}", 60)
 
 
 @pytest.mark.usefixtures("patient_monitor")

@@ -65,7 +65,7 @@ def _fuzz_here(name: str, seconds: int) -> None:
     with atheris.instrument_imports(include=["pyetcd", "tests.fuzz"], enable_loader_override=False):
         from tests.fuzz.targets import TARGETS
 
-    from pyetcd import logs
+    from pyetcd.base import logs
 
     logs.set_level("fatal")
     target = TARGETS[name]()

@@ -12,14 +12,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pyetcd._native import fnv64a
-from pyetcd.mvcc.record import first_record, tombstone_record
-from pyetcd.mvcc.restore import restore
-from pyetcd.mvcc.revision import TOMBSTONE, MalformedRevision, bucket_key, revision_of
 from pyetcd.proto.splice import Malformed, varint
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Database, DatabaseError, meta, page
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.inspection import Inspection
+from pyetcd.store.mvcc.record import first_record, tombstone_record
+from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.mvcc.revision import TOMBSTONE, MalformedRevision, bucket_key, revision_of
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Database, DatabaseError, meta, page
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.inspection import Inspection
 from tests.fuzz.target import Target
 
 PAGE_BYTES = meta.MIN_PAGE_SIZE

@@ -13,12 +13,12 @@ from typing import TypeVar
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
-from pyetcd.api.gateway import decode
-from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.json_tokens import UnfitValue
-from pyetcd.api.gateway.json_values import BadJson, value_end
-from pyetcd.api.gateway.paths import GatewayMethod, rpcs
 from pyetcd.proto import rpc_pb2
+from pyetcd.server.api.gateway import decode
+from pyetcd.server.api.gateway.encode import json_of
+from pyetcd.server.api.gateway.json_tokens import UnfitValue
+from pyetcd.server.api.gateway.json_values import BadJson, value_end
+from pyetcd.server.api.gateway.paths import GatewayMethod, rpcs
 from tests.fuzz.target import Target
 
 Result = TypeVar("Result")

@@ -12,9 +12,9 @@ from pyetcd._native import crc32c
 from pyetcd.proto.splice import field_bytes, field_varint
 from pyetcd.raft import Entry
 from pyetcd.raft.codec import entry_head
-from pyetcd.storage import snap
-from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError
-from pyetcd.storage.wal.frames import (
+from pyetcd.store.storage import snap
+from pyetcd.store.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError
+from pyetcd.store.storage.wal.frames import (
     CRC,
     ENTRY,
     METADATA,
@@ -24,10 +24,10 @@ from pyetcd.storage.wal.frames import (
     marker_bytes,
     state_bytes,
 )
-from pyetcd.storage.wal.segments import segment_name
-from pyetcd.storage.wal.tail import SECTOR_BYTES
+from pyetcd.store.storage.wal.segments import segment_name
+from pyetcd.store.storage.wal.tail import SECTOR_BYTES
 from tests.fuzz.target import Target
-from tests.storage.wal_disk import MemoryFiles
+from tests.store.storage.wal_disk import MemoryFiles
 from tests.support.direct_storage import DirectAppender, open_wal
 
 SEPARATOR = b"\xfe\xfe"

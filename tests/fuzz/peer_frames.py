@@ -9,9 +9,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from pyetcd.peer import lease_batch, place_release
-from pyetcd.peer.frames import LINK_HEARTBEAT, BadStream, MessageDecoder, MessageEncoder
-from pyetcd.peer.msgappv2 import Batches, MsgAppV2Decoder, MsgAppV2Encoder
+from pyetcd.member.peer import lease_batch, lock_key_release
+from pyetcd.member.peer.frames import LINK_HEARTBEAT, BadStream, MessageDecoder, MessageEncoder
+from pyetcd.member.peer.msgappv2 import Batches, MsgAppV2Decoder, MsgAppV2Encoder
 from pyetcd.proto import raft_pb2
 from pyetcd.raft import Entry, EntryType, InvalidMessage, Message, MessageType
 from pyetcd.raft.codec import (
@@ -72,8 +72,8 @@ def _stream(new: Callable[[], MessageDecoder | MsgAppV2Decoder], data: bytes, ch
 def _calls(data: bytes, _: int) -> None:
     if (numbers := lease_batch.decode_numbers(data)) is not None:
         assert lease_batch.encode_numbers(numbers) == data
-    if (release := place_release.decode_release(data)) is not None:
-        assert place_release.encode_release(release) == data
+    if (release := lock_key_release.decode_release(data)) is not None:
+        assert lock_key_release.encode_release(release) == data
 
 
 PARSERS = [
@@ -112,6 +112,6 @@ def peers() -> Target:
         [entry_head(each) + each.data for each in entries],
         [LINK_HEARTBEAT + b"".join(plain.encode(each)[0] for each in appends + others)],
         [short.heartbeat + b"".join(short.encode(each)[0] for each in appends)],
-        [place_release.encode_release(place_release.Release(b"lock/12", 2, 3, 4))],
+        [lock_key_release.encode_release(lock_key_release.Release(b"lock/12", 2, 3, 4))],
     ]
     return Target(_run, [bytes([kind, 6]) + seed for kind, some in enumerate(seeds) for seed in some])

@@ -9,11 +9,11 @@ import time
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pyetcd.auth.signed_tokens import signed_tokens
-from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cli.etcdctl.formats import json as output_json
 from pyetcd.cli.etcdctl.formats import yaml as output_yaml
-from pyetcd.decoding import kubernetes
+from pyetcd.proto.decoding import kubernetes
+from pyetcd.store.auth.signed_tokens import signed_tokens
+from pyetcd.store.auth.simple_tokens import SimpleTokens
 from tests.fuzz.target import Target
 
 

@@ -15,14 +15,15 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest import mock
 
-from pyetcd import embed, metrics
-from pyetcd.api.routes import PATHS, TABLE, Port
+from pyetcd import embed
+from pyetcd.base import metrics
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcd import proxies
 from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS
+from pyetcd.server.api.routes import PATHS, TABLE, Port
 from tests.chart.helm import CHART
 
 Facts = Iterator[tuple[str, str]]

@@ -13,7 +13,7 @@ import grpc
 from google.protobuf import json_format
 from google.protobuf.message import Message
 
-from pyetcd.api.routes import Rpc
+from pyetcd.server.api.routes import Rpc
 from tests.interop.gateway_streams import Socket
 from tests.support.waiting import HANG_SECONDS
 

@@ -1,4 +1,4 @@
-"""Takes each route of `api/routes.py` through each change that takes access away.
+"""Takes each route of `server/api/routes.py` through each change that takes access away.
 
 The former holder has every kind of stream and wait open, at every door. After the change, root writes a
 secret. Each must end without the secret, and each new request must be refused.
@@ -19,11 +19,11 @@ import pytest
 from google.protobuf.message import Message
 
 import pyetcd
-from pyetcd.api.routes import PATHS, TABLE, Kind, Need, Port, Rpc
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
+from pyetcd.server.api.routes import PATHS, TABLE, Kind, Need, Port, Rpc
 from tests.interop.doors import CLOSED, GrpcDoor, JsonDoor, SocketDoor, name_of
 from tests.interop.tls_servers import TlsServer, knock
-from tests.proxy.running import proxy
+from tests.server.proxy.running import proxy
 from tests.support.certificates import Authority
 from tests.support.ports import free_port
 from tests.support.waiting import HANG_SECONDS, until

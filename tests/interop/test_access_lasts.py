@@ -17,7 +17,7 @@ import pyetcd
 from tests.go_programs import go_program
 from tests.interop.changes_of_others import change_others, enable, watch_streams
 from tests.interop.servers import Etcd, Printed
-from tests.proxy.running import proxy
+from tests.server.proxy.running import proxy
 from tests.support.waiting import HANG_SECONDS, until
 
 KEY = "/service/demo/leader"

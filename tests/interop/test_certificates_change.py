@@ -13,8 +13,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.api.tls.certificates import PERIOD_SECONDS
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from pyetcd.server.port.tls.certificates import PERIOD_SECONDS
 from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
 from tests.support.certificates import Authority, Form, issue
 from tests.support.waiting import until

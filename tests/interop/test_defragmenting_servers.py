@@ -24,7 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from pyetcd.storage.defrag import PREFIX
+from pyetcd.store.storage.defrag import PREFIX
 from tests.clusters.cluster import until
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, GoEtcd, RealEtcd

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api.plain_http.metrics_wire import CONNECTIONS_MAX
 from pyetcd.proto.rpc_pb2 import RangeRequest
+from pyetcd.server.port.metrics_wire import CONNECTIONS_MAX
 from tests.interop.gateway_twins import Asked, ask
 from tests.interop.servers import Etcd, RealEtcd, Server, free_port
 from tests.interop.tls_servers import TlsServer, context

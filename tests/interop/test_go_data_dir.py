@@ -54,8 +54,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from pyetcd.storage.bolt import database
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.bolt import database
+from pyetcd.store.storage.files import OsFiles
 from tests.interop.servers import ETCD, Etcd, GoEtcd, Server
 from tests.support.ports import free_port
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.support.direct_storage import close_now
 
 Content = dict[bytes, dict[bytes, bytes]]

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.members import Member, from_json, to_json
-from pyetcd.cluster.v2store import membership_json
-from pyetcd.cluster.versions import Version
 from pyetcd.proto.raft_pb2 import ConfState
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.wal import HardState, LogEntry, Wal, WalCorrupt
+from pyetcd.store.cluster.members import Member, from_json, to_json
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.cluster.versions import Version
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.snap import Snapshot, Snapshots
+from pyetcd.store.storage.wal import HardState, LogEntry, Wal, WalCorrupt
 from tests.support.direct_storage import DirectAppender, open_wal
 
 CONF_STATE = ConfState(voters=[7]).SerializeToString()

@@ -11,14 +11,14 @@ import pytest
 
 import pyetcd
 from pyetcd.client.admin_results import Member
-from pyetcd.doctor.handshakes import certificates
-from pyetcd.explore.facts import Seen
 from pyetcd.explore.fetching import Unknown, fetch
+from pyetcd.explore.observing.facts import Seen
 from pyetcd.net.dialing import Tls
+from pyetcd.tools.doctor.handshakes import certificates
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, OURS
 from tests.interop.servers import Etcd
-from tests.proxy.running import proxy
+from tests.server.proxy.running import proxy
 from tests.support.certificates import Authority
 from tests.support.clusters.secured import Secured
 from tests.support.missing import need_program

@@ -30,8 +30,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.interop.servers import Etcd, GoEtcd, Server
 from tests.support.direct_storage import close_now
 from tests.support.real_time import again_if_late, within

@@ -8,8 +8,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.auth import passwords
 from pyetcd.proto.rpc_pb2 import AuthUserChangePasswordRequest
+from pyetcd.store.auth import passwords
 from tests.crash.crash_member import Crashable
 from tests.support.server_calls import SECONDS, authenticate, locked
 

@@ -33,9 +33,9 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
 from tests.interop.auth_twins import MORE_PATHS, AuthTwins, MainGoEtcd
 from tests.interop.random_auth import ODD_PASSWORDS, ODD_ROLES, PASSWORDS, ROLES, USERS, AuthRequests
 from tests.interop.servers import Etcd, Server

@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.members import Member
-from pyetcd.peer.answers import PeerHash, Versions
-from pyetcd.peer.endpoints import LeaseLife, Response
+from pyetcd.member.peer.answers import PeerHash, Versions
+from pyetcd.member.peer.endpoints import LeaseLife, Response
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -28,6 +27,7 @@ from pyetcd.proto.rpc_pb2 import (
     PutRequest,
     PutResponse,
 )
+from pyetcd.store.cluster.members import Member
 from tests.interop.servers import GoEtcd
 from tests.support.peer.exchanges import handlers_of
 

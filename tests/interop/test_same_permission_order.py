@@ -9,8 +9,8 @@ import json
 import random
 import subprocess
 
-from pyetcd.auth._permission_order import UNSTABLE_LENGTHS, with_permission
 from pyetcd.proto.auth_pb2 import Permission
+from pyetcd.store.auth.permission_order import UNSTABLE_LENGTHS, with_permission
 from tests.go_programs import go_program
 
 # It was found by a search, because random lists split too evenly.

@@ -5,7 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 from pyetcd import connect
-from pyetcd.member.admin.compactor import SIZE_CHECK_SECONDS
+from pyetcd.member.upkeep.compactor import SIZE_CHECK_SECONDS
 from tests.interop.servers import Etcd
 
 

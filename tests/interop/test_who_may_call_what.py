@@ -12,10 +12,6 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.interceptors.permissions import RPCS
-from pyetcd.api.routes import Need
-from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
@@ -31,6 +27,10 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.server.api.gateway.paths import PATHS
+from pyetcd.server.api.interceptors.permissions import RPCS
+from pyetcd.server.api.routes import Need
+from pyetcd.server.api.server import STREAMS, UNARY
 from tests.interop.collector import Collector
 from tests.interop.servers import Etcd
 from tests.interop.twins import Outcome, outcome_of

@@ -12,11 +12,12 @@ from typing import NamedTuple
 
 import pytest
 
-from pyetcd import embed, logs
-from pyetcd.api.interceptors import permissions
-from pyetcd.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd import embed
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest
+from pyetcd.server.api.interceptors import permissions
+from pyetcd.server.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
 from tests.interop.servers import Etcd, RealEtcd
 from tests.interop.tls_servers import TlsServer, context, knock
 from tests.interop.two_users import TWO_USERS

@@ -17,18 +17,18 @@ from pathlib import Path
 
 from google.protobuf.message import Message as Request
 
-from pyetcd.auth.caller import Caller
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, Beginning
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
-from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.proto.plain_put import plain_put_of_entry
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.proto.splice import field_bytes, field_varint, varint
 from pyetcd.raft import Entry, InvalidMessage, Message, MessageType, Snapshot
 from pyetcd.raft.codec import conf_change_of
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM, Beginning
+from pyetcd.store.mvcc.answer import Answer, finish
 from tests.member.member_seams import Network, UnsyncedFiles
 from tests.member.whole_members import KINDS, configured, opened, running
 from tests.support.direct_storage import close_now

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.lease.lease import Lease
-from pyetcd.mvcc.record import first_record
-from pyetcd.mvcc.revision import bucket_key, revision_of
 from pyetcd.proto.splice import varint
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.lease.lease import Lease
+from pyetcd.store.mvcc.record import first_record
+from pyetcd.store.mvcc.revision import bucket_key, revision_of
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.support.counted_work import Work
 from tests.support.direct_storage import close_now
 

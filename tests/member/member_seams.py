@@ -21,22 +21,22 @@ from unittest import mock
 from google.protobuf.message import Message as Request
 
 from pyetcd._native import CANCEL, UNARY, Meta
-from pyetcd.api import server as server_module
-from pyetcd.api.server import ClientServer, Recorders
+from pyetcd.base.metrics import Registry
 from pyetcd.member.member import Member
+from pyetcd.member.peer import wire as wire_module
+from pyetcd.member.peer.announcement import Announcement
+from pyetcd.member.peer.answers import CallFailed
+from pyetcd.member.peer.seams import PeerRefusal, SnapshotSource
+from pyetcd.member.peer.stream_out import Outbox
+from pyetcd.member.peer.wire import PeerWire
 from pyetcd.member.peer_service import PeerService
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.metrics import Registry
 from pyetcd.net.urls import Url
-from pyetcd.peer import wire as wire_module
-from pyetcd.peer._announcement import Announcement
-from pyetcd.peer.answers import CallFailed
-from pyetcd.peer.seams import PeerRefusal, SnapshotSource
-from pyetcd.peer.stream_out import Outbox
-from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
-from pyetcd.storage.files import Files, OsFiles
+from pyetcd.server.api import server as server_module
+from pyetcd.server.api.server import ClientServer, Recorders
+from pyetcd.store.storage.files import Files, OsFiles
 from tests.simulator.world.surroundings import idle_process
 from tests.simulator.world.wire import GrpcCall, Server, Wake
 from tests.support.direct_storage import DirectAppender
@@ -240,7 +240,7 @@ class Network:
 
 
 class Line:
-    """Replaces a member's `peer.transport.Transport`. All members announce the same."""
+    """Replaces a member's `member.peer.transport.Transport`. All members announce the same."""
 
     def __init__(self, network: Network, announcement: Announcement, **_: object) -> None:
         self._announcement = announcement

@@ -9,11 +9,6 @@ from collections.abc import Callable
 
 from google.protobuf.message import Message
 
-from pyetcd.auth.caller import Caller
-from pyetcd.cluster import changes
-from pyetcd.cluster.bootstrap import publish, set_downgrade, set_version
-from pyetcd.cluster.members import new_member
-from pyetcd.cluster.versions import Version
 from pyetcd.member.member import Member
 from pyetcd.proto.auth_pb2 import Permission, UserAddOptions
 from pyetcd.proto.plain_put import PlainPut, PlainUpdate
@@ -51,6 +46,11 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.raft import EntryType
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.bootstrap import publish, set_downgrade, set_version
+from pyetcd.store.cluster.members import new_member
+from pyetcd.store.cluster.versions import Version
 from tests.member.driven_members import Log
 
 KEYS = 30

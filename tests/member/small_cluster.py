@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Membership
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Membership
 
 CLUSTER_ID = 0xC1
 

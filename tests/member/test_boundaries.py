@@ -12,15 +12,13 @@ from unittest.mock import Mock
 import pytest
 
 from pyetcd._native import Meta
-from pyetcd.auth.simple_tokens import SimpleTokens
-from pyetcd.auth.store import AuthStore
 from pyetcd.config.checks import ConfigError, check_start
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.client_requests.identity import Callers
+from pyetcd.member.client_requests.callers import Callers
 from pyetcd.member.client_requests.token_waits import TokenWaits
+from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.replication.proposals import SUCCESSION_TICKS, Proposals
 from pyetcd.net.urls import parse_urls
-from pyetcd.peer.activity import connected_since
 from pyetcd.proto import errors
 from pyetcd.raft import (
     Config,
@@ -32,6 +30,8 @@ from pyetcd.raft import (
     Snapshot,
     SnapshotMetadata,
 )
+from pyetcd.store.auth.simple_tokens import SimpleTokens
+from pyetcd.store.auth.store import AuthStore
 from tests.member.small_cluster import Buckets, member
 from tests.support.member.reconfiguration import LEARNER, World
 from tests.support.member.rights import AllRights

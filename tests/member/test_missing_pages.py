@@ -14,12 +14,7 @@ import pytest
 from google.protobuf.message import Message
 
 from pyetcd._native import Meta
-from pyetcd.api.dispatch import Outbox
-from pyetcd.api.services.kv import Read
 from pyetcd.member.member import Member
-from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.restore import restore
 from pyetcd.proto.errors import USER_EMPTY
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -34,9 +29,14 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
-from pyetcd.storage import paging as paging_module
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.paging import Paging
+from pyetcd.server.api.services.kv import Read
+from pyetcd.server.port.dispatch import Outbox
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.mvcc.change import Change
+from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.storage import paging as paging_module
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.paging import Paging
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.watching_clients import Streams
 from tests.member.whole_members import ask, configured, content, put, serving

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.storage.bolt import database
+from pyetcd.store.storage.bolt import database
 from tests.member.member_seams import LaterAppender, UnsyncedFiles
 from tests.member.whole_members import configured, content, delete, put, serving
 from tests.support.power_loss import Image, place

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.etcdutl.check import as_text, look_at
-from pyetcd.cluster.datadir import DataDir, Incomplete, place_received, prepare
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Database, DatabaseLocked, database
-from pyetcd.storage.defrag import Defragmentation, defragment_now
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir, Incomplete, place_received, prepare
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Database, DatabaseLocked, database
+from pyetcd.store.storage.defrag import Defragmentation, defragment_now
+from pyetcd.store.storage.files import OsFiles
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import configured, content, put, serving

@@ -10,16 +10,16 @@ import pytest
 
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
-from pyetcd.cluster.datadir import DataDir, Forgotten
-from pyetcd.cluster.identity import DataOwner, write_identity
-from pyetcd.cluster.incarnation import ADOPTED, Incarnation
-from pyetcd.cluster.side_files import bar_mark, condemn_database
-from pyetcd.peer.protocol import INCARNATION
-from pyetcd.storage.bolt import Database
+from pyetcd.member.peer.protocol import INCARNATION
+from pyetcd.store.cluster.datadir import DataDir, Forgotten
+from pyetcd.store.cluster.identity import DataOwner, write_identity
+from pyetcd.store.cluster.incarnation import ADOPTED, Incarnation
+from pyetcd.store.cluster.side_files import bar_mark, condemn_database
+from pyetcd.store.storage.bolt import Database
 from tests.member.member_seams import InPlace, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import configured, put, serving
-from tests.storage.bolt_disk import change
+from tests.store.storage.bolt_disk import change
 
 FILES = UnsyncedFiles()
 STALE = Incarnation(ADOPTED)

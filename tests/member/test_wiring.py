@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api.services.maintenance import Maintenance
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
-from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
+from pyetcd.member.upkeep.compactor import REVISION_INTERVAL_SECONDS
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest, MoveLeaderRequest
 from pyetcd.raft import EntryType, MessageType
+from pyetcd.server.api.services.maintenance import Maintenance
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import Member
 from tests.member.driven_members import Log, bare, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run

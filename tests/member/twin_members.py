@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.member.member import Member
-from pyetcd.mvcc.answer import Answer, finish
-from pyetcd.mvcc.change import Change, Span
 from pyetcd.raft import Entry
-from pyetcd.storage import schema
-from pyetcd.storage.paging import Paging
+from pyetcd.store.mvcc.answer import Answer, finish
+from pyetcd.store.mvcc.change import Change, Span
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.paging import Paging
 from tests.member import virtual_time
 from tests.member.driven_members import FedMember, Log, fed, leases_of
 from tests.member.random_log import Author

@@ -6,10 +6,10 @@ import asyncio
 import random
 
 from pyetcd.member.member import Member
-from pyetcd.mvcc.watch.group import Shape, WatchStream
-from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchResponse
+from pyetcd.store.mvcc.watch.group import Shape, WatchStream
+from pyetcd.store.mvcc.watch.hub import WatchHub
 
 
 class Streams:

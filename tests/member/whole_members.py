@@ -22,14 +22,12 @@ from unittest import mock
 from google.protobuf.message import Message as Request
 
 from pyetcd._native import Appender
-from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member._assembly import building
+from pyetcd.member.assembly import building
 from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.member import Member
-from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.member.peer.calls import Calls
 from pyetcd.net.urls import parse_urls
-from pyetcd.peer.calls import Calls
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -38,7 +36,9 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.bootstrap import Beginning, NewCluster
+from pyetcd.store.mvcc.answer import Answer, finish
+from pyetcd.store.storage.files import Files
 from tests.member.member_seams import (
     Clients,
     InPlace,

@@ -2,9 +2,9 @@
 
 python -m tests.mutation                                   50 mutants of each package
 python -m tests.mutation --count 80 --sample 7 lease       80 of this one, from another sample
-python -m tests.mutation lease/lessor.py:Lessor.grant      of this module, class or function
-python -m tests.mutation lease/lessor.py:120               of this line
-python -m tests.mutation lease/lessor.py:Lessor.grant:3fa9c1       this one again
+python -m tests.mutation store/lease/lessor.py:Lessor.grant      of this module, class or function
+python -m tests.mutation store/lease/lessor.py:120               of this line
+python -m tests.mutation store/lease/lessor.py:Lessor.grant:3fa9c1       this one again
 """
 
 from __future__ import annotations

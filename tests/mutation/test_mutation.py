@@ -26,7 +26,7 @@ class Clock:
 '''
 PROJECT = {
     "src/pyetcd/__init__.py": "",
-    "src/pyetcd/lease/__init__.py": "",
+    "src/pyetcd/store/lease/__init__.py": "",
     f"src/pyetcd/{MODULE}": """\
 def tested(a, b):
     return a + b
@@ -40,10 +40,10 @@ def unchecked(a, b):
 def excused(a, b):
     return a + b
 """,
-    "tests/lease/test_clock.py": """\
+    "tests/store/lease/test_clock.py": """\
 import os
 from pathlib import Path
-from pyetcd.lease.clock import *
+from pyetcd.store.lease.clock import *
 def test_sum():
     assert tested(1, 2) == 3
 def test_end():
@@ -62,7 +62,7 @@ def test_broken_after_its_record():
 """,
     "tests/simulator/world/patches.py": "install = prepare = lambda: None",
     "tests/simulator/runs/with_faults.py": """\
-from pyetcd.lease.clock import *
+from pyetcd.store.lease.clock import *
 class Run:
     def __init__(self, seed, seconds):
         self.seed = seed

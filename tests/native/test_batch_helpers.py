@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values, sorted_bytes
-from pyetcd.containers.shards import Shards
-from pyetcd.mvcc import revision
+from pyetcd.base.containers.shards import Shards
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse, RangeResponse
+from pyetcd.store.mvcc import revision
 
 
 @pytest.mark.parametrize("sizes", [[], [0], [1, 127, 128], [16383, 16384, 1 << 21]])

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyetcd._native import crc32c, find_many, is_plain_leaf, leaf_items
-from pyetcd.storage.bolt import page
+from pyetcd.store.storage.bolt import page
 
 PAGE = 128
 KEYS = st.binary(min_size=1, max_size=12)

@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 
 from pyetcd._native import Map, branch_items, is_plain_leaf, leaf_items
-from pyetcd.storage.bolt import page
+from pyetcd.store.storage.bolt import page
 
 COUNT = 100
 

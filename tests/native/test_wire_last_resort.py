@@ -1,7 +1,7 @@
 """What a client holds without moving costs little, and is ended only when memory is used up."""
 
 from pyetcd._native import Limits
-from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.base.containers.fair_queue import LIGHT_BYTES
 from tests.native.wire_harness import (
     DATA,
     REFUSED_STREAM,

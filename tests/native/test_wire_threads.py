@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd import embed, logs
+from pyetcd import embed
 from pyetcd._native import Limits, Server, Tls, Wake, usable_cores
-from pyetcd.api import server as client_port
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from pyetcd.server.api import server as client_port
 from tests.native.wire_harness import (
     ACK,
     CERTS,

@@ -28,7 +28,7 @@ for name in names:
         importlib.import_module(name.split(".")[0].removesuffix("/__init__").replace("/", "."))
     except ModuleNotFoundError as error:
         assert "pytest" in error.name, error
-print(sys.modules["pyetcd.mvcc.store"].__file__)
+print(sys.modules["pyetcd.store.mvcc.store"].__file__)
 """
 
 

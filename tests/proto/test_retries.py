@@ -1,7 +1,7 @@
 """The clients' retry rules, checked against every error that the server can return."""
 
+from pyetcd.base.runtime import version
 from pyetcd.proto import errors, retries
-from pyetcd.runtime import version
 
 KNOWN = errors.KnownError.__subclasses__()
 

@@ -8,9 +8,9 @@ import os
 
 import pytest
 
-from pyetcd.server._descriptor_watch import INTERVAL_SECONDS, watch_descriptors
+from pyetcd.server.descriptor_watch import INTERVAL_SECONDS, watch_descriptors
 from pyetcd.server.descriptors import RESERVED, TooFewDescriptors, connections
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
 from tests.member.member_seams import InPlace
 from tests.member.virtual_time import run
 from tests.support.log_lines import lines

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.chores import hash_checks
+from pyetcd.member.upkeep.chores import hash_checks
 from tests.interop.servers import Etcd
 from tests.native.wire_harness import ACK, PING, Raw, frame
 from tests.support.waiting import until

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd import logs
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.server.systemd import notify_ready
 from tests.interop.servers import ETCD, Etcd, free_port
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from pyetcd.server.taking_over import once_free
-from pyetcd.storage.bolt import DatabaseLocked
-from pyetcd.storage.wal import WalLocked
+from pyetcd.store.storage.bolt import DatabaseLocked
+from pyetcd.store.storage.wal import WalLocked
 
 
 async def opened_after(failures: list[Exception], monkeypatch: pytest.MonkeyPatch) -> bool:

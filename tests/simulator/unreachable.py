@@ -135,19 +135,19 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("raft/validate.py", CHECKED, "if snapshot is None or not snapshot.index:"),
     *_never_true("raft/confchange.py", CHECKED, "if change.node_id == 0:"),
     *_never_true("raft/node.py", CHECKED, "if not payloads:"),
-    Unreachable("lease/lessor.py", CHECKED, "Lessor.attach", "if found is None:", "true"),
-    Unreachable("lease/lessor.py", OLD, "Lessor.read", "if found is not None:", "false"),
+    Unreachable("store/lease/lessor.py", CHECKED, "Lessor.attach", "if found is None:", "true"),
+    Unreachable("store/lease/lessor.py", OLD, "Lessor.read", "if found is not None:", "false"),
     *_never_true(
-        "lease/lease.py", "page checksums refuse such damage first", "if lease_key(stored.ID) != key:"
+        "store/lease/lease.py", "page checksums refuse such damage first", "if lease_key(stored.ID) != key:"
     ),
     *_never_true(
         "member/replication/snapshot_in.py",
         CHECKED,
         "if message.snapshot is None or not message.snapshot.index:",
     ),
-    *_functions("lease/lessor.py", FIXTURES, "Lessor.age"),
+    *_functions("store/lease/lessor.py", FIXTURES, "Lessor.age"),
     *_functions(
-        "member/telemetry/process_metrics.py",
+        "server/port/process_metrics.py",
         "`patches` replaces it: it reads /proc",
         "ProcessMetrics",
         "open_descriptors",
@@ -176,7 +176,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     ),
     *_never_true("member/bootstrap/old_members.py", OLD, "if is_old(cluster.version):"),
     Unreachable("member/bootstrap/old_members.py", OLD, text="found = differences(cluster, true)"),
-    *_never_true("member/admin/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
+    *_never_true("member/membership/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
     *_never_true("member/bootstrap/opening.py", GO, "if invariants.shortfall(replay, applied):"),
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
@@ -189,7 +189,7 @@ DECIDE_NOTHING: tuple[str, ...] = (
     "member/telemetry/loop_lag.py",
     "member/telemetry/metrics.py",
     "member/telemetry/peer_metrics.py",
-    "member/telemetry/process_metrics.py",
+    "server/port/process_metrics.py",
     "member/telemetry/raft_log.py",
     "member/telemetry/request_text.py",
     "member/telemetry/request_times.py",

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from types import FrameType
 
 from pyetcd.cli.executables import etcd
-from pyetcd.storage.files import Data, OsFiles
+from pyetcd.store.storage.files import Data, OsFiles
 
 REPORT = signal.SIGWINCH
 REFUSED = "refused a write to"

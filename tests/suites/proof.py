@@ -36,7 +36,7 @@ DEFECTS = (
     Planted(
         "stale-reads",  # a read misses the latest revision
         Change(
-            "mvcc/store.py",
+            "store/mvcc/store.py",
             "if isinstance(request, PlainGet):\n            if self._backend.paging",
             "request = request.message() if isinstance(request, PlainGet) else request\n"
             "        request.revision = request.revision or max(self.revision - 1, self.compact_revision)\n"
@@ -51,7 +51,7 @@ DEFECTS = (
     ),
     Planted(
         "dropped-events",  # watchers miss every third revision
-        Change("mvcc/watch/group.py", "if groups:\n", "if groups and change.revision % 3:\n"),
+        Change("store/mvcc/watch/group.py", "if groups:\n", "if groups and change.revision % 3:\n"),
         {
             Case(ETCD, "common", "TestWatch/NoTLS"): "failed to get key-values from watch",
             Case(ETCD, "robustness", "TestRobustnessRegression/Issue19179"): "broke Reliable",

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import Files
-from pyetcd.storage.wal import SEGMENT_BYTES, Replay, Wal
-from pyetcd.storage.wal.log import AppenderLike
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.wal import SEGMENT_BYTES, Replay, Wal
+from pyetcd.store.storage.wal.log import AppenderLike
 
 
 class DirectAppender:

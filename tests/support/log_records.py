@@ -1,9 +1,9 @@
 """Finds an entry's record in the files of a log."""
 
-from pyetcd.storage.files import Files
-from pyetcd.storage.wal import LogEntry
-from pyetcd.storage.wal.scan import read_segment
-from pyetcd.storage.wal.segments import list_segments
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.wal import LogEntry
+from pyetcd.store.storage.wal.scan import read_segment
+from pyetcd.store.storage.wal.segments import list_segments
 
 
 def locate(files: Files, directory: str, index: int) -> tuple[str, int]:

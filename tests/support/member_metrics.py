@@ -5,7 +5,7 @@ from __future__ import annotations
 import urllib.request
 
 from tests.interop.servers import Server
-from tests.proxy.running import SECONDS
+from tests.server.proxy.running import SECONDS
 
 
 def member_metric(server: Server, name: str) -> float:

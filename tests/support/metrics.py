@@ -1,6 +1,6 @@
 """Reads a registry as `/metrics` does."""
 
-from pyetcd.metrics import Registry
+from pyetcd.base.metrics import Registry
 
 
 def exposed(registry: Registry) -> bytes:

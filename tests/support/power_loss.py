@@ -16,7 +16,7 @@ A subset of a directory's changes is harsher than real file systems, but POSIX a
 may keep a write without an earlier one to the same sector. The database survives that; the log need not.
 
 Two other disks lose power, but only at the present moment: the simulator's under a running cluster,
-and `tests.storage.wal_disk` in memory.
+and `tests.store.storage.wal_disk` in memory.
 """
 
 from __future__ import annotations

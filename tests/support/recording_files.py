@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from pyetcd.storage.files import Data, OsFiles
+from pyetcd.store.storage.files import Data, OsFiles
 
 ROOT = 0
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from pyetcd.storage import _linux_cache
+from pyetcd.store.storage import linux_cache
 from tests.support.missing import missing, need_program
 
 KINDS = ("ext4", "xfs")
@@ -78,7 +78,7 @@ def extents_of(path: Path, start: int = 0, end: int = _SIZE_BYTES) -> list[Exten
         os.fsync(file)
         return [
             (device_offset + max(start - first, 0), min(first + length, end) - max(first, start))
-            for first, device_offset, length, _ in _linux_cache.extents(file.fileno())
+            for first, device_offset, length, _ in linux_cache.extents(file.fileno())
             if first < end and first + length > start
         ]
 

@@ -7,15 +7,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from unittest.mock import patch
 
-from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch import catchup as watch_catchup
-from pyetcd.mvcc.watch import group as watch_group
-from pyetcd.mvcc.watch import hub as watch_hub
-from pyetcd.mvcc.watch import large_messages
-from pyetcd.mvcc.watch.group import Shape, WatchStream
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchResponse
-from tests.mvcc.watch_fakes import WithoutMemory, World, spans_of
+from pyetcd.store.mvcc.change import Change
+from pyetcd.store.mvcc.watch import catchup as watch_catchup
+from pyetcd.store.mvcc.watch import group as watch_group
+from pyetcd.store.mvcc.watch import hub as watch_hub
+from pyetcd.store.mvcc.watch import large_messages
+from pyetcd.store.mvcc.watch.group import Shape, WatchStream
+from tests.store.mvcc.watch_fakes import WithoutMemory, World, spans_of
 
 KEYS = [b"a", b"ab", b"b", b"c", b"d"]
 

@@ -9,11 +9,11 @@ from contextlib import closing
 
 import pytest
 
+from pyetcd.base.logs.files import File, Rotation
 from pyetcd.cli.etcdctl import programs
 from pyetcd.client.snapshots import SnapshotFile
-from pyetcd.cluster.datadir import make_directory
-from pyetcd.logs.files import File, Rotation
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import make_directory
+from pyetcd.store.storage.files import OsFiles
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.members import Member
 from tests.clusters.programs import OUR_ETCD, OURS

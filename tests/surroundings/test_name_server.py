@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Channel, RpcError
+from pyetcd.member.peer.wire import PeerWire, Unreachable
 from pyetcd.net.urls import parse_url
-from pyetcd.peer.wire import PeerWire, Unreachable
 from tests.surroundings.namespaces import run_isolated
 
 

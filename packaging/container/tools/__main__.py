@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from pyetcd import logs
+from pyetcd.base import logs
 
 logs.set_level("fatal")  # the member itself logs what is to be said about its settings
 

@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pyetcd.base import gotext
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import Flag
-from pyetcd.logs import gotext
 from pyetcd.net.passwords import password_refusal
 
 SUGGESTION_DISTANCE = 2

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Command, Invocation, exactly_one
-from pyetcd.logs import gotext
 
 SHELLS = ("bash", "zsh", "fish", "powershell")
 

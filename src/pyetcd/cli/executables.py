@@ -38,8 +38,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
-    from pyetcd.runtime._allocator import share_one_arena
-    from pyetcd.runtime.collector import COLLECTED_AFTER
+    from pyetcd.base.runtime.allocator import share_one_arena
+    from pyetcd.base.runtime.collector import COLLECTED_AFTER
 
     share_one_arena()
     gc.set_threshold(COLLECTED_AFTER)

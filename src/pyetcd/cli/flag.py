@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.logs import gotext
+from pyetcd.base import gotext
 
 FlagValue = str | bool | int | list[str]
 

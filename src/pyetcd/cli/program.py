@@ -11,9 +11,9 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
+from pyetcd.base.gotext import os_error
 from pyetcd.cli import command
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.logs.gotext import os_error
 
 _OTHER_PROGRAM = {"etcdctl": "etcdutl", "etcdutl": "etcdctl"}
 

@@ -57,13 +57,13 @@ class Options(TypedDict, total=False):
 
 
 def _duration(text: str) -> float:
-    from pyetcd.logs.gotext import parse_duration_ns
+    from pyetcd.base.gotext import parse_duration_ns
 
     return parse_duration_ns(text) / 1e9
 
 
 def _switch(text: str) -> bool:
-    from pyetcd.logs.gotext import parse_bool
+    from pyetcd.base.gotext import parse_bool
 
     return parse_bool(text)
 

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from importlib import import_module
 
-from pyetcd.client._thread_lock import ThreadLock
+from pyetcd.client.thread_lock import ThreadLock
 
 _pid = os.getpid()
 _handlers: list[Callable[[], None]] = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from hashlib import sha256
 
-from pyetcd.runtime._directories import sync_parent
+from pyetcd.base.runtime.directories import sync_parent
 
 HASH_BYTES = 32
 

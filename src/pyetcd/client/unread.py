@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from pyetcd.client._thread_lock import ThreadLock
 from pyetcd.client.codec import WatchResponse
+from pyetcd.client.thread_lock import ThreadLock
 
 WATCH_BYTES_MAX = 16 << 20
 CLIENT_BYTES_MAX = 512 << 20

@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar, cast
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.logs import quote
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.flag_table import BY_NAME
 from pyetcd.config.flags import Settings
@@ -30,7 +31,6 @@ from pyetcd.config.server_config import (
     TlsConfig,
     TracingConfig,
 )
-from pyetcd.logs import quote
 from pyetcd.net.urls import Url, join_urls, parse_url
 
 RAFT_TIMEOUT_SECONDS_MIN = 5.0

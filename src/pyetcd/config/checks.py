@@ -11,8 +11,9 @@ import json
 import re
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.config._protections import cancelled
+from pyetcd.base import logs
+from pyetcd.base.gotext import GoValueError, parse_duration_ns
+from pyetcd.config.protections import cancelled
 from pyetcd.config.quotas import parse_quota
 from pyetcd.config.server_config import (
     DEFAULT_AUDIT_ROTATION,
@@ -23,7 +24,6 @@ from pyetcd.config.server_config import (
 )
 from pyetcd.config.sizes import parse_size
 from pyetcd.config.tls_choice import VERSIONS
-from pyetcd.logs.gotext import GoValueError, parse_duration_ns
 from pyetcd.net.passwords import password_refusal
 from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 

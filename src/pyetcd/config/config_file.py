@@ -16,17 +16,17 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import GoValueError
 from pyetcd.config import quotas
-from pyetcd.config._protections import PROTECTIONS, lacking
 from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
 from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
 from pyetcd.config.flags import Settings, UrlKeyError, parse_unique_urls, read_value
 from pyetcd.config.go_yaml import NotYaml, load, top_level_keys
+from pyetcd.config.protections import PROTECTIONS, lacking
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
-from pyetcd.logs.gotext import GoValueError
 from pyetcd.net.urls import UrlError, parse_urls
 
 _log = logs.get("embed")

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.config.flag_table import FLAGS
 from pyetcd.config.flags import SECRETS
 
@@ -52,7 +52,7 @@ def cleaned(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _trimmed(flag_name: str, value: str) -> str:
-    from pyetcd.storage.files import OsFiles
+    from pyetcd.store.storage.files import OsFiles
 
     try:
         # The default data directory is named after the member.

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from pyetcd.logs.gotext import GoValueError, parse_bool
+from pyetcd.base.gotext import GoValueError, parse_bool
 
 ALPHA: Final = "ALPHA"
 BETA: Final = "BETA"

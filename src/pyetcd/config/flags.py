@@ -15,13 +15,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.config import quotas
-from pyetcd.config.features import FeatureError, FeatureGates
-from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
-from pyetcd.config.sizes import parse_size
-from pyetcd.logs import quote
-from pyetcd.logs.gotext import (
+from pyetcd.base import logs
+from pyetcd.base.gotext import (
     GoRangeError,
     GoValueError,
     parse_bool,
@@ -29,6 +24,11 @@ from pyetcd.logs.gotext import (
     parse_int,
     parse_uint,
 )
+from pyetcd.base.logs import quote
+from pyetcd.config import quotas
+from pyetcd.config.features import FeatureError, FeatureGates
+from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
+from pyetcd.config.sizes import parse_size
 from pyetcd.net.passwords import without_passwords
 from pyetcd.net.urls import Url, UrlError, parse_urls
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.config.flag_table import BY_NAME
 from pyetcd.config.server_config import ServerConfig
 

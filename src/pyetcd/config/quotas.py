@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd.logs.gotext import GoValueError, quote, unquote
+from pyetcd.base.gotext import GoValueError, quote, unquote
 
 QUOTAS_FORM: Final = "PREFIX=SIZE, such as /logs/=100MB"
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from pyetcd.base.logs.files import Rotation
 from pyetcd.config.checks import ConfigError
-from pyetcd.logs.files import Rotation
 
 _TYPES: Final = {
     "filename": str,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from pyetcd.logs.gotext import INT64_MAX, GoValueError
+from pyetcd.base.gotext import INT64_MAX, GoValueError
 
 _SIZE: Final = re.compile(r"([0-9]{1,19})(?:\.([0-9]{1,19}))?\s*(%|[A-Za-z]*)")
 _LETTERS: Final = {"k": 10**3, "M": 10**6, "G": 10**9, "T": 10**12}

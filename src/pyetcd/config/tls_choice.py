@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
 
 VERSIONS: Final = {"": 0, "TLS1.2": 12, "TLS1.3": 13}
 LOWEST: Final = 12

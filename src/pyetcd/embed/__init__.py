@@ -31,7 +31,8 @@ from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import Final, Self
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.runtime.loop import Loop
 from pyetcd.config.assemble import from_settings, with_defaults
 from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
@@ -40,12 +41,11 @@ from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.embed.daemon_pool import DaemonPool
 from pyetcd.embed.forks import kept_from_children
-from pyetcd.runtime.loop import Loop
 from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
 from pyetcd.server.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, anchored, command_line
 from pyetcd.server.log_setup import set_up_logs
 from pyetcd.server.run import run
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
 
 START_SECONDS: Final = 60.0
 STOP_SECONDS: Final = 60.0

@@ -19,8 +19,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.store.cluster.datadir import DataDir
 
 _DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 _DESCRIPTORS_TRIED: Final = 1 << 14

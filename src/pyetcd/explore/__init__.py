@@ -9,13 +9,13 @@ Start at `cursor`, which reads keys page by page.
 from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, readable, rights
 from pyetcd.explore.changes import Change, RevertPlan, Written, compare, plan_revert, write
 from pyetcd.explore.editing import Conflict, delete, delete_prefix, save
-from pyetcd.explore.exporting import ExportReport, export
 from pyetcd.explore.fields import FieldChange, changed_fields
+from pyetcd.explore.files.exporting import ExportReport, export
+from pyetcd.explore.files.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_import
 from pyetcd.explore.holders import LeaseInfo, LeasePage, Queue, leases, locks
-from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_import
 from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, search
 from pyetcd.explore.moments import Deleted, Deletion, Moment, Moments, deleted_keys, moments
-from pyetcd.explore.overview import MemberState, Monitor, Overview
+from pyetcd.explore.observing.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
 from pyetcd.explore.replay import Stretch
 from pyetcd.explore.reverting import RevisionGone, prepare_revert, with_expired, write_revert

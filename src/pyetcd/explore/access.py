@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
 from pyetcd.explore.spans import FIRST_KEY, NO_END, Span, clipped, merged
-from pyetcd.proto._namespace import prefixed_span
+from pyetcd.proto.namespace import prefixed_span
 
 ROOT = "root"
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
+from pyetcd.base import gotext
 from pyetcd.explore.metrics import METRICS, Scrape, values
-from pyetcd.logs import gotext
 from pyetcd.net.endpoints import Target
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: st
     from urllib.error import HTTPError, URLError
     from urllib.request import ProxyHandler, Request, build_opener
 
-    from pyetcd.net._http import Handler
+    from pyetcd.net.http import Handler
 
     try:
         opener = build_opener(ProxyHandler({}), Handler(tls_context(tls)))

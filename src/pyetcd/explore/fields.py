@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pyetcd.decoding import json_text, kubernetes
 from pyetcd.explore.documents import DEPTH_MAX, TOO_DEEP, Tree, parse_json, parse_yaml, to_json
 from pyetcd.explore.work import Refused
+from pyetcd.proto.decoding import json_text, kubernetes
 
 ITEM_NAMES = ("name", "type")
 BOOKKEEPING = "metadata.managedFields"  # Kubernetes rewrites it with every change

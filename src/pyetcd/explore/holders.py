@@ -8,10 +8,10 @@ from heapq import nsmallest
 from itertools import groupby
 from typing import Literal
 
-from pyetcd.client._semaphores import name_and_size
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
 from pyetcd.client.results import KeyValue
+from pyetcd.client.semaphores import name_and_size
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.work import Refused, Work
 

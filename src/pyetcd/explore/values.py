@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pyetcd.decoding import differences, kubernetes
 from pyetcd.explore.documents import parse_json, parse_yaml, to_json
 from pyetcd.explore.work import Refused
+from pyetcd.proto.decoding import differences, kubernetes
 
 KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/")
 _CBOR = b"\xd9\xd9\xf7"  # an API server can store custom resources in this form

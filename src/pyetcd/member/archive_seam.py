@@ -4,7 +4,7 @@ from typing import Protocol
 
 
 class Archive(Protocol):
-    """The continuous archive (`archive/archiver.py`)."""
+    """The continuous archive (`server/archive/archiver.py`)."""
 
     def begin_turn(self) -> None: ...
     def applied(self, index: int, revision: int) -> None: ...

@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
-from pyetcd import logs
-from pyetcd.member._stranding import Cause
+from pyetcd.base import logs
+from pyetcd.base.metrics import Row
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.applying.quota import DEFAULT_BYTES
+from pyetcd.member.health.stranding import Cause
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
-from pyetcd.metrics import Row
-from pyetcd.storage import schema
-from pyetcd.storage.backend import CommitTimes
-from pyetcd.storage.snap import Saved
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import CommitTimes
+from pyetcd.store.storage.snap import Saved
 
 _SLOW_SYNC_SECONDS: Final = 1.0  # as in etcd, whatever the election timeout
 

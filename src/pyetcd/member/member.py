@@ -10,24 +10,24 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Final
 
-from pyetcd import logs
 from pyetcd._native import FAILURES, Meta
-from pyetcd.cluster.heirs import is_meant_to_vote
-from pyetcd.cluster.members import Member as ClusterMember
-from pyetcd.cluster.side_files import condemn_database
-from pyetcd.member._assembly.reacting import ReactingParts
-from pyetcd.member.admin._peer_hashes import FromGo
-from pyetcd.member.admin._replica import watch_replica
-from pyetcd.member.admin.auto_promote import check_fits_quota, finish_healing
-from pyetcd.member.admin.reconfigure import Asker
+from pyetcd.base import logs
 from pyetcd.member.applying.alarms import name_of
-from pyetcd.member.chores import auto_compaction, hash_checks
-from pyetcd.member.client_requests._health_read import health_read
+from pyetcd.member.assembly.reacting import ReactingParts
+from pyetcd.member.client_requests.health_read import health_read
 from pyetcd.member.client_requests.leader import WeLead
-from pyetcd.mvcc.answer import Answer
+from pyetcd.member.integrity.peer_hashes import FromGo
+from pyetcd.member.membership.auto_promote import check_fits_quota, finish_healing
+from pyetcd.member.membership.reconfigure import Asker
+from pyetcd.member.membership.replica import watch_replica
+from pyetcd.member.upkeep.chores import auto_compaction, hash_checks
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.storage.threads import in_thread
+from pyetcd.store.cluster.members import Member as ClusterMember
+from pyetcd.store.cluster.replacement_ids import is_meant_to_vote
+from pyetcd.store.cluster.side_files import condemn_database
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.storage.threads import in_thread
 
 MAX_INT64: Final = (1 << 63) - 1
 

@@ -12,12 +12,12 @@ from itertools import islice
 from sys import getsizeof
 from typing import Final, TypeVar
 
+from pyetcd.base.metrics import Registry
 from pyetcd.member.member import Member
-from pyetcd.metrics import Registry
-from pyetcd.mvcc.index import KeyIndex
-from pyetcd.mvcc.origins import VERSION_MAX
-from pyetcd.mvcc.past import WIDTH
 from pyetcd.raft.storage import MemoryStorage
+from pyetcd.store.mvcc.index import KeyIndex
+from pyetcd.store.mvcc.origins import VERSION_MAX
+from pyetcd.store.mvcc.past import WIDTH
 
 Value = TypeVar("Value")
 

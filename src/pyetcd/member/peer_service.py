@@ -6,28 +6,28 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-from pyetcd.cluster.members import Member as ClusterMember
-from pyetcd.member._stalls import UNFIT_SYNC_SECONDS
-from pyetcd.member.abandoned_places import release_here
-from pyetcd.member.background import wait_for
+from pyetcd.base.runtime.outcome import Outcome
+from pyetcd.base.runtime.version import SERVER_VERSION
+from pyetcd.member.abandoned_lock_keys import release_here
+from pyetcd.member.flow.background import wait_for
+from pyetcd.member.health.stalls import UNFIT_SYNC_SECONDS
 from pyetcd.member.leasing.renewals import STALE_SECONDS
 from pyetcd.member.member import Member
-from pyetcd.peer.answers import LinkReport, PeerHash, Versions, token_hash
-from pyetcd.peer.defrag import DefragState
-from pyetcd.peer.endpoints import LeaseLife, NotPrimary
-from pyetcd.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
-from pyetcd.peer.place_release import Release
-from pyetcd.peer.protocol import DATABASE_BYTES, DATABASE_STALL, LOG_STALL, TOKEN_HASH
+from pyetcd.member.peer.answers import LinkReport, PeerHash, Versions, token_hash
+from pyetcd.member.peer.defrag import DefragState
+from pyetcd.member.peer.endpoints import LeaseLife, NotPrimary
+from pyetcd.member.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
+from pyetcd.member.peer.lock_key_release import Release
+from pyetcd.member.peer.protocol import DATABASE_BYTES, DATABASE_STALL, LOG_STALL, TOKEN_HASH
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CORRUPT
-from pyetcd.runtime._outcome import Outcome
-from pyetcd.runtime.version import SERVER_VERSION
+from pyetcd.store.cluster.members import Member as ClusterMember
 
 _RECENT_SECONDS = 30.0
 
 
 class PeerService:
-    """Implements `peer.endpoints.Serving`. Use it only on the loop."""
+    """Implements `member.peer.endpoints.Serving`. Use it only on the loop."""
 
     def __init__(self, member: Member) -> None:
         self._member = member

@@ -18,11 +18,11 @@ from collections.abc import Callable, Collection
 from typing import Any, Final, Generic, TypeVar
 
 from pyetcd._native import Meta
-from pyetcd.auth.caller import Caller
-from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.left_out import LeftOut
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.splice import MORE, SMALL, varint, varint_end, varint_of
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.mvcc.left_out import LeftOut
 
 Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]

@@ -13,13 +13,13 @@ import math
 from collections import deque
 from collections.abc import Callable
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.logs import duration
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs import duration
 from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import is_sole_voter
 from pyetcd.member.turn import Turn
-from pyetcd.peer.transport import Transport
 
 ADVANCE_CHECKS = 100
 ADVANCE_CHECK_SECONDS = 0.05

@@ -20,10 +20,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from pyetcd.member.client_requests.reads import Reads
+from pyetcd.member.peer.stream_out import Outbox as PeerOutbox
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.telemetry.request_times import RequestTimes
-from pyetcd.mvcc.watch.hub import WatchHub
-from pyetcd.peer.stream_out import Outbox as PeerOutbox
+from pyetcd.store.mvcc.watch.hub import WatchHub
 
 
 class Outbox(Protocol):

@@ -11,7 +11,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 
-from pyetcd.logs.gotext import quote
+from pyetcd.base.gotext import quote
 from pyetcd.net.urls import Url, UrlError, cluster_text, join_urls, split_host_port
 
 

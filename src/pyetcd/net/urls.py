@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from pyetcd.logs.gotext import quote
+from pyetcd.base.gotext import quote
 from pyetcd.net.passwords import without_passwords
 
 

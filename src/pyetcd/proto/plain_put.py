@@ -14,9 +14,9 @@ from typing import Final, TypeAlias
 
 from google.protobuf.message import Message
 
+from pyetcd.base.runtime.compiler_hints import mypyc_attr
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
 from pyetcd.proto.splice import varint_end, varint_of
-from pyetcd.runtime.compiler_hints import mypyc_attr
 
 _KEY: Final = 0x0A  # field 1, bytes
 _VALUE: Final = 0x12  # field 2, bytes

@@ -17,7 +17,7 @@ the table of errors only after a call has failed.
 
 from __future__ import annotations
 
-from pyetcd.runtime.version import API_VERSION as API_VERSION
+from pyetcd.base.runtime.version import API_VERSION as API_VERSION
 
 ATTEMPTS_MAX = 100
 RETRY_SECONDS = 0.025

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
-from pyetcd.runtime.compiler_hints import mypyc_attr
+from pyetcd.base.runtime.compiler_hints import mypyc_attr
 
 NONE: Final = 0
 NO_LIMIT: Final = 2**64 - 1

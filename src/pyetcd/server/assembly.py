@@ -15,51 +15,51 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from pyetcd import logs
 from pyetcd._native import FAILURES, Appender, Wake
-from pyetcd.api.entrances import Entrances
-from pyetcd.api.interceptors.permissions import peer_refusal
-from pyetcd.api.server import ClientServer, Recorders
-from pyetcd.api.telemetry import http2_debug
-from pyetcd.api.telemetry.http2_debug import Authorities
-from pyetcd.api.tls.certificates import Certificates
-from pyetcd.auth.provider import make_tokens
-from pyetcd.auth.tokens import Tokens
+from pyetcd.base import logs
+from pyetcd.base.metrics import Registry
 from pyetcd.config.server_config import DiscoveryConfig, ServerConfig
-from pyetcd.lease.lease import BadLease
-from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.archive_seam import Archive
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.discovery import DiscoveryClient
 from pyetcd.member.bootstrap.forced_again import ForcedBefore, check_forcing_again
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster
 from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.instruments import instrument
+from pyetcd.member.integrity.corruption import Undecided
 from pyetcd.member.member import Member
+from pyetcd.member.peer import replies
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.endpoints import PeerHandlers
+from pyetcd.member.peer.port import PeerPort, Response
+from pyetcd.member.peer.protocol import AUTOPILOT
+from pyetcd.member.peer.wire import PeerWire
 from pyetcd.member.peer_service import PeerService
 from pyetcd.member.telemetry.loop_lag import LoopLag
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.member.telemetry.process_metrics import ProcessMetrics
-from pyetcd.metrics import Registry
-from pyetcd.peer import replies
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.endpoints import PeerHandlers
-from pyetcd.peer.port import PeerPort, Response
-from pyetcd.peer.protocol import AUTOPILOT
-from pyetcd.peer.wire import PeerWire
+from pyetcd.server.api.interceptors.permissions import peer_refusal
+from pyetcd.server.api.listeners import Entrances
+from pyetcd.server.api.server import ClientServer, Recorders
+from pyetcd.server.api.telemetry import http2_debug
+from pyetcd.server.api.telemetry.http2_debug import Authorities
 from pyetcd.server.descriptors import ConnectionLimits
 from pyetcd.server.host import Host
+from pyetcd.server.port.process_metrics import ProcessMetrics
+from pyetcd.server.port.tls.certificates import Certificates
 from pyetcd.server.taking_over import once_free
-from pyetcd.storage.files import Files
+from pyetcd.store.auth.provider import make_tokens
+from pyetcd.store.auth.tokens import Tokens
+from pyetcd.store.lease.lease import BadLease
+from pyetcd.store.storage.files import Files
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
-    from pyetcd.api.telemetry.audit_writer import AuditWriter
-    from pyetcd.api.telemetry.tracing import Tracing
-    from pyetcd.api.tls.expiry import Expiry
-    from pyetcd.autopilot.pilot import Autopilot
-    from pyetcd.autopilot.rejoining import Rejoining
+    from pyetcd.server.api.telemetry.audit_writer import AuditWriter
+    from pyetcd.server.api.telemetry.tracing import Tracing
+    from pyetcd.server.autopilot.pilot import Autopilot
+    from pyetcd.server.autopilot.rejoining import Rejoining
+    from pyetcd.server.port.tls.expiry import Expiry
 
 _log = logs.get("etcd")
 
@@ -160,8 +160,8 @@ def _open_archive(config: ServerConfig) -> Callable[[Member, Opened, Registry], 
     """Open the archive, if there is one, and return the function that makes a member's archiver for it."""
     if not config.archive.location:
         return None
-    from pyetcd.archive.archiver import Archiver
-    from pyetcd.archive.objects import open_objects
+    from pyetcd.server.archive.archiver import Archiver
+    from pyetcd.server.archive.objects import open_objects
 
     objects = open_objects(config.archive.location, config.archive.key_file, may_create=True)
     return lambda member, opened, registry: Archiver(member, opened, objects, registry, time.time)
@@ -321,7 +321,7 @@ def _watch_expiry(
     """Return the part that warns before a certificate of either port expires, or None without TLS."""
     if not certificates.in_use:
         return None
-    from pyetcd.api.tls.expiry import Expiry
+    from pyetcd.server.port.tls.expiry import Expiry
 
     connected = {"clients": server.certificates, "peers": wire.server.certificates}
     expiry = Expiry(config, certificates.in_use, connected, time.time)

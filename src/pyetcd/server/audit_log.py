@@ -6,12 +6,12 @@ import asyncio
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
 from pyetcd.config.server_config import AuditConfig
-from pyetcd.logs.gotext import os_error
 
 if TYPE_CHECKING:
-    from pyetcd.api.telemetry.audit_writer import AuditWriter
+    from pyetcd.server.api.telemetry.audit_writer import AuditWriter
 
 # A stream is never rotated: that would rename the link in /dev.
 _STREAMS = {
@@ -30,9 +30,9 @@ def open_audit(
     """Return the writer, or None if auditing is off. Raise CannotAudit."""
     if not config.path:
         return None
-    from pyetcd.api.telemetry.audit_writer import AuditStream, AuditWriter
+    from pyetcd.base.logs.files import File
     from pyetcd.config.rotation_config import rotation_of
-    from pyetcd.logs.files import File
+    from pyetcd.server.api.telemetry.audit_writer import AuditStream, AuditWriter
 
     if config.path in _STREAMS:
         return AuditWriter(AuditStream(_STREAMS[config.path], _now), executor, loop, _now)

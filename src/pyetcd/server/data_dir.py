@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pyetcd import logs
-from pyetcd.cluster.datadir import SEEN_CLUSTER
-from pyetcd.logs.gotext import os_error
-from pyetcd.storage.files import Files
-from pyetcd.storage.wal.segments import ASIDE
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
+from pyetcd.store.cluster.datadir import SEEN_CLUSTER
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.wal.segments import ASIDE
 
 _log = logs.get("etcdmain")
 

@@ -7,9 +7,9 @@ import gc
 import socket
 from collections.abc import Awaitable, Callable
 
-from pyetcd.autopilot.rejoining import Rejoining
 from pyetcd.member.member import Member
-from pyetcd.peer.wire import PeerWire
+from pyetcd.member.peer.wire import PeerWire
+from pyetcd.server.autopilot.rejoining import Rejoining
 from pyetcd.server.host import Controller, End, Host
 
 

@@ -13,13 +13,13 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from pyetcd.runtime.collector import COLLECTED_AFTER
+from pyetcd.base.runtime.collector import COLLECTED_AFTER
 from pyetcd.server.descriptors import raise_limit
 from pyetcd.server.systemd import notify_ready, passed_sockets
 
 if TYPE_CHECKING:
     from pyetcd.member.member import Member
-    from pyetcd.peer.wire import PeerWire
+    from pyetcd.member.peer.wire import PeerWire
 
 End = Callable[[int], None]
 

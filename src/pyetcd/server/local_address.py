@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
 
 _log = logs.get("embed")

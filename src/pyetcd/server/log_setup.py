@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
+from pyetcd.base.logs.sinks import DescriptorSink
+from pyetcd.base.logs.thread import Sink
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.server_config import LogConfig
-from pyetcd.logs.gotext import os_error
-from pyetcd.logs.sinks import DescriptorSink
-from pyetcd.logs.thread import Sink
 
 if TYPE_CHECKING:
-    from pyetcd.logs.files import Rotation
+    from pyetcd.base.logs.files import Rotation
 
 JOURNAL: Final = "systemd/journal"
 _ONE_FILE: Final = "--log-outputs requires a single file path when --log-rotate-config-json is defined"
@@ -46,7 +46,7 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
                 "running with systemd/journal but other '--log-outputs' values "
                 f"({given}) are configured with 'default'; override 'default' value with something else"
             )
-        from pyetcd.logs.journal import SOCKET, Journal
+        from pyetcd.base.logs.journal import SOCKET, Journal
 
         try:
             return [Journal(DescriptorSink(2))]
@@ -63,7 +63,7 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
         elif output == "stdout":
             sinks.append(DescriptorSink(1))
         else:
-            from pyetcd.logs.files import File
+            from pyetcd.base.logs.files import File
 
             try:
                 sinks.append(File(_path(output), rotation))

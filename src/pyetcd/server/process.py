@@ -11,7 +11,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
 from pyetcd.config.assemble import from_settings, with_defaults
 from pyetcd.config.checks import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
 from pyetcd.config.environment import cleaned
@@ -26,7 +27,6 @@ from pyetcd.config.flags import (
 from pyetcd.config.memory_limit import memory_limit_bytes
 from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.gotext import os_error
 from pyetcd.server import slow_build
 from pyetcd.server.log_setup import set_up_logs
 
@@ -102,7 +102,7 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
 
 def _from_file(path: str, settings: Settings, variables: Mapping[str, str]) -> ServerConfig:
     from pyetcd.config.config_file import check_ignored_settings, parse_file
-    from pyetcd.storage.files import OsFiles
+    from pyetcd.store.storage.files import OsFiles
 
     try:
         data = OsFiles().read(path)
@@ -126,13 +126,13 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     faulthandler.enable(all_threads=False)
     faulthandler.register(signal.SIGQUIT, chain=True)
 
-    from pyetcd.runtime.loop import run as run_loop
+    from pyetcd.base.runtime.loop import run as run_loop
     from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
     from pyetcd.server.default_host import default_host
     from pyetcd.server.host import OwnProcess
     from pyetcd.server.refusals import UNFORESEEN, lacks_threads, log_fields
     from pyetcd.server.run import run
-    from pyetcd.storage.files import OsFiles
+    from pyetcd.store.storage.files import OsFiles
 
     host, why_not = default_host()
     config = with_defaults(config, host, memory_limit_bytes())

@@ -11,23 +11,23 @@ import errno
 from threading import Thread
 from typing import Final
 
-from pyetcd.api.entrances import Unclaimed
-from pyetcd.api.tls.certificates import BadCertificate
-from pyetcd.archive.errors import ArchiveError
-from pyetcd.auth.tokens import BadTokenOptions
-from pyetcd.cluster._standing.errors import standing_of
-from pyetcd.cluster._standing.table import remedy
-from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.cluster.datadir import DataDirError
-from pyetcd.cluster.versions import NewerCluster
+from pyetcd.base.runtime.threads import is_refused_thread
 from pyetcd.config.checks import TracingUnavailable
-from pyetcd.member.admin.corruption import Inconsistent, PeersInconsistent
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
+from pyetcd.member.integrity.corruption import Inconsistent, PeersInconsistent
 from pyetcd.net.listen import CannotListen
-from pyetcd.runtime._threads import is_refused_thread
+from pyetcd.server.api.listeners import Unclaimed
+from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.audit_log import CannotAudit
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.wal import WalCorrupt, WalError
+from pyetcd.server.port.tls.certificates import BadCertificate
+from pyetcd.store.auth.tokens import BadTokenOptions
+from pyetcd.store.cluster.bootstrap import BadCluster
+from pyetcd.store.cluster.datadir import DataDirError
+from pyetcd.store.cluster.standing.errors import standing_of
+from pyetcd.store.cluster.standing.table import remedy
+from pyetcd.store.cluster.versions import NewerCluster
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.wal import WalCorrupt, WalError
 
 UNFORESEEN: Final = "failed to start"
 

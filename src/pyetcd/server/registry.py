@@ -6,17 +6,17 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import contextmanager
 from logging import NullHandler
 
+from pyetcd.base.gotext import os_error
 from pyetcd.client.aio.client import AsyncClient
 from pyetcd.client.errors import EtcdError
 from pyetcd.client.log import logger
 from pyetcd.client.results import KeyValue
 from pyetcd.config.server_config import DiscoveryConfig
-from pyetcd.logs.gotext import os_error
 from pyetcd.member.bootstrap.discovery import DiscoveryFailed, Registered, RegistryError
 from pyetcd.net.dialing import split_user, uses_tls
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.errors import AUTH_FAILED
-from pyetcd.storage.files import Files
+from pyetcd.store.storage.files import Files
 
 
 class EtcdRegistry:

@@ -5,6 +5,6 @@ The server prints it when it refuses to start, and `etcdutl` when it finds damag
 
 from typing import Final
 
-from pyetcd.cluster._standing.table import Standing, remedy
+from pyetcd.store.cluster.standing.table import Standing, remedy
 
 REPLACE: Final = remedy(Standing.DAMAGED)

@@ -10,35 +10,35 @@ from contextlib import AsyncExitStack, closing
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.api.entrances import ListenerFailed, bind_all
-from pyetcd.api.tls.certificates import Certificates
-from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
-from pyetcd.cluster._standing.errors import Unfit
-from pyetcd.cluster.datadir import DataDir, has_log
+from pyetcd.base import logs
 from pyetcd.config.processor_limit import processor_limit
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.config_log import log_start
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_initial
-from pyetcd.member.lost_files import FilesLost, await_restore
+from pyetcd.member.health.lost_files import FilesLost, await_restore
 from pyetcd.member.member import Member
 from pyetcd.net.listen import Sockets
-from pyetcd.server._descriptor_watch import watch_descriptors
+from pyetcd.server.api.listeners import ListenerFailed, bind_all
 from pyetcd.server.assembly import Outside, assemble
 from pyetcd.server.audit_log import open_audit
+from pyetcd.server.descriptor_watch import watch_descriptors
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, TooFewDescriptors, connections
 from pyetcd.server.host import Controller, Host
 from pyetcd.server.local_address import local_address
+from pyetcd.server.port.tls.certificates import Certificates
+from pyetcd.server.port.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, lacks_threads, log_fields
-from pyetcd.storage.backend import BackendFailed
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.files import Files, OsFiles
-from pyetcd.storage.paging import Paging
+from pyetcd.store.cluster.datadir import DataDir, has_log
+from pyetcd.store.cluster.standing.errors import Unfit
+from pyetcd.store.storage.backend import BackendFailed
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.files import Files, OsFiles
+from pyetcd.store.storage.paging import Paging
 
 if TYPE_CHECKING:
-    from pyetcd.autopilot.pilot import Autopilot
+    from pyetcd.server.autopilot.pilot import Autopilot
 
 _log = logs.get("etcd")
 
@@ -55,7 +55,7 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
     parts = config.prefix_quota, config.auto_defrag, config.auto_disarm, config.auto_promote_learners
     if not (config.autopilot or any(parts)):
         return await _run_once(config, host, files, pool, None)
-    from pyetcd.autopilot.pilot import Autopilot
+    from pyetcd.server.autopilot.pilot import Autopilot
     from pyetcd.server.healing_host import HealingHost
 
     pilot = Autopilot(config, files, time.time, random.SystemRandom())
@@ -95,7 +95,7 @@ async def _start_and_serve(
                 lock_memory()
             tracing = None
             if config.tracing.enabled:
-                from pyetcd.api.telemetry.tracing import Tracing
+                from pyetcd.server.api.telemetry.tracing import Tracing
 
                 tracing = Tracing(config.tracing, time.time, loop.call_soon_threadsafe)
                 undo.push_async_callback(loop.run_in_executor, executor, tracing.close)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.metrics import histogram
+from pyetcd.base.metrics import histogram
 
 SLOW: Final = "this build is slow, because its modules are not compiled"
 REMEDY: Final = "in a clone, run `make setup`, or install what `make tarball` or `make wheel` builds"

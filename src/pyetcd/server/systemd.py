@@ -14,8 +14,8 @@ import socket
 from collections.abc import Mapping, MutableMapping
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.logs.gotext import os_error
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
 
 VARIABLE: Final = "NOTIFY_SOCKET"
 FIRST_DESCRIPTOR: Final = 3

@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from pyetcd import logs
-from pyetcd.storage.bolt import DatabaseLocked
-from pyetcd.storage.wal import WalLocked
+from pyetcd.base import logs
+from pyetcd.store.storage.bolt import DatabaseLocked
+from pyetcd.store.storage.wal import WalLocked
 
 T = TypeVar("T")
 

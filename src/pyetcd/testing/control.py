@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from multiprocessing.connection import Connection
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.member.member import Member
-from pyetcd.peer.wire import PeerWire
+from pyetcd.member.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
 from pyetcd.server.host import OwnProcess
 from pyetcd.testing.channel import OPENED, POLL_SECONDS, READY

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, Unpack, cast
 
-from pyetcd._quorum import quorum_of
+from pyetcd.base.quorum import quorum_of
 from pyetcd.server.launching import Addressed, Setting, anchored, command_line, free_port
 from pyetcd.testing.channel import READY
 from pyetcd.testing.process import NoAnswer, NotReady, Process

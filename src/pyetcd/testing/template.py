@@ -11,7 +11,7 @@ from multiprocessing.connection import Connection
 from typing import NoReturn
 
 # `serve` imports these late. The template imports them once for all members.
-import pyetcd.runtime.loop
+import pyetcd.base.runtime.loop
 import pyetcd.server.data_dir
 import pyetcd.server.default_host
 import pyetcd.server.run  # noqa: F401

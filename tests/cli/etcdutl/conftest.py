@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd import logs
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from tests.cli.etcdutl.utl_runner import Made, Utl, make_snapshot
 from tests.go_programs import go_program
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from pyetcd.storage.files import Data, OsFiles
+from pyetcd.store.storage.files import Data, OsFiles
 
 
 class Killed(BaseException):

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.defrag import PREFIX, defragment_now
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import KEY, META, revision_key
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.defrag import PREFIX, defragment_now
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.schema import KEY, META, revision_key
 from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
 from tests.cli.etcdutl.utl_runner import Utl, content, make_database
 from tests.support.direct_storage import close_now

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.etcdutl.restore import Immediate
-from pyetcd.cluster.migration import needed_version
-from pyetcd.cluster.versions import Version
 from pyetcd.proto.membership_pb2 import ClusterVersionSetRequest
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import DowngradeVersionTestRequest, PutRequest
-from pyetcd.storage.schema import META
-from pyetcd.storage.wal import HardState, LogEntry, Wal
+from pyetcd.store.cluster.migration import needed_version
+from pyetcd.store.cluster.versions import Version
+from pyetcd.store.storage.schema import META
+from pyetcd.store.storage.wal import HardState, LogEntry, Wal
 from tests.cli.etcdutl.crash_files import StepFiles
 from tests.cli.etcdutl.utl_runner import Utl, content, make_database
 

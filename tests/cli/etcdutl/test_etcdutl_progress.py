@@ -11,9 +11,9 @@ import pytest
 
 from pyetcd.cli.etcdutl.progress import LONG_BYTES
 from pyetcd.proto.splice import key_value
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import parse_revision_key, revision_key
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.schema import parse_revision_key, revision_key
 from tests.cli.etcdutl.utl_runner import Made
 
 ETCDUTL = Path(sys.executable).parent / "etcdutl"

@@ -13,8 +13,6 @@ import pytest
 
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
-from pyetcd.cluster.bootstrap import read_metadata
-from pyetcd.cluster.datadir import DataDir, DataDirError, move_aside, note_seen_cluster, prepare
 from pyetcd.proto.rpc_pb2 import (
     MemberListRequest,
     MemberListResponse,
@@ -22,11 +20,13 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from pyetcd.storage.bolt import Database, page
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, parse_revision_key, revision_key
-from pyetcd.storage.snap import Snapshots
-from pyetcd.storage.wal import LogEntry, read_only
+from pyetcd.store.cluster.bootstrap import read_metadata
+from pyetcd.store.cluster.datadir import DataDir, DataDirError, move_aside, note_seen_cluster, prepare
+from pyetcd.store.storage.bolt import Database, page
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, parse_revision_key, revision_key
+from pyetcd.store.storage.snap import Snapshots
+from pyetcd.store.storage.wal import LogEntry, read_only
 from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
 from tests.cli.etcdutl.utl_runner import Made, Utl, content, make_database
 from tests.interop.servers import Etcd, Server

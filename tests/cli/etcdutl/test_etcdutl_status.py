@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage.schema import KEY, META, revision_key
+from pyetcd.store.storage.schema import KEY, META, revision_key
 from tests.cli.etcdutl.utl_runner import Made, Utl, make_database, sealed
 
 TABLE = """\

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.etcdutl import main
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Database
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
 from tests.interop.servers import READY, free_port
 from tests.support.direct_storage import close_now
 

@@ -7,13 +7,7 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import Message
 
-from pyetcd.auth.caller import Caller
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import new_member
-from pyetcd.lease.lease import MANY_KEYS
 from pyetcd.member.client_requests.writes import MAX_APPLY_GAP
-from pyetcd.mvcc.answer import finish
-from pyetcd.mvcc.reader import MissingRecord
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     Compare,
@@ -26,6 +20,12 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.raft import EntryType
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import new_member
+from pyetcd.store.lease.lease import MANY_KEYS
+from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.reader import MissingRecord
 from tests.member import virtual_time
 from tests.member.driven_members import FedMember, Log, fed, leases_of
 from tests.member.whole_members import content

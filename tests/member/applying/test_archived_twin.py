@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.archive.backlog import Backlog
-from pyetcd.archive.batches import Moment
-from pyetcd.archive.catalog import Catalog
-from pyetcd.archive.layout import Base, SegmentHeader, Timeline, part_names, timeline_name
-from pyetcd.archive.objects import open_objects
-from pyetcd.archive.replay import Wish, rebuild
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.server.archive.backlog import Backlog
+from pyetcd.server.archive.batches import Moment
+from pyetcd.server.archive.catalog import Catalog
+from pyetcd.server.archive.layout import Base, SegmentHeader, Timeline, part_names, timeline_name
+from pyetcd.server.archive.objects import open_objects
+from pyetcd.server.archive.replay import Wish, rebuild
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.member import virtual_time
 from tests.member.driven_members import Log, fed
 from tests.member.random_log import Author

@@ -23,8 +23,8 @@ NESTED = TxnRequest(success=[{"request_txn": {"success": [{"request_put": COPY}]
 def test_puts_with_ignore_value_wait_for_a_full_write_buffer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, copy: Message
 ) -> None:
-    monkeypatch.setattr("pyetcd.storage.backend.COMMIT_BYTES", 2 * len(VALUE))
-    monkeypatch.setattr("pyetcd.storage.backend.FULL_BYTES", BUFFERED * len(VALUE))
+    monkeypatch.setattr("pyetcd.store.storage.backend.COMMIT_BYTES", 2 * len(VALUE))
+    monkeypatch.setattr("pyetcd.store.storage.backend.FULL_BYTES", BUFFERED * len(VALUE))
 
     async def scenario() -> None:
         async with serving(configured(tmp_path), UnsyncedFiles()) as member:

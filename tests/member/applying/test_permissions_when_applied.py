@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pyetcd.auth.caller import Caller
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import AuthUserRevokeRoleRequest, PutRequest
+from pyetcd.store.auth.caller import Caller
 from tests.member import virtual_time
 from tests.member.driven_members import Log, fed
 from tests.support.member.users import allow

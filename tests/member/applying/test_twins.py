@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 import pyetcd
-from pyetcd.mvcc import store
+from pyetcd.store.mvcc import store
 from tests.member import twin_members, virtual_time
 from tests.member.twin_members import WAYS, apply, difference, read_record, write
 from tests.support.missing import missing

@@ -9,19 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster import changes
-from pyetcd.cluster.bootstrap import Beginning, NewCluster
-from pyetcd.cluster.datadir import Forgotten, note
-from pyetcd.cluster.members import Member
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState
 from pyetcd.raft.codec import conf_change_of
-from pyetcd.storage import wal
-from pyetcd.storage.bolt import database
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.bootstrap import Beginning, NewCluster
+from pyetcd.store.cluster.datadir import Forgotten, note
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.storage import wal
+from pyetcd.store.storage.bolt import database
+from pyetcd.store.storage.files import OsFiles
 from tests.member.driven_members import BareMember, bare, elect, settle
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import serving

@@ -9,16 +9,16 @@ from typing import NamedTuple
 import pytest
 
 from pyetcd.cli.etcdutl.check import look_at
-from pyetcd.cluster import changes
-from pyetcd.cluster.bootstrap import metadata
-from pyetcd.cluster.datadir import DataDir, make_directory
-from pyetcd.cluster.members import to_json
-from pyetcd.cluster.membership import CLUSTER, MEMBERS
 from pyetcd.raft import Entry
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
-from pyetcd.storage.wal import HardState, Wal, WalCorrupt, read_only
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.bootstrap import metadata
+from pyetcd.store.cluster.datadir import DataDir, make_directory
+from pyetcd.store.cluster.members import to_json
+from pyetcd.store.cluster.membership import CLUSTER, MEMBERS
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
+from pyetcd.store.storage.wal import HardState, Wal, WalCorrupt, read_only
 from tests.member.driven_members import bare
 from tests.member.whole_members import configured
 from tests.support.direct_storage import DirectAppender, close_now

@@ -9,20 +9,20 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.bootstrap import BadCluster, Beginning, new_cluster
-from pyetcd.cluster.members import Member, new_member, to_json
 from pyetcd.config.server_config import DiscoveryConfig, ServerConfig, TlsConfig
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.joining import find_cluster, find_initial
+from pyetcd.member.peer.wire import Unreachable
 from pyetcd.net import dns
 from pyetcd.net.urls import Url, parse_urls
-from pyetcd.peer.wire import Unreachable
 from pyetcd.server.registry import EtcdRegistry
+from pyetcd.store.cluster.bootstrap import BadCluster, Beginning, new_cluster
+from pyetcd.store.cluster.members import Member, new_member, to_json
 from tests.member import virtual_time
 from tests.member.driven_members import bare, settle
 from tests.member.member_seams import InPlace, UnsyncedFiles
+from tests.member.peer.fake_calls import Answer, Request, Wire, silent
 from tests.member.whole_members import configured
-from tests.peer.fake_calls import Answer, Request, Wire, silent
 from tests.support.log_lines import warnings
 
 NAMES = ("a", "b", "c")

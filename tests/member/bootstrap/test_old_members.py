@@ -14,16 +14,16 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.etcdutl.check import look_at
-from pyetcd.cluster import changes
-from pyetcd.cluster.datadir import DataDir, DataDirError
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.v2store import membership_json
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import ConfState, Entry, EntryType
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.schema import CONF_STATE, META
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.datadir import DataDir, DataDirError
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.schema import CONF_STATE, META
 from tests.member.driven_members import bare
 from tests.member.whole_members import configured, put, serving
 from tests.support.member.old_directories import FILES, FORMER, OTHER, OWN, THIRD, ids, write

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.member import Member
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
-from pyetcd.storage.wal import WalCorrupt
-from pyetcd.storage.wal.segments import FIRST_NAME
+from pyetcd.store.cluster.datadir import DataDirError
+from pyetcd.store.storage.wal import WalCorrupt
+from pyetcd.store.storage.wal.segments import FIRST_NAME
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, opened, put, serving

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.cluster.datadir import DataDirError
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.raft import HardState
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import WalCorrupt
+from pyetcd.store.cluster.bootstrap import BadCluster
+from pyetcd.store.cluster.datadir import DataDirError
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import WalCorrupt
 from tests.member.driven_members import BareMember, bare, elect, settle
 from tests.support.direct_storage import close_now
 from tests.support.member.opening import NAMES, config, member, stop, trio

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.mvcc.answer import finish
-from pyetcd.mvcc.restore import Indexer, Restored, restore, take_indexer
-from pyetcd.mvcc.revision import TOMBSTONE, MalformedRevision, bucket_key, revision_of
 from pyetcd.proto.splice import key_value
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import DatabaseCorrupt, page
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.restore import Indexer, Restored, restore, take_indexer
+from pyetcd.store.mvcc.revision import TOMBSTONE, MalformedRevision, bucket_key, revision_of
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import DatabaseCorrupt, page
+from pyetcd.store.storage.files import OsFiles
 from tests.go_programs import REPOSITORY
 from tests.interop.servers import Etcd
 from tests.support.missing import missing

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import Message as Request
 
-from pyetcd.cluster.bootstrap import set_version
-from pyetcd.cluster.versions import SERVER
 from pyetcd.config.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto import rpc_pb2 as rpc
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Message, MessageType
+from pyetcd.store.cluster.bootstrap import set_version
+from pyetcd.store.cluster.versions import SERVER
 from tests.member import virtual_time
 from tests.member.whole_members import Served, Three, Voters, ask, level, until, voting
 

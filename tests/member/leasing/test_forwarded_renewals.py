@@ -12,16 +12,16 @@ from unittest import mock
 import pytest
 
 from pyetcd.member.member import Member
+from pyetcd.member.peer.endpoints import Response
+from pyetcd.member.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
+from pyetcd.member.peer.port import PeerPort
+from pyetcd.member.peer.protocol import LEASES, LEASES_INTERNAL
 from pyetcd.member.peer_service import PeerService
-from pyetcd.peer.endpoints import Response
-from pyetcd.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
-from pyetcd.peer.port import PeerPort
-from pyetcd.peer.protocol import LEASES, LEASES_INTERNAL
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest
 from pyetcd.raft import Message, MessageType
+from tests.member.peer.fake_calls import Meta, Request
 from tests.member.virtual_time import run, stand_still
 from tests.member.whole_members import ELECTION_MS, Voters, ask, voting
-from tests.peer.fake_calls import Meta, Request
 from tests.support.peer.exchanges import handlers_of
 
 LEASE, TTL_SECONDS = 7, 60

@@ -13,12 +13,8 @@ import pytest
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.lease import lessor as lessor_module
-from pyetcd.lease.lease import Lease
-from pyetcd.lease.revoker import BATCH_MAX
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
-from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import Lease as Record
 from pyetcd.proto.rpc_pb2 import (
@@ -37,9 +33,13 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.proto.splice import key_value
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.lease import lessor as lessor_module
+from pyetcd.store.lease.lease import Lease
+from pyetcd.store.lease.revoker import BATCH_MAX
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.member import virtual_time, whole_members
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import ask, serving

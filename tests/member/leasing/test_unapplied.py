@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.lease.lease import MAX_TTL_SECONDS
-from pyetcd.member.leasing._unapplied import Unapplied, WholeLog
+from pyetcd.member.leasing.unapplied import Unapplied, WholeLog
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Compacted, Entry
+from pyetcd.store.lease.lease import MAX_TTL_SECONDS
 
 MIN_TTL = 2
 

@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, make_directory
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.side_files import check_not_barred
-from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.amnesia import CERTAIN_SECONDS, Amnesia
+from pyetcd.member.bootstrap.checks import CannotOpen
+from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
-from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
+from pyetcd.store.cluster.datadir import DataDir, Forgotten, make_directory
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.side_files import check_not_barred
 from tests.member import virtual_time
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.small_cluster import member

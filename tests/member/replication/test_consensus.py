@@ -18,7 +18,7 @@ from pyetcd.raft import (
     ProposalDropped,
 )
 from pyetcd.raft.codec import encode_conf_change
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
 from tests.support.log_lines import warnings
 from tests.support.member.consensus import DEADLINE_SECONDS, MEMBER, SoleVoter
 from tests.support.waiting import until

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.member.chores import compact_at
 from pyetcd.member.member import Member
 from pyetcd.member.replication.snapshot_out import GaveWay
+from pyetcd.member.upkeep.chores import compact_at
 from pyetcd.proto import errors
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run

@@ -14,8 +14,8 @@ import pytest
 
 from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.storage.bolt import database
-from pyetcd.storage.files import Files
+from pyetcd.store.storage.bolt import database
+from pyetcd.store.storage.files import Files
 from tests.member.member_seams import Network, SlowDisk, UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import Voters, config_of, content, put, running, until

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, Message, MessageType
-from pyetcd.storage.wal import HardState, read_only
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage.wal import HardState, read_only
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run
 from tests.member.whole_members import Voters, content, put, until, voting

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.replication import retention, snapshot_out
 from pyetcd.member.replication.snapshot_in import Incoming
-from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
-from pyetcd.storage import schema
-from pyetcd.storage.bolt.meta import NO_FREELIST, SIZE, Meta, encode
-from pyetcd.storage.files import Data, OsFiles
-from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt.meta import NO_FREELIST, SIZE, Meta, encode
+from pyetcd.store.storage.files import Data, OsFiles
+from pyetcd.store.storage.received import NotTheSnapshot, ReceivedDatabase
 from tests.member.member_seams import Network, UnsyncedFiles
 from tests.member.whole_members import configured, leading, learner_of, level, running, until
 from tests.support.member.snapshots import fall_behind, installed, same, with_two, write

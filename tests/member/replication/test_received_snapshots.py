@@ -11,8 +11,6 @@ import pytest
 
 from pyetcd.member.member import Member
 from pyetcd.member.replication import snapshot_out
-from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.index import KeyIndex
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
@@ -25,7 +23,9 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.storage import schema
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.mvcc.index import KeyIndex
+from pyetcd.store.storage import schema
 from tests.member.member_seams import Network, UnsyncedFiles
 from tests.member.watching_clients import Streams
 from tests.member.whole_members import ask, leading, learner_of, level, put, running, until

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.bootstrap import Beginning
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.replication import snapshot_out
-from pyetcd.storage.bolt import database
-from pyetcd.storage.files import Data
+from pyetcd.store.cluster.bootstrap import Beginning
+from pyetcd.store.storage.bolt import database
+from pyetcd.store.storage.files import Data
 from tests.member import member_seams
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
 from tests.member.whole_members import configured, content, leading, learner_of, level, running, until

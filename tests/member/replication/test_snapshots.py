@@ -11,20 +11,20 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster.bootstrap import set_version
-from pyetcd.cluster.versions import Version
 from pyetcd.config.server_config import ArchiveConfig, ServerConfig
-from pyetcd.member.bootstrap._recent_entries import RecentEntries
+from pyetcd.member.bootstrap.recent_entries import RecentEntries
 from pyetcd.member.member import Member
 from pyetcd.member.replication import retention
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.raft import Entry
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.snap import Snapshot, decode
-from pyetcd.storage.wal import Replay, read_only
+from pyetcd.store.cluster.bootstrap import set_version
+from pyetcd.store.cluster.versions import Version
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.snap import Snapshot, decode
+from pyetcd.store.storage.wal import Replay, read_only
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.whole_members import configured, content, put, serving
 from tests.support.waiting import until_async

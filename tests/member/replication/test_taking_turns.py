@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd._native import Meta
-from pyetcd.containers.turns import LIGHT_BYTES
-from pyetcd.member.replication.fair_queue import ENTRY_BYTES, ProposalQueue, cost_of
+from pyetcd.base.containers.fair_queue import LIGHT_BYTES
+from pyetcd.member.replication.proposal_queue import ENTRY_BYTES, ProposalQueue, cost_of
 from pyetcd.member.replication.window import LOST_TICKS, WINDOW_BYTES, Window
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Applied
+from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.replication.peers import INTRODUCTION_SECONDS
-from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message
 from pyetcd.raft.codec import decode_message, encode_message
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Applied
 from tests.member import virtual_time
 from tests.member.small_cluster import member
 from tests.support.member.peers import GONE, LOCAL, NEW, OTHER, THIRD, M, World

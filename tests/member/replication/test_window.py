@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from pyetcd.member.replication.fair_queue import ProposalQueue, cost_of
+from pyetcd.member.replication.proposal_queue import ProposalQueue, cost_of
 from pyetcd.member.replication.window import FULL_SECONDS_BETWEEN_PROBES, LOST_TICKS, WINDOW_BYTES, Window
 from pyetcd.raft import Config, ConfState, MemoryStorage, Node, Snapshot, SnapshotMetadata
 from tests.support.member.rights import AllRights

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.member.bootstrap.config_log import log_start
 
 

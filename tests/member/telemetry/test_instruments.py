@@ -11,16 +11,16 @@ from types import SimpleNamespace
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from pyetcd.base.metrics import Registry
 from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.instruments import instrument
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts
+from pyetcd.member.peer.counters import Counters
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
-from pyetcd.metrics import Registry
-from pyetcd.peer.counters import Counters
 from pyetcd.proto.rpc_pb2 import CompactionRequest, LeaseGrantRequest, PutRequest
-from pyetcd.storage.files import OsFiles, Volume
+from pyetcd.server.port.process_metrics import Pauses, ProcessMetrics
+from pyetcd.store.storage.files import OsFiles, Volume
 from tests.member.driven_members import Log, fed
 from tests.member.member_seams import UnsyncedFiles
 from tests.member.virtual_time import run, stand_still

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from pyetcd.base.metrics import Registry
 from pyetcd.member.telemetry.loop_lag import INTERVAL_SECONDS, LoopLag
-from pyetcd.metrics import Registry
 from tests.support.clock import Clock
 
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyetcd import logs
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.raft_log import RaftLogger, leader_line
 
 

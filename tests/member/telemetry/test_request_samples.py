@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from pyetcd._native import Meta
-from pyetcd.auth.caller import Caller
 from pyetcd.member.telemetry.request_samples import CONNECTIONS_MAX, RequestSamples, prefix_of
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import (
@@ -16,6 +15,7 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from pyetcd.store.auth.caller import Caller
 
 META = Meta(peer="10.0.0.1:5", authority="", headers=[], certificate_names=["apiserver"])
 PUT = PlainPut(b"a/b", b"", 0)

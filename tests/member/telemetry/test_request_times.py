@@ -6,12 +6,11 @@ import json
 
 import pytest
 
+from pyetcd.base.metrics import HistogramVec, Registry
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.request_text import proposal_text, request_text
 from pyetcd.member.telemetry.request_times import GATHERED_MAX, RequestTimes
 from pyetcd.member.telemetry.slow_requests import SlowRequests
-from pyetcd.metrics import HistogramVec, Registry
-from pyetcd.mvcc.answer import Answer
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.rpc_pb2 import (
     AlarmRequest,
@@ -24,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from pyetcd.store.mvcc.answer import Answer
 from tests.support.clock import Clock
 from tests.support.metrics import exposed
 

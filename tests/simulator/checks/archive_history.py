@@ -8,12 +8,12 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.archive.catalog import Catalog, find
-from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.replay import ArchiveReplay, Wish
-from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
+from pyetcd.server.archive.catalog import Catalog, find
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.replay import ArchiveReplay, Wish
+from pyetcd.store.mvcc.answer import Answer, finish
 from tests.clusters.history import Outcome, Violation
 from tests.simulator.world.surroundings import EPOCH
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from pyetcd.storage.wal.segments import ASIDE
+from pyetcd.store.storage.wal.segments import ASIDE
 from tests.clusters.history import Violation
 from tests.simulator.world.cluster import Cluster
 from tests.simulator.world.machine import Machine

@@ -13,9 +13,9 @@ import asyncio
 import math
 from collections.abc import Sequence
 
-from pyetcd.cluster.members import Member
-from pyetcd.mvcc.answer import finish
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.mvcc.answer import finish
 from tests.clusters.history import Violation
 from tests.simulator.world.client import CallFailed, unary
 from tests.simulator.world.cluster import Cluster

@@ -6,8 +6,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.replay import Wish
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.retries import TURNED_AWAY
@@ -21,6 +19,8 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.replay import Wish
 from tests.clusters.history import Outcome, Violation, check, merge
 from tests.simulator.checks import archive_history
 from tests.simulator.checks.journal import OF_DISKS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from pyetcd import logs
+from pyetcd.base import logs
 from tests.clusters.history import Violation
 from tests.simulator.rare_states import State, enter, enter_logged
 from tests.simulator.world.clock import World

@@ -22,8 +22,8 @@ from google.protobuf.message import DecodeError
 from pyetcd.member.member import Member
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.raft import Entry
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Pin
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Pin
 
 FOUNDING_TERM = 1  # of the entries that add the first members
 WORD_BYTES = 8

@@ -18,13 +18,13 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from pyetcd.api.services.reply_in_pieces import ReplyInPieces
-from pyetcd.member.jobs import JobHandle
+from pyetcd.member.flow.jobs import JobHandle
 from pyetcd.member.member import Member
-from pyetcd.mvcc.answer import Answer, Job
-from pyetcd.mvcc.hash import KeyValueHash
-from pyetcd.mvcc.revision import whole_main
-from pyetcd.mvcc.store import Store
+from pyetcd.server.api.services.reply_in_pieces import ReplyInPieces
+from pyetcd.store.mvcc.answer import Answer, Job
+from pyetcd.store.mvcc.hash import KeyValueHash
+from pyetcd.store.mvcc.revision import whole_main
+from pyetcd.store.mvcc.store import Store
 from tests.simulator.rare_states import State, enter
 
 

@@ -36,11 +36,11 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
 
-from pyetcd.member._stranding import PROBE
+from pyetcd.member.health.stranding import PROBE
 from pyetcd.member.leasing.renewals import _Waiting
 from pyetcd.member.member import Member
 from pyetcd.raft import Entry, Message, MessageType, ReadState
-from pyetcd.storage.backend import CommitTimes
+from pyetcd.store.storage.backend import CommitTimes
 from tests.simulator.checks.durable_log import DurableLog
 from tests.simulator.checks.log_model import (
     FOUNDING_TERM,

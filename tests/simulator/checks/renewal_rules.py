@@ -16,8 +16,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pyetcd.member.member import Member
-from pyetcd.peer.lease_batch import decode_numbers
-from pyetcd.peer.protocol import LEASES
+from pyetcd.member.peer.lease_batch import decode_numbers
+from pyetcd.member.peer.protocol import LEASES
 from pyetcd.raft import Entry, Message, MessageType
 from tests.simulator.checks.raft_rules import Watcher
 from tests.simulator.checks.witness import renewals_in, request_in

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.member.member import Member
-from pyetcd.peer.lease_batch import LEASE_BATCH
-from pyetcd.peer.protocol import LEASES
+from pyetcd.member.peer.lease_batch import LEASE_BATCH
+from pyetcd.member.peer.protocol import LEASES
 from pyetcd.raft import Entry
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.machine import Machine

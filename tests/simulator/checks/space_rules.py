@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from pyetcd.autopilot.pleas import IdRequest
-from pyetcd.autopilot.space import Space
-from pyetcd.member.admin.auto_defrag import AutoDefrag
+from pyetcd.member.upkeep.auto_defrag import AutoDefrag
+from pyetcd.server.autopilot.id_requests import IdRequest
+from pyetcd.server.autopilot.space import Space
 from tests.simulator.world.cluster import Watched
 from tests.simulator.world.surroundings import current
 

@@ -5,13 +5,13 @@ from tests.simulator.defects.defect import defect
 IMAGINED = (
     defect(
         "the autopilot replaces a founder that starts late",
-        ("autopilot/decisions.py", "if member.has_served}", "if member.is_started}"),
+        ("server/autopilot/decisions.py", "if member.has_served}", "if member.is_started}"),
         schedule="a_founder_that_starts_late_keeps_its_id",
     ),
     defect(
         "the autopilot moves data aside before the removal",
         (
-            "autopilot/rejoining.py",
+            "server/autopilot/rejoining.py",
             "if refusal or decisions.successor(applicant, lists, has_data=True) is None:",
             "if False:",
         ),
@@ -20,7 +20,7 @@ IMAGINED = (
     defect(
         "the autopilot forgets that its member has begun to join",
         (
-            "autopilot/rejoining.py",
+            "server/autopilot/rejoining.py",
             "if may_found and has_claim:",
             "if may_found and has_claim and not applicant.lost_id:",
         ),
@@ -29,7 +29,7 @@ IMAGINED = (
     defect(
         "the autopilot founds a cluster beside the one that it has seen",
         (
-            "autopilot/rejoining.py",
+            "server/autopilot/rejoining.py",
             "not running and await pleas.are_empty(self._wire, silent)",
             "not running",
         ),
@@ -37,39 +37,43 @@ IMAGINED = (
     ),
     defect(
         "the autopilot clears the alarm CORRUPT while members differ",
-        ("autopilot/alarms.py", "why = await _disagreement(member)", 'why = ""'),
+        ("server/autopilot/alarms.py", "why = await _disagreement(member)", 'why = ""'),
         schedule="the_alarm_corrupt_stays_while_no_majority_agrees",
     ),
     defect(
         "the autopilot heals without disk space",
-        ("autopilot/rejoining.py", "            if missing:", "            if False:"),
+        ("server/autopilot/rejoining.py", "            if missing:", "            if False:"),
         schedule="healing_waits_for_disk_space",
     ),
     defect(
         "the autopilot defragments without disk space",
-        ("autopilot/space.py", "return not missing", "return True"),
+        ("server/autopilot/space.py", "return not missing", "return True"),
         schedule="defragmentation_waits_for_disk_space",
     ),
     defect(
         "the autopilot heals beside a voter that differs",
-        ("autopilot/replacing.py", "agreeing = agreeing_with(own, await", "agreeing = set(await"),
+        ("server/autopilot/replacing.py", "agreeing = agreeing_with(own, await", "agreeing = set(await"),
         schedule="half_of_the_voters_heal_nobody",
     ),
     defect(
         "the autopilot promotes a shadow",
-        ("member/admin/reconfigure.py", " and not member.stays_learner", ""),
+        ("member/membership/reconfigure.py", " and not member.stays_learner", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",
     ),
     defect(
         "the table lets no wiped member be healed",
-        ("cluster/_standing/table.py", 'directory",\n        healing=Healing.WITH_QUORUM,', 'directory",'),
+        (
+            "store/cluster/standing/table.py",
+            'directory",\n        healing=Healing.WITH_QUORUM,',
+            'directory",',
+        ),
         schedule="a_member_that_waits_behind_a_learner_founds_nothing",
     ),
 )
 
-_LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or applicant.token == token", "or token")
+_LEADER_TAKES_ANY_TOKEN = ("server/autopilot/decisions.py", "or applicant.token == token", "or token")
 _ONE_INCARNATION = (
-    "cluster/incarnation.py",
+    "store/cluster/incarnation.py",
     "return any(ours and theirs",
     "return False and any(ours and theirs",
 )
@@ -77,28 +81,28 @@ _ONE_INCARNATION = (
 OF_HEALING = (  # harm that the autopilot has done; the runs with a careless operator find it
     defect(
         "healing joins a member to another cluster",
-        ("autopilot/decisions.py", "or info.has_token(applicant.token)]", "or not founded]"),
-        ("autopilot/decisions.py", "and len(ids) > 1:", "and len(ids) > 9:"),
+        ("server/autopilot/decisions.py", "or info.has_token(applicant.token)]", "or not founded]"),
+        ("server/autopilot/decisions.py", "and len(ids) > 1:", "and len(ids) > 9:"),
         _LEADER_TAKES_ANY_TOKEN,
         schedule="a_member_whose_peers_are_in_two_clusters_waits",
     ),
     defect(
         "healing ignores the token",
-        ("autopilot/decisions.py", "or info.has_token(applicant.token)]", "or applicant.token]"),
+        ("server/autopilot/decisions.py", "or info.has_token(applicant.token)]", "or applicant.token]"),
         _LEADER_TAKES_ANY_TOKEN,
         schedule="machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token",
     ),
     defect(
         "healing removes a member that cannot write",
-        ("autopilot/rejoining.py", "        datadir.check_reachable(files, data_dir)\n", ""),
-        ("autopilot/rejoining.py", "            await self._commit(self._pending_claim)\n", ""),
+        ("server/autopilot/rejoining.py", "        datadir.check_reachable(files, data_dir)\n", ""),
+        ("server/autopilot/rejoining.py", "            await self._commit(self._pending_claim)\n", ""),
         schedule="a_link_to_nowhere_costs_no_member",
     ),
     defect(
         "healing undoes a restore",
         _ONE_INCARNATION,
         ("member/bootstrap/opening.py", "if identity.incarnation.origin == RESTORED and", "if False and"),
-        ("autopilot/decisions.py", "if theirs == own or not", "if theirs or not"),
+        ("server/autopilot/decisions.py", "if theirs == own or not", "if theirs or not"),
         schedule="a_rolling_restore_lasts",
     ),
     defect(
@@ -110,7 +114,7 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
     defect(
         "healing brings back a removed member",
         (
-            "autopilot/decisions.py",
+            "server/autopilot/decisions.py",
             "if applicant.has_data and (old is None or applicant.lost_id):",
             "if False:",
         ),
@@ -126,12 +130,12 @@ OF_HEALING = (  # harm that the autopilot has done; the runs with a careless ope
 OF_PROMOTIONS = (
     defect(
         "a healed learner stays one although the cluster is full anyway",
-        ("member/admin/auto_promote.py", "if not (is_packed and alarms.no_space):", "if True:"),
+        ("member/membership/auto_promote.py", "if not (is_packed and alarms.no_space):", "if True:"),
         schedule="a_full_cluster_gets_its_voter_back",
     ),
     defect(
         "a healed learner is promoted before it has applied its log",
-        ("autopilot/replacing.py", "return not why", "return True"),
+        ("server/autopilot/replacing.py", "return not why", "return True"),
         schedule="a_healed_learner_applies_its_log_before_it_votes",
     ),
     defect(
@@ -141,7 +145,7 @@ OF_PROMOTIONS = (
     ),
     defect(
         "a healed learner waits for an alarm that it may not raise",
-        ("member/admin/auto_disarm.py", "elif delays_vote or ", "elif "),
+        ("member/upkeep/auto_disarm.py", "elif delays_vote or ", "elif "),
         schedule="a_healed_learner_defragments_before_it_votes",
     ),
 )

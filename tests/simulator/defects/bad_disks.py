@@ -5,12 +5,20 @@ from tests.simulator.defects.defect import defect
 ONCE_THERE = (
     defect(
         "bad disks: a start reads the log from the page cache",
-        ("storage/wal/_last_segment.py", "match_disk(files, last.fd, last.path)", "files.fdatasync(last.fd)"),
+        (
+            "store/storage/wal/last_segment.py",
+            "match_disk(files, last.fd, last.path)",
+            "files.fdatasync(last.fd)",
+        ),
         schedule="writes_after_a_failed_sync_survive_a_power_cut",
     ),
     defect(
         "bad disks: a start reads the meta pages from the page cache",
-        ("storage/bolt/database.py", "match_disk(files, fd, path, 2 * PAGE_SIZE)", "files.fdatasync(fd)"),
+        (
+            "store/storage/bolt/database.py",
+            "match_disk(files, fd, path, 2 * PAGE_SIZE)",
+            "files.fdatasync(fd)",
+        ),
         schedule="the_commit_after_a_failed_one_survives_a_power_cut",
     ),
     defect(
@@ -42,7 +50,7 @@ IMAGINED = (
     ),
     defect(
         "bad disks: the database waits for the log for a minute at most",
-        ("storage/backend.py", "math.inf", "60.0"),
+        ("store/storage/backend.py", "math.inf", "60.0"),
         schedule="the_database_waits_for_a_log_that_hangs_for_minutes",
     ),
 )

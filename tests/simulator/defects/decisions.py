@@ -1,4 +1,4 @@
-"""Each rule of `autopilot/decisions.py`, weakened alone. The runs with drills find these."""
+"""Each rule of `server/autopilot/decisions.py`, weakened alone. The runs with drills find these."""
 
 from tests.simulator.defects.defect import Defect, defect
 
@@ -6,7 +6,7 @@ from tests.simulator.defects.defect import Defect, defect
 def _weakened(schedule: str, *rules: tuple[str, str, str]) -> list[Defect]:
     """Return the defects that one schedule shows. Each rule has its name, its text and a weaker text."""
     return [
-        defect(f"a weakened autopilot {name}", ("autopilot/decisions.py", old, new), schedule=schedule)
+        defect(f"a weakened autopilot {name}", ("server/autopilot/decisions.py", old, new), schedule=schedule)
         for name, old, new in rules
     ]
 

@@ -16,7 +16,7 @@ DEFECTS = (
     defect(
         "failover: writes are repeated before an entry of the new term is applied",
         (
-            "member/_assembly/reacting.py",
+            "member/assembly/reacting.py",
             "take(self.consensus.applied_term)",
             "take(self.consensus.node.term)",
         ),
@@ -24,23 +24,23 @@ DEFECTS = (
     ),
     defect(
         "failover: a write is repeated although its leader has announced no support",
-        ("member/client_requests/_lost_writes.py", "        if is_bound:\n", "        if batch:\n"),
-        ("member/client_requests/_lost_writes.py", " if is_bound else UNBOUND", ""),
+        ("member/client_requests/lost_writes.py", "        if is_bound:\n", "        if batch:\n"),
+        ("member/client_requests/lost_writes.py", " if is_bound else UNBOUND", ""),
         schedule="a_leader_without_support_is_waited_for",
     ),
     defect(
         "failover: a bound proposal goes to a leader that has been rolled back",
-        ("peer/peer.py", " and not self._reader.takes_bound_proposals:", " and False:"),
+        ("member/peer/peer.py", " and not self._reader.takes_bound_proposals:", " and False:"),
         schedule="a_late_proposal_never_reaches_a_leader_that_was_rolled_back",
     ),
     defect(
         "failover: a member that was cut off repeats a write",
-        ("member/_assembly/reacting.py", "self.lost_writes.stop_repeating()", "pass"),
+        ("member/assembly/reacting.py", "self.lost_writes.stop_repeating()", "pass"),
         schedule="a_cancellation_that_is_cut_off_too_overwrites_nothing",
     ),
     defect(
         "failover: candidates of an early election grant each other pre-votes",
-        ("member/replication/_early_election.py", "            return False\n", "            return True\n"),
+        ("member/leadership/early_election.py", "            return False\n", "            return True\n"),
         schedule="slow_disks_split_no_vote",
     ),
     defect(
@@ -55,18 +55,22 @@ DEFECTS = (
     ),
     defect(
         "failover: a member that was cut off proposes the writes that it has held",
-        ("member/_assembly/reacting.py", "self.writes.note_cut_off()", "pass"),
+        ("member/assembly/reacting.py", "self.writes.note_cut_off()", "pass"),
         schedule="a_held_write_whose_cancellation_is_cut_off_overwrites_nothing",
     ),
     defect(
         "failover: a watch is moved although it would get an event again",
-        ("mvcc/watch/_resuming.py", "skips_repeats or _has_no_event(history, watcher.shape, told)", "True"),
+        (
+            "store/mvcc/watch/resuming.py",
+            "skips_repeats or _has_no_event(history, watcher.shape, told)",
+            "True",
+        ),
         schedule="a_moved_watch_misses_and_repeats_no_event",
     ),
     defect(
         "failover: a moved watcher gets a notice for which it has not asked",
         (
-            "mvcc/watch/progress.py",
+            "store/mvcc/watch/progress.py",
             "revision\n        for watcher in stream.progress:",
             "revision\n        for watcher in watchers:",
         ),
@@ -74,32 +78,32 @@ DEFECTS = (
     ),
     defect(
         "failover: a watch that requires a leader is moved from a member that has none",
-        ("api/_stranded/table.py", "(EVERYONE, WATCHES, True, LEADERLESS, Action.REFUSE),", ""),
+        ("server/api/stranded/table.py", "(EVERYONE, WATCHES, True, LEADERLESS, Action.REFUSE),", ""),
         schedule="a_watch_that_requires_a_leader_moves_only_if_the_others_go_on",
     ),
     defect(
         "failover: a watch is moved because a leader without a quorum was still heard",
-        ("member/_stranding.py", "election_ticks and not self._contact.is_lost", "election_ticks"),
+        ("member/health/stranding.py", "election_ticks and not self._contact.is_lost", "election_ticks"),
         schedule="a_leader_in_a_minority_is_no_sign_that_the_others_go_on",
     ),
     defect(
         "failover: a waiter's connection moves without its wait",
-        ("api/_stranded/open_calls.py", " and meta.connection not in self._tied", ""),
+        ("server/api/stranded/open_calls.py", " and meta.connection not in self._tied", ""),
         schedule="renewals_stay_with_a_compacted_wait_for_a_lock",
     ),
     defect(
         "failover: a watch with a token is moved although the quorum may be lost",
-        ("api/_stranded/table.py", "False, Quorum.LIVES, Action.MOVE", "False, ALWAYS, Action.MOVE"),
+        ("server/api/stranded/table.py", "False, Quorum.LIVES, Action.MOVE", "False, ALWAYS, Action.MOVE"),
         schedule="a_watch_with_a_token_moves_only_if_a_quorum_lives",
     ),
     defect(
         "failover: clients are sent on although the quorum is known to be lost",
-        ("member/_stranding.py", "cause is Cause.NO_LEADER and self._are_too_many_down()", "False"),
+        ("member/health/stranding.py", "cause is Cause.NO_LEADER and self._are_too_many_down()", "False"),
         schedule="nothing_moves_if_a_second_member_falls_silent",
     ),
     defect(
         "disks: the database does not wait for the log",
-        ("storage/backend.py", "await log_synced()", "pass"),
+        ("store/storage/backend.py", "await log_synced()", "pass"),
         schedule="a_member_that_was_ahead_of_its_disk_starts_after_a_power_cut",
     ),
     defect(
@@ -127,7 +131,7 @@ DEFECTS = (
     ),
     defect(
         "failover: a member is stranded while it receives a snapshot",
-        ("member/_stranding.py", "is_applying or has_snapshot", "is_applying"),
+        ("member/health/stranding.py", "is_applying or has_snapshot", "is_applying"),
         schedule="a_member_that_catches_up_is_not_stranded",
     ),
 )

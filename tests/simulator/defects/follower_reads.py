@@ -36,7 +36,7 @@ DEFECTS = (
     ),
     defect(
         "follower reads: the term goes to a member that has not announced support",
-        ("peer/peer.py", " and self._reader.takes_bound_reads", ""),
+        ("member/peer/peer.py", " and self._reader.takes_bound_reads", ""),
         schedule="a_term_goes_only_between_members_that_both_have_the_gate",
     ),
 )

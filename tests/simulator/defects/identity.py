@@ -39,7 +39,7 @@ ONCE_THERE = (
     defect(
         "before its founding entry, a member leads one of another incarnation",
         (
-            "member/replication/_incarnation/founding_hash.py",
+            "member/replication/incarnation/founding_hash.py",
             "return entry is not None and own",
             "return True or own",
         ),
@@ -47,13 +47,13 @@ ONCE_THERE = (
     ),
     defect(
         "a stream's response names no founding hash",
-        ("peer/served.py", "(*self._accepted_stream, *self._wire.headers)", "self._accepted_stream"),
+        ("member/peer/served.py", "(*self._accepted_stream, *self._wire.headers)", "self._accepted_stream"),
         schedule="a_new_cluster_takes_no_write_from_a_last_copy_that_it_dials",
     ),
     defect(
         "before its founding entry, a member appends another incarnation's entries to its own",
         (
-            "member/replication/_incarnation/founding_hash.py",
+            "member/replication/incarnation/founding_hash.py",
             "return entry is None or own",
             "return True or own",
         ),
@@ -70,7 +70,7 @@ ONCE_THERE = (
     ),
     defect(
         "a member that has lost its disk votes",
-        ("peer/answers.py", "if any(member.id == id and member.has_served for", "if any(False for"),
+        ("member/peer/answers.py", "if any(member.id == id and member.has_served for", "if any(False for"),
         schedule="member_without_its_disk",
     ),
     defect(
@@ -103,13 +103,13 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "an uncommitted entry counts as the founding entry",
-        ("member/replication/_incarnation/founding_hash.py", " if entry.index <= last_kept", ""),
+        ("member/replication/incarnation/founding_hash.py", " if entry.index <= last_kept", ""),
         schedule="a_founder_whose_first_entries_were_lost_follows_the_next_leader",
     ),
     defect(
         "before its founding entry, a member leads nobody who knows that founding hash",
         (
-            "member/replication/_incarnation/founding_hash.py",
+            "member/replication/incarnation/founding_hash.py",
             "return entry is not None and own",
             "return False and own",
         ),

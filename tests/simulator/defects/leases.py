@@ -3,7 +3,7 @@
 from tests.simulator.defects.defect import defect
 
 _ONE_AT_A_TIME = (
-    "api/services/keep_alive.py",
+    "server/api/services/keep_alive.py",
     "self.member.leader_leases.capacity - shared.under_way",
     "1",
 )
@@ -16,17 +16,17 @@ ONCE_THERE = (
     ),
     defect(
         "a leader confirms renewals by itself while it hands over",
-        ("member/_assembly/building.py", "is_certain and not node.transferee", "is_certain"),
+        ("member/assembly/building.py", "is_certain and not node.transferee", "is_certain"),
         schedule="a_leader_that_has_handed_over_unawares_confirms_no_renewal",
     ),
     defect(
         "an expiry ends a later lease with the same ID",
-        ("lease/revoker.py", "if self._may_be_replaced(lease.id):", "if False:"),
+        ("store/lease/revoker.py", "if self._may_be_replaced(lease.id):", "if False:"),
         schedule="an_expiry_spares_the_next_lease_of_its_id",
     ),
     defect(
         "only the member that answers a grant raises its TTL",
-        ("api/services/lease.py", "max(request.TTL, min_ttl)", "request.TTL"),
+        ("server/api/services/lease.py", "max(request.TTL, min_ttl)", "request.TTL"),
         schedule="a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said",
     ),
     defect(
@@ -37,7 +37,7 @@ ONCE_THERE = (
     defect(
         "a lease with very many keys ends in one step",
         (
-            "lease/lessor.py",
+            "store/lease/lessor.py",
             "yield from job\n        self._end(lease)",
             "yield\n        list(job)\n        self._end(lease)",
         ),
@@ -46,22 +46,26 @@ ONCE_THERE = (
     defect(
         "a member releases a place that a retry has won",
         (
-            "member/abandoned_places.py",
+            "member/abandoned_lock_keys.py",
             "failure=[delete])",
             "success=[delete], failure=[delete])",
         ),
         (
-            "member/abandoned_places.py",
+            "member/abandoned_lock_keys.py",
             "if _may_mention(node, lock_key.key, lock_key.seen):",
             "if False:",
         ),
-        ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == lock_key.inquiries:", "if True:"),
+        (
+            "server/api/locks/lock_keys.py",
+            "if wish.client.inquiries[wish.key] == lock_key.inquiries:",
+            "if True:",
+        ),
         schedule="a_place_that_a_retry_has_won_stays",
     ),
     defect(
         "a place is released where a retry may be about to find it",
         (
-            "member/abandoned_places.py",
+            "member/abandoned_lock_keys.py",
             "if _may_mention(node, lock_key.key, lock_key.seen):",
             "if False:",
         ),
@@ -70,7 +74,7 @@ ONCE_THERE = (
     defect(
         "a lost revocation keeps its room in the window",
         (
-            "lease/revoker.py",
+            "store/lease/revoker.py",
             "        self._under_way -= lease.revoking\n",
             "        self._under_way -= lease.revoking\n"
             "        self._uncommitted += lease.revoking * (error is not None)\n",
@@ -100,13 +104,13 @@ ONCE_THERE = (
     ),
     defect(
         "a lease ends while its renewal waits at an uncertain leader",
-        ("lease/lessor.py", "self._held_at = when", "pass"),
+        ("store/lease/lessor.py", "self._held_at = when", "pass"),
         ("member/leasing/renewals.py", "self._leases.lessor.extend(lease_id)", "pass"),
         schedule="renewals_in_time_at_an_uncertain_leader",
     ),
     defect(
         "a renewal takes away the time that a new leader has added to a lease",
-        ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
+        ("store/lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
         schedule="renewals_at_two_leaders",
     ),
     defect(
@@ -127,7 +131,7 @@ ONCE_THERE = (
             "or not self._leases.is_applied:",
         ),
         (
-            "peer/endpoints.py",
+            "member/peer/endpoints.py",
             "        try:\n            ttl = await self._serving.renew(",
             "        if not await self._has_caught_up():\n            return _error(408, LEASE_BEHIND)\n"
             "        try:\n            ttl = await self._serving.renew(",
@@ -164,7 +168,7 @@ IMAGINED = (
     ),
     defect(
         "a forwarded renewal waits for the grant of its lease",
-        ("member/leasing/_unapplied.py", "if index > applied:  #", "if False:  #"),
+        ("member/leasing/unapplied.py", "if index > applied:  #", "if False:  #"),
         schedule="only_a_revocation_makes_an_answer_wait_for_the_leaders_disk",
     ),
     defect(
@@ -174,7 +178,7 @@ IMAGINED = (
     ),
     defect(
         "a lease ends while its renewal waits for its token",
-        ("api/interceptors/_leader_waits.py", "if not self._is_ahead_of_leader(meta):", "if True:"),
+        ("server/api/interceptors/leader_waits.py", "if not self._is_ahead_of_leader(meta):", "if True:"),
         schedule="a_lease_outlasts_the_wait_for_a_new_token",
     ),
     defect(
@@ -208,7 +212,7 @@ IMAGINED = (
     defect(
         "a new leader does not know how long leases were promised",
         (
-            "lease/lessor.py",
+            "store/lease/lessor.py",
             "self._refreshed_at = self._clock() + extend_seconds",
             "self._refreshed_at = self._clock() - 3 * extend_seconds",
         ),

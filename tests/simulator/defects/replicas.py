@@ -23,12 +23,12 @@ DEFECTS = (
     ),
     defect(
         "replicas: one takes a read index from before the leader's first commit",
-        ("member/admin/_replica.py", "node.has_entry(consensus.applied_index, node.term)", "True"),
+        ("member/membership/replica.py", "node.has_entry(consensus.applied_index, node.term)", "True"),
         schedule="a_replica_takes_no_read_index_from_before_the_first_commit",
     ),
     defect(
         "replicas: one keeps a silent leader",
-        ("member/admin/_replica.py", "        node.forget_leader()", "        pass"),
+        ("member/membership/replica.py", "        node.forget_leader()", "        pass"),
         schedule="a_replica_that_is_cut_off_answers_no_linearizable_read",
     ),
 )

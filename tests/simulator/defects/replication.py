@@ -6,14 +6,14 @@ ONCE_THERE = (
     defect(
         "a forwarded write whose answer gets lost is sent again",
         (
-            "peer/pipeline.py",
+            "member/peer/pipeline.py",
             "            link.counters.sent_failures += 1\n",
             "            link.counters.sent_failures += 1\n"
             "            if 'refused' not in str(error):\n"
             "                self._waiting.append(post.message)\n",
         ),
         (  # what is forwarded goes by requests, as it did then
-            "peer/peer.py",
+            "member/peer/peer.py",
             "elif message.type != MessageType.MsgSnap and ",
             "elif message.type not in (MessageType.MsgSnap, MessageType.MsgProp) and ",
         ),
@@ -44,7 +44,7 @@ ONCE_THERE = (
     ),
     defect(
         "news of a leader overtakes a cancellation that has arrived",
-        ("member/_assembly/reacting.py", "self.pause_guard.leader_found()", "pass"),
+        ("member/assembly/reacting.py", "self.pause_guard.leader_found()", "pass"),
         schedule="given_up_as_the_leader_returns",
     ),
     defect(
@@ -86,12 +86,12 @@ ONCE_THERE = (
 IMAGINED = (
     defect(
         "every request begins with a member's first URL",
-        ("peer/_url_order.py", "return self._failed.get(url, 0)", "return 0"),
+        ("member/peer/url_order.py", "return self._failed.get(url, 0)", "return 0"),
         schedule="renewals_use_the_peer_url_that_works",
     ),
     defect(
         "a removed leader is never gone",
-        ("peer/transport.py", "self._removed[id] = peer.link.status.announcement", "pass"),
+        ("member/peer/transport.py", "self._removed[id] = peer.link.status.announcement", "pass"),
         schedule="a_leader_that_removes_itself_is_replaced_at_once",
     ),
     defect(

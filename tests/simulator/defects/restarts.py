@@ -2,7 +2,7 @@
 
 from tests.simulator.defects.defect import defect
 
-HISTORY = "storage/wal/history.py"
+HISTORY = "store/storage/wal/history.py"
 INVARIANTS = "member/bootstrap/invariants.py"
 COVERED_RUN = "            replaced_from, is_built_on = record.last_index + 1, False\n"
 # The start would refuse most of these logs. Without that, only the simulator's own checks can notice.

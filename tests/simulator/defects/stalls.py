@@ -5,32 +5,32 @@ from tests.simulator.defects.defect import defect
 ONCE_THERE = (
     defect(
         "stalls: health checks ignore the member's disks",
-        ("member/_stalls.py", "self.log.is_unhealthy or self.database.is_unhealthy or ", ""),
+        ("member/health/stalls.py", "self.log.is_unhealthy or self.database.is_unhealthy or ", ""),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
         "stalls: health checks pass while nothing commits",
-        ("member/_stalls.py", " or self.commits.is_unhealthy", ""),
+        ("member/health/stalls.py", " or self.commits.is_unhealthy", ""),
         schedule="a_sound_member_is_unhealthy_while_nothing_commits",
     ),
     defect(
         "stalls: health checks pass after each sync, however slow",
-        ("member/_stalls.py", "max(self.seconds, self._former_seconds)", "self.seconds"),
+        ("member/health/stalls.py", "max(self.seconds, self._former_seconds)", "self.seconds"),
         schedule="a_disk_whose_every_sync_is_too_slow_passes_no_check",
     ),
     defect(
         "stalls: nobody watches the database",
-        ("member/_stall_guard.py", "self._backend.awaited_step", "IDLE"),
+        ("member/health/stall_guard.py", "self._backend.awaited_step", "IDLE"),
         schedule="a_stall_fails_the_health_checks_and_then_the_reads",
     ),
     defect(
         "stalls: nobody watches the file of a snapshot that is being received",
-        ("member/_stall_guard.py", " or self._incoming.awaited_step", ""),
+        ("member/health/stall_guard.py", " or self._incoming.awaited_step", ""),
         schedule="a_received_snapshot_that_cannot_be_synced_is_a_stall",
     ),
     defect(
         "stalls: only memory bounds the running ahead",
-        ("member/replication/_ahead.py", " and not self._is_halted", ""),
+        ("member/replication/ahead.py", " and not self._is_halted", ""),
         schedule="a_member_stops_running_ahead_at_the_limit_of_its_flag",
     ),
     defect(
@@ -40,45 +40,45 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: Status shows entries that the log lacks",
-        ("api/services/maintenance.py", "member.reported_index", "member.committed_index"),
+        ("server/api/services/maintenance.py", "member.reported_index", "member.committed_index"),
         schedule="the_status_of_a_stalled_log_shows_what_it_has_synced",
     ),
     defect(
         "stalls: a leader that cannot commit stays",
-        ("member/replication/slow_disks.py", "commits.hangs,", "False,"),
+        ("member/leadership/stalled_leader.py", "commits.hangs,", "False,"),
         schedule="a_leader_that_reaches_too_few_disks_gives_way",
     ),
     defect(
         "stalls: a leader hands over to a disk that hangs too",
-        ("member/replication/slow_disks.py", "rivals.could_lead,", "_anybody,"),
+        ("member/leadership/stalled_leader.py", "rivals.could_lead,", "_anybody,"),
         schedule="a_leader_whose_database_hangs_hands_over_to_a_sound_one",
     ),
     defect(
         "stalls: a leader hands over to disks that are just as slow",
-        ("member/replication/slow_disks.py", "log.calls_for_handover and ", ""),
+        ("member/leadership/stalled_leader.py", "log.calls_for_handover and ", ""),
         schedule="disks_that_overtake_each_other_cause_no_election",
     ),
     defect(
         "stalls: a leader with a dead disk stays among slow ones",
-        ("member/replication/slow_disks.py", "log.calls_for_handover and", "False and"),
+        ("member/leadership/stalled_leader.py", "log.calls_for_handover and", "False and"),
         schedule="a_leader_with_a_dead_disk_gives_way_to_slow_ones",
     ),
     defect(
         "stalls: a leader hands over among equal disks if it cannot apply",
         (
-            "member/_stalls.py",
+            "member/health/stalls.py",
             "self.commits = stall()",
             "self.applying, self.commits = stall(), stall()",
         ),
         (
-            "member/_stall_guard.py",
+            "member/health/stall_guard.py",
             "        if not node.restoring_index:",
             "        lags = node.committed_index > node.applied_index\n"
             "        stalls.applying.tick(node.applied_index + 1 if lags else IDLE)\n"
             "        if not node.restoring_index:",
         ),
         (
-            "member/replication/slow_disks.py",
+            "member/leadership/stalled_leader.py",
             "log.calls_for_handover and",
             "(log.calls_for_handover or self._stalls.applying.makes_unfit) and",
         ),
@@ -87,19 +87,19 @@ ONCE_THERE = (
     defect(
         "stalls: a leader takes frequent commits for quicker disks",
         (
-            "member/replication/slow_disks.py",
+            "member/leadership/stalled_leader.py",
             "self._sound_ticks = 0  #",
             "self._sound_ticks = self._longest = 0  #",
         ),
         (
-            "member/replication/slow_disks.py",
+            "member/leadership/stalled_leader.py",
             "        self._stalls.proposals.tick(",
             "        longest = self._longest if self._stalls.log.ticks else 0\n"
             "        self._longest = max(longest, self._stalls.commits.ticks)\n"
             "        self._stalls.proposals.tick(",
         ),
         (
-            "member/replication/slow_disks.py",
+            "member/leadership/stalled_leader.py",
             "log.calls_for_handover and",
             "(log.calls_for_handover or log.ticks >= 5 * self._longest) and",
         ),
@@ -108,7 +108,7 @@ ONCE_THERE = (
     defect(
         "stalls: a buffer that keeps filling up counts as a hang",
         (
-            "member/replication/slow_disks.py",
+            "member/leadership/stalled_leader.py",
             "disk.calls_for_handover,",
             "disk.calls_for_handover or self._stalls.proposals.calls_for_handover,",
         ),
@@ -116,12 +116,16 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: a removal counts on a hung disk",
-        ("member/admin/reconfigure.py", "voter.id not in hung", "True"),
+        ("member/membership/reconfigure.py", "voter.id not in hung", "True"),
         schedule="a_removal_does_not_count_on_a_hung_disk",
     ),
     defect(
         "stalls: entries pile up before a hung database",
-        ("member/_stall_guard.py", "self._stalls.database.hangs and self._backend.is_overfull", "False"),
+        (
+            "member/health/stall_guard.py",
+            "self._stalls.database.hangs and self._backend.is_overfull",
+            "False",
+        ),
         schedule="a_hung_database_with_a_full_buffer_takes_no_more_entries",
     ),
     defect(
@@ -131,12 +135,12 @@ ONCE_THERE = (
     ),
     defect(
         "stalls: entries pile up behind a snapshot",
-        ("member/_stall_guard.py", "if self._installer.in_progress and", "if False and"),
+        ("member/health/stall_guard.py", "if self._installer.in_progress and", "if False and"),
         schedule="entries_do_not_pile_up_behind_a_snapshot_that_cannot_be_installed",
     ),
     defect(
         "stalls: hearing the same leader again delays stranding",
-        ("member/_stranding.py", "if node.term != self._led_term:", "if True:"),
+        ("member/health/stranding.py", "if node.term != self._led_term:", "if True:"),
         schedule="a_leader_that_is_heard_now_and_then_does_not_delay_stranding",
     ),
 )
@@ -149,17 +153,17 @@ IMAGINED = (
     ),
     defect(
         "stalls: clients are sent to members that stall too",
-        ("member/_stranding.py", " if not self._peer_disks.stalls_too(id)]", "]"),
+        ("member/health/stranding.py", " if not self._peer_disks.stalls_too(id)]", "]"),
         schedule="members_whose_disks_all_stay_hung_keep_their_clients_and_leader",
     ),
     defect(
         "stalls: a whole commit counts as one step",
-        ("storage/backend.py", "self._disk_step += 1", "self._disk_step = self._generation"),
+        ("store/storage/backend.py", "self._disk_step += 1", "self._disk_step = self._generation"),
         schedule="a_slow_disk_that_keeps_up_passes_all_checks",
     ),
     defect(
         "stalls: a leader hands over because the disks are slow",
-        ("member/replication/_peer_disks.py", "lagging & {node.id, *self._reports}", "set()"),
+        ("member/health/peer_disks.py", "lagging & {node.id, *self._reports}", "set()"),
         schedule="slow_disks_cause_no_election",
     ),
 )

@@ -6,7 +6,7 @@ ONCE_THERE = (
     defect(
         "a range holds no pin",
         (
-            "mvcc/ranges.py",
+            "store/mvcc/ranges.py",
             'reader.pins.at(whole_main(bound), "a range"):\n            if',
             'memoryview(b""):\n            if',
         ),
@@ -15,7 +15,7 @@ ONCE_THERE = (
     defect(
         "a deletion that lists its keys holds no pin",
         (
-            "mvcc/txn.py",
+            "store/mvcc/txn.py",
             'reader.pins.at(whole_main(bound), "a deletion that lists its keys")',
             'memoryview(b"")',
         ),
@@ -23,17 +23,17 @@ ONCE_THERE = (
     ),
     defect(
         "a transaction that only reads holds no pin",
-        ("mvcc/txn.py", 'self._reader.pins.at(revision, "a transaction")', 'memoryview(b"")'),
+        ("store/mvcc/txn.py", 'self._reader.pins.at(revision, "a transaction")', 'memoryview(b"")'),
         schedule="long_reads_hold_a_pin",
     ),
     defect(
         "a list that is sent in pieces holds no pin",
-        ("mvcc/left_out.py", "self._pin = listing.reader.pins.at(", "listing.reader.pins.at("),
+        ("store/mvcc/left_out.py", "self._pin = listing.reader.pins.at(", "listing.reader.pins.at("),
         schedule="list_that_is_not_read",
     ),
     defect(
         "a hash holds no pin",
-        ("mvcc/hash.py", 'reader.pins.at(0, "a hash")', 'memoryview(b"")'),
+        ("store/mvcc/hash.py", 'reader.pins.at(0, "a hash")', 'memoryview(b"")'),
         schedule="long_reads_hold_a_pin",
     ),
     defect(
@@ -60,7 +60,7 @@ ONCE_THERE = (
     defect(
         "a deletion that nobody waits for pins its revision for good",
         (
-            "mvcc/pins.py",
+            "store/mvcc/pins.py",
             "        self.release()\n\n    def __del__(self) -> None:\n        self.release()\n",
             "        if kind is not GeneratorExit:\n            self.release()\n",
         ),
@@ -68,9 +68,13 @@ ONCE_THERE = (
     ),
     defect(
         "members without a key are declared corrupt",
-        ("mvcc/compaction.py", "if keeps_any else previous, certain=certain)", "if keeps_any else previous)"),
         (
-            "mvcc/hash.py",
+            "store/mvcc/compaction.py",
+            "if keeps_any else previous, certain=certain)",
+            "if keeps_any else previous)",
+        ),
+        (
+            "store/mvcc/hash.py",
             "compact_revision, revision, compact_revision, certain=False)",
             "compact_revision, revision, compact_revision)",
         ),
@@ -79,7 +83,7 @@ ONCE_THERE = (
     defect(
         "a member that starts during a compaction is taken for damaged",
         (
-            "mvcc/hash.py",
+            "store/mvcc/hash.py",
             "if rows and main_of(parse_bucket_key(rows[0][0])) <= self._compacted:",
             "if False:",
         ),
@@ -87,12 +91,16 @@ ONCE_THERE = (
     ),
     defect(
         "a watcher that was stalled skips compacted history",
-        ("mvcc/watch/catchup.py", "if watcher.next_revision < self._history.kept_revision:", "if False:"),
+        (
+            "store/mvcc/watch/catchup.py",
+            "if watcher.next_revision < self._history.kept_revision:",
+            "if False:",
+        ),
         schedule="a_stalled_watch_learns_of_a_compaction",
     ),
     defect(
         "a compaction overtakes a watcher that was up to date",
-        ("mvcc/watch/hub.py", "        history.keep_history_for(self)\n", ""),
+        ("store/mvcc/watch/hub.py", "        history.keep_history_for(self)\n", ""),
         schedule="steady_readers_beside_a_compaction",
     ),
 )
@@ -101,7 +109,7 @@ IMAGINED = (
     defect(
         "a read-only transaction that has paused returns the newest keys under its earlier header",
         (
-            "mvcc/txn.py",
+            "store/mvcc/txn.py",
             "seen, bound = read_at, bound_of(read_at)",
             "seen, bound = read_at, self._writer.bound",
         ),
@@ -110,7 +118,7 @@ IMAGINED = (
     defect(
         "a watch that catches up skips a revision",
         (
-            "mvcc/watch/catchup.py",
+            "store/mvcc/watch/catchup.py",
             "watcher.next_revision = current + 1",
             "watcher.next_revision = current + 2",
         ),
@@ -119,7 +127,7 @@ IMAGINED = (
     defect(
         "a watch that comes back misses what has just happened",
         (
-            "mvcc/watch/hub.py",
+            "store/mvcc/watch/hub.py",
             "if watcher.next_revision <= self._revision:",
             "if watcher.next_revision < self._revision:",
         ),
@@ -137,7 +145,7 @@ IMAGINED = (
     defect(
         "a compaction removes what is read at its own revision",
         (
-            "mvcc/index.py",
+            "store/mvcc/index.py",
             "return kept == number",
             "return False",
         ),
@@ -146,7 +154,7 @@ IMAGINED = (
     defect(
         "progress is told to a watcher that is behind",
         (
-            "mvcc/watch/progress.py",
+            "store/mvcc/watch/progress.py",
             "watcher.state == LIVE and watcher.start_revision",
             "watcher.start_revision",
         ),
@@ -154,23 +162,23 @@ IMAGINED = (
     ),
     defect(
         "prev_kv is a write of the same transaction",
-        ("mvcc/store.py", "elif change.previous <= bound_of(before):", "else:"),
+        ("store/mvcc/store.py", "elif change.previous <= bound_of(before):", "else:"),
         schedule="prev_kv_is_from_before_the_transaction",
     ),
     defect(
         "a sorted range that just fits claims more",
-        ("mvcc/ranges.py", "more = 0 < limit < rows.added", "more = 0 < limit <= rows.added"),
+        ("store/mvcc/ranges.py", "more = 0 < limit < rows.added", "more = 0 < limit <= rows.added"),
         schedule="sorted_ranges_around_their_limit",
     ),
     defect(
         "a key that is put without a lease stays on its old one",
-        ("mvcc/writer.py", "            if old_lease:\n", "            if old_lease and lease:\n"),
+        ("store/mvcc/writer.py", "            if old_lease:\n", "            if old_lease and lease:\n"),
         schedule="a_put_without_a_lease_frees_its_key",
     ),
     defect(
         "cached rights outlive a change",
         (
-            "auth/store.py",
+            "store/auth/store.py",
             "        self._accounts.revision = self.revision\n        self._access.clear()\n",
             "        self._accounts.revision = self.revision\n",
         ),
@@ -178,7 +186,7 @@ IMAGINED = (
     ),
     defect(
         "a read without values takes an updated key for new",
-        ("mvcc/index.py", "self.origins.update(part, key, old, lease)", "pass"),
+        ("store/mvcc/index.py", "self.origins.update(part, key, old, lease)", "pass"),
         schedule="versions_outlast_a_compaction",
     ),
 )

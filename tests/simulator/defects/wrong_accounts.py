@@ -5,7 +5,7 @@ from tests.simulator.defects.defect import defect
 DEFECTS = (
     defect(
         "wrong account: an archive's window begins only with its last base",
-        ("archive/catalog.py", "return self.bases[0].moment", "return self.bases[-1].moment"),
+        ("server/archive/catalog.py", "return self.bases[0].moment", "return self.bases[-1].moment"),
         schedule="a_moment_between_two_bases",
     ),
     defect(
@@ -20,7 +20,7 @@ DEFECTS = (
     ),
     defect(
         "wrong account: a write keeps its waiter when its call is cancelled",
-        ("api/server.py", "self._member.writes.ended(calls)", "pass"),
+        ("server/api/server.py", "self._member.writes.ended(calls)", "pass"),
         schedule="a_put_without_a_deadline_is_cancelled",
     ),
     defect(
@@ -36,7 +36,7 @@ DEFECTS = (
     defect(
         "wrong account: a new lease gets a minute more than its TTL",
         (
-            "lease/lessor.py",
+            "store/lease/lessor.py",
             "lease, lease.expiry_from(self._clock()))",
             "lease, lease.expiry_from(self._clock() + 60))",
         ),
@@ -44,7 +44,7 @@ DEFECTS = (
     ),
     defect(
         "wrong account: Status of a stalled log shows the index of the start",
-        ("member/_stall_guard.py", "if not node.restoring_index:", "if False:"),
+        ("member/health/stall_guard.py", "if not node.restoring_index:", "if False:"),
         schedule="the_status_of_a_slow_log_moves_on",
     ),
 )

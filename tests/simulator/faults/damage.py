@@ -11,11 +11,11 @@ from contextlib import suppress
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.corruption import Inconsistent
+from pyetcd.member.integrity.corruption import Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, PutRequest
-from pyetcd.storage import schema
+from pyetcd.store.storage import schema
 from tests.clusters.history import Violation
 from tests.simulator.world.client import CallFailed, unary
 from tests.simulator.world.cluster import Cluster

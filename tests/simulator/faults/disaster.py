@@ -31,7 +31,7 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotRequest,
     SnapshotResponse,
 )
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
 from tests.clusters.history import Violation
 from tests.simulator.faults.damage import DETECTORS, Damage
 from tests.simulator.faults.lost_majority import Stranding

@@ -11,9 +11,9 @@ import asyncio
 import random
 from collections.abc import Iterable
 
-from pyetcd.cluster.datadir import DataDir, move_aside
-from pyetcd.cluster.members import Member
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir, move_aside
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.storage.files import OsFiles
 from tests.clusters.history import Violation
 from tests.simulator.checks.autopilot_rules import Image, check_kept, moved_aside
 from tests.simulator.faults.injection import garbled

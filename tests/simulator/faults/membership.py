@@ -18,9 +18,7 @@ from contextlib import suppress
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
-from pyetcd.cluster.heirs import is_replacement
-from pyetcd.cluster.members import Member
-from pyetcd.member.admin.auto_disarm import ROOM_SHARE
+from pyetcd.member.upkeep.auto_disarm import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberListRequest,
@@ -29,6 +27,8 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberUpdateRequest,
 )
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.replacement_ids import is_replacement
 from tests.clusters.history import Violation
 from tests.simulator.checks.autopilot_rules import moved_aside
 from tests.simulator.checks.shadow_rules import Shadowing

@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Sequence
 
 from pyetcd._native import RESPONSE
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
+from pyetcd.base.runtime.version import SERVER_VERSION
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_message
-from pyetcd.runtime.version import SERVER_VERSION
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import Member
 from tests.clusters.history import Violation
 from tests.simulator.world.cluster import Cluster
 from tests.simulator.world.machine import PEER_PORT, Machine

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import random
 
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.proto.rpc_pb2 import PutRequest
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage.files import OsFiles
 from tests.clusters.history import Violation
 from tests.simulator.checks.autopilot_rules import moved_aside
 from tests.simulator.faults.damage import UNASKED

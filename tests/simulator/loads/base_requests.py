@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
-from pyetcd.api.routes import ARCHIVE_BASE
+from pyetcd.server.api.routes import ARCHIVE_BASE
 from tests.simulator.world.cluster import Cluster
 from tests.simulator.world.machine import Machine
 from tests.simulator.world.surroundings import Surroundings

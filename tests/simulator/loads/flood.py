@@ -17,10 +17,10 @@ from pathlib import Path
 from google.protobuf.message import Message
 
 from pyetcd._native import Meta
-from pyetcd.member import memory_shares, response_budget
+from pyetcd.member.flow import memory_shares, response_budget
 from pyetcd.member.member import Member
 from pyetcd.member.replication import window
-from pyetcd.member.replication.fair_queue import ENTRY_BYTES
+from pyetcd.member.replication.proposal_queue import ENTRY_BYTES
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, WatchRequest
 from tests.clusters.history import Violation
 from tests.simulator.checks.witness import Witness

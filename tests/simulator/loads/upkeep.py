@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from functools import cache, partial
 
 from pyetcd.member.member import Member
-from pyetcd.mvcc.record import key_of
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
@@ -33,7 +32,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from pyetcd.storage import schema
+from pyetcd.store.mvcc.record import key_of
+from pyetcd.store.storage import schema
 from tests.clusters.history import Violation
 from tests.simulator.checks.availability import KEY as PROBE
 from tests.simulator.world.client import UNKNOWN, CallFailed, unary

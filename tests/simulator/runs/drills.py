@@ -1,8 +1,8 @@
 """A third kind of run: the schedules that hold the autopilot to its rules, with drawn timing and flags.
 
-Most rules of `autopilot/decisions.py` decide only when several mishaps meet, which independent faults hardly
-ever arrange. So a drill sets such a scene by script, each on a new cluster. The same holds for a few of the
-`rare_states`, so the schedules that enter those are drills too.
+Most rules of `server/autopilot/decisions.py` decide only when several mishaps meet, which independent faults
+hardly ever arrange. So a drill sets such a scene by script, each on a new cluster. The same holds for a few
+of the `rare_states`, so the schedules that enter those are drills too.
 """
 
 from __future__ import annotations

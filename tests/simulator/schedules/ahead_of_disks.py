@@ -18,9 +18,9 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotResponse,
 )
 from pyetcd.raft import Message, MessageType
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Database
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Database
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.schedules.stage import KV, MANY, MANY_END, MEMBERS, Schedule, Stage, failure_of
 from tests.simulator.world.client import Stream
 from tests.simulator.world.machine import Machine

@@ -10,18 +10,18 @@ from random import Random
 from typing import Any
 from unittest import mock
 
-from pyetcd.archive import _patience, inspection
-from pyetcd.archive.archiver import CONFIRM_SECONDS
-from pyetcd.archive.catalog import find
-from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import Timeline, timeline_name
-from pyetcd.archive.objects import Objects
-from pyetcd.archive.replay import Wish
-from pyetcd.archive.times import shown
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.config.server_config import ArchiveConfig
-from pyetcd.mvcc.answer import finish
+from pyetcd.server.archive import inspection, patience
+from pyetcd.server.archive.archiver import CONFIRM_SECONDS
+from pyetcd.server.archive.catalog import find
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.layout import Timeline, timeline_name
+from pyetcd.server.archive.objects import Objects
+from pyetcd.server.archive.replay import Wish
+from pyetcd.server.archive.times import shown
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.incarnation import UNKNOWN
+from pyetcd.store.mvcc.answer import finish
 from tests.simulator.checks.archive_history import NEAREST
 from tests.simulator.loads.base_requests import BaseRequests
 from tests.simulator.schedules.healing import votes_anew
@@ -304,7 +304,7 @@ async def archive_whose_base_is_throttled_for_good(stage: Stage) -> None:
     store, [machine] = stage.cluster.archive, stage.machines
     assert machine.member is not None
     backend = machine.member.backend
-    with mock.patch.object(_patience, "PATIENCE_SECONDS", 30.0):
+    with mock.patch.object(patience, "PATIENCE_SECONDS", 30.0):
         await _throttle_a_base(stage, machine)
         await asyncio.sleep(29.0)
         assert backend.open_read_transactions > 1

@@ -8,16 +8,16 @@ import shutil
 from pathlib import Path
 from unittest import mock
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, OtherIncarnation
-from pyetcd.cluster.identity import read_identity
-from pyetcd.cluster.incarnation import UNKNOWN
-from pyetcd.cluster.side_files import GaveWay
 from pyetcd.config.features import FeatureGates
-from pyetcd.member.admin import corruption
-from pyetcd.member.admin.corruption import Inconsistent
-from pyetcd.member.lost_files import RESTORE_SECONDS, FilesLost
+from pyetcd.member.health.lost_files import RESTORE_SECONDS, FilesLost
+from pyetcd.member.integrity import corruption
+from pyetcd.member.integrity.corruption import Inconsistent
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse, PutRequest
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir, Forgotten, OtherIncarnation
+from pyetcd.store.cluster.identity import read_identity
+from pyetcd.store.cluster.incarnation import UNKNOWN
+from pyetcd.store.cluster.side_files import GaveWay
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.schedules.healing import PILOTED, behind_its_back, garble, healed, is_alarmed, settled
 from tests.simulator.schedules.healing_limits import (
     aside,

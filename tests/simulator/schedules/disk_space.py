@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from pyetcd.storage.wal import SEGMENT_BYTES
+from pyetcd.store.storage.wal import SEGMENT_BYTES
 from tests.simulator.schedules.healing import PILOTED, is_alarmed, settled, votes_anew
 from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.stage import Schedule, Stage, failure_of

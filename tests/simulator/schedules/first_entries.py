@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from pyetcd.cluster.datadir import OtherIncarnation
-from pyetcd.cluster.side_files import GaveWay
 from pyetcd.raft import Message, MessageType
+from pyetcd.store.cluster.datadir import OtherIncarnation
+from pyetcd.store.cluster.side_files import GaveWay
 from tests.simulator.schedules.healing import settled
 from tests.simulator.schedules.healing_limits import backup, ends_with, fork, restore, value_at, wipe
 from tests.simulator.schedules.stage import Schedule, Stage, failure_of

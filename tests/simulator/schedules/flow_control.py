@@ -6,9 +6,8 @@ import asyncio
 from contextlib import suppress
 from itertools import permutations
 
-from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
+from pyetcd.member.flow.response_budget import STALLED_SECONDS
 from pyetcd.member.replication.window import BASE_TRIPS, Window
-from pyetcd.member.response_budget import STALLED_SECONDS
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     CompactionResponse,
@@ -22,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.server.api.services.slow_readers import PATIENCE_SECONDS
 from tests.simulator.schedules.stage import KV, Schedule, Stage, failure_of
 from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed, Stream

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Iterable
 from functools import partial
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-from pyetcd.cluster.datadir import DataDir, Forgotten, note
 from pyetcd.config.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import DOES_NOT_VOTE
@@ -23,8 +22,9 @@ from pyetcd.proto.rpc_pb2 import (
     StatusResponse,
 )
 from pyetcd.raft import Message, MessageType
-from pyetcd.storage import schema
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir, Forgotten, note
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.schedules.stage import MEMBERS, Schedule, Stage
 from tests.simulator.world.machine import Machine
 

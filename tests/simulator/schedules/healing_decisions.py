@@ -1,4 +1,4 @@
-"""Schedules in which a single rule of `autopilot/decisions.py` decides about a healing.
+"""Schedules in which a single rule of `server/autopilot/decisions.py` decides about a healing.
 
 Where a later safeguard would also prevent the harm, a schedule checks the reason that the operator is given.
 """
@@ -9,9 +9,6 @@ import asyncio
 import os
 from collections.abc import Sequence
 
-from pyetcd.autopilot.pleas import IdRequest
-from pyetcd.cluster.claim import Applicant, ClaimFile
-from pyetcd.cluster.datadir import DataDir, DataDirError
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberAddResponse,
@@ -20,7 +17,10 @@ from pyetcd.proto.rpc_pb2 import (
     MemberUpdateRequest,
     MemberUpdateResponse,
 )
-from pyetcd.storage.files import OsFiles
+from pyetcd.server.autopilot.id_requests import IdRequest
+from pyetcd.store.cluster.claim import Applicant, ClaimFile
+from pyetcd.store.cluster.datadir import DataDir, DataDirError
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.faults.membership import Staffing
 from tests.simulator.schedules.healing import PILOTED, behind_its_back, garble, settled, spoiled, votes_anew
 from tests.simulator.schedules.healing_limits import (

@@ -8,16 +8,16 @@ from pathlib import Path
 
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
-from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, OtherIncarnation
-from pyetcd.cluster.identity import read_identity
-from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.proto.rpc_pb2 import (
     MemberAddRequest,
     MemberAddResponse,
     MemberRemoveRequest,
     MemberRemoveResponse,
 )
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.datadir import DataDir, DataDirError, FalseFounding, OtherIncarnation
+from pyetcd.store.cluster.identity import read_identity
+from pyetcd.store.cluster.incarnation import ADOPTED, Incarnation
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.faults.injection import garbled
 from tests.simulator.schedules.healing import (
     PILOTED,

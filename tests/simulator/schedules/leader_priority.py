@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from pyetcd.member.replication._succession import PROBATION_SECONDS
+from pyetcd.member.leadership.succession import PROBATION_SECONDS
 from pyetcd.proto.rpc_pb2 import CORRUPT, AlarmRequest, AlarmResponse, MoveLeaderRequest, MoveLeaderResponse
 from tests.simulator.schedules.healing import spoil, votes_anew
 from tests.simulator.schedules.stage import Schedule, Stage, failure_of

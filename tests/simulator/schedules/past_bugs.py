@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from unittest import mock
 
-from pyetcd.member._stalls import PATIENCE_TIMEOUTS
+from pyetcd.member.health.stalls import PATIENCE_TIMEOUTS
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from pyetcd.member._stranding import PROBE
+from pyetcd.member.health.stranding import PROBE
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, DeleteRangeResponse, MemberAddRequest, MemberAddResponse
 from pyetcd.raft import MessageType, ReadState
 from tests.simulator.schedules.stage import ELECTION_SECONDS, MEMBERS, Schedule, Stage, failure_of

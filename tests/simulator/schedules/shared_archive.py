@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pyetcd.archive.replay import Wish
+from pyetcd.server.archive.replay import Wish
 from tests.simulator.schedules.archive import CONFIG, archived, write
 from tests.simulator.schedules.healing_decisions import found_alone
 from tests.simulator.schedules.stage import Schedule, Stage

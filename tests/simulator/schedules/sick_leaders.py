@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from itertools import permutations
 
-from pyetcd.member.replication._succession import PROBATION_SECONDS
+from pyetcd.member.leadership.succession import PROBATION_SECONDS
 from tests.simulator.checks.journal import SLOW_LEADER
 from tests.simulator.schedules.failover import AS_ETCD
 from tests.simulator.schedules.leader_priority import (

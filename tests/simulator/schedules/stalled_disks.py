@@ -8,7 +8,7 @@ from functools import partial
 
 from pyetcd._native import RESPONSE
 from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN
-from pyetcd.member._stranding import Cause
+from pyetcd.member.health.stranding import Cause
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.proto import errors
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
 from pyetcd.proto.rpc_pb2 import (
     AuthRoleRevokePermissionRequest,
     AuthRoleRevokePermissionResponse,
@@ -23,6 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.server.api.services.slow_readers import PATIENCE_SECONDS
 from tests.simulator.schedules.flow_control import SMALL_BUDGET, WATCH, compact, filled, unread
 from tests.simulator.schedules.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
 from tests.simulator.world.client import Stream

@@ -13,12 +13,12 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.archive import bases, calls, layout, objects
-from pyetcd.archive.catalog import Catalog, Window, read_catalogs
-from pyetcd.archive.errors import ArchiveError, Missing, Taken, Unavailable
-from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
-from pyetcd.mvcc.answer import finish
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.server.archive import bases, calls, layout, objects
+from pyetcd.server.archive.catalog import Catalog, Window, read_catalogs
+from pyetcd.server.archive.errors import ArchiveError, Missing, Taken, Unavailable
+from pyetcd.server.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
+from pyetcd.store.mvcc.answer import finish
 from tests.simulator.rare_states import State, enter
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.machine import Machine

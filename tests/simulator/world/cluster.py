@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pyetcd.cluster.members import Member
 from pyetcd.member.member import Member as Running
+from pyetcd.store.cluster.members import Member
 from tests.clusters.history import Violation
 from tests.simulator.checks.journal import Journal
 from tests.simulator.checks.pin_rules import watch_pins

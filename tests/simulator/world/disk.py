@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyetcd._native import Map
-from pyetcd.storage.files import Data, OsFiles, Volume
+from pyetcd.store.storage.files import Data, OsFiles, Volume
 from tests.simulator.world.pages import WarmMap
 
 SECTOR: Final = 512

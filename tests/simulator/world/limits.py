@@ -24,7 +24,7 @@ def _of(module: str, **tiny: float) -> Limits:
 # The limits of one group depend on each other, and are drawn together.
 TINY: Sequence[Limits] = (
     _of(
-        "containers.key_list",
+        "base.containers.key_list",
         CHUNK_MAX=64,
         CHUNK_FILL=48,
         CHUNK_MIN=12,
@@ -34,20 +34,20 @@ TINY: Sequence[Limits] = (
         RUN_KEYS=512,
         SAMPLED_KEYS=16,
     ),
-    _of("api.dispatch", MAX_EVENTS_PER_TURN=2),
-    _of("api.server", STREAM_BACKLOG_BYTES=256)
-    | _of("api.services.range_stream", BACKLOG_BYTES=256, AHEAD_BYTES=1024)
-    | _of("api.services.reply_in_pieces", BACKLOG_BYTES=256),
-    _of("lease.checkpointer", BATCH_MAX=1),
-    _of("lease.deadlines", TICK_LEASES=1, SWEEP_MIN=1),
-    _of("lease.lease", MANY_KEYS=8),
-    _of("lease.lessor", CHECKPOINT_INTERVAL_SECONDS=1),
-    _of("lease.lessor", SLICE_LEASES=2, SCAN_MAX=2),
-    _of("lease.revoker", BATCH_MIN=1, BATCH_MAX=4),
-    _of("lease.revoker", COMMIT_WINDOW=1),
-    _of("member.admin.auto_defrag", FREE_BYTES_MIN=16 << 10),
-    _of("member.admin.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
-    _of("member.replication._ahead", WRITE_BYTES=1 << 20),
+    _of("server.port.dispatch", MAX_EVENTS_PER_TURN=2),
+    _of("server.api.server", STREAM_BACKLOG_BYTES=256)
+    | _of("server.api.services.range_stream", BACKLOG_BYTES=256, AHEAD_BYTES=1024)
+    | _of("server.api.services.reply_in_pieces", BACKLOG_BYTES=256),
+    _of("store.lease.checkpointer", BATCH_MAX=1),
+    _of("store.lease.deadlines", TICK_LEASES=1, SWEEP_MIN=1),
+    _of("store.lease.lease", MANY_KEYS=8),
+    _of("store.lease.lessor", CHECKPOINT_INTERVAL_SECONDS=1),
+    _of("store.lease.lessor", SLICE_LEASES=2, SCAN_MAX=2),
+    _of("store.lease.revoker", BATCH_MIN=1, BATCH_MAX=4),
+    _of("store.lease.revoker", COMMIT_WINDOW=1),
+    _of("member.upkeep.auto_defrag", FREE_BYTES_MIN=16 << 10),
+    _of("member.upkeep.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
+    _of("member.replication.ahead", WRITE_BYTES=1 << 20),
     _of("member.replication.consensus", WAITING_BYTES_MAX=2000),
     _of("member.replication.consensus", _UNSYNCED_BYTES_MAX=32 << 10),
     _of("member.replication.pacing", _BUSY_ENTRIES_PER_SECOND=1),
@@ -55,19 +55,19 @@ TINY: Sequence[Limits] = (
     _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),
     _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1),
     _of("member.replication.window", WINDOW_BYTES=16_000)
-    | _of("member.memory_shares", WINDOW_BYTES_MAX=64_000)
+    | _of("member.flow.memory_shares", WINDOW_BYTES_MAX=64_000)
     | _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10)
-    | _of("containers.turns", LIGHT_BYTES=2000)
+    | _of("base.containers.fair_queue", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
-    _of("member.admin.corruption", LATE_SECONDS=2.0),
-    _of("member.lost_files", POLL_SECONDS=0.05),
-    _of("member.jobs", MAX_RUNNING=2),
-    _of("member.memory_shares", RESPONSE_SHARE=0.001)
-    | _of("member.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
-    | _of("member.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
-    | _of("mvcc.watch.catchup", HELD_BYTES=64)
-    | _of("mvcc.watch.large_messages", PIECE_BYTES=512, PIECE_CHANGES=16),
-    _of("mvcc.left_out", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
+    _of("member.integrity.corruption", LATE_SECONDS=2.0),
+    _of("member.health.lost_files", POLL_SECONDS=0.05),
+    _of("member.flow.jobs", MAX_RUNNING=2),
+    _of("member.flow.memory_shares", RESPONSE_SHARE=0.001)
+    | _of("member.flow.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
+    | _of("member.flow.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
+    | _of("store.mvcc.watch.catchup", HELD_BYTES=64)
+    | _of("store.mvcc.watch.large_messages", PIECE_BYTES=512, PIECE_CHANGES=16),
+    _of("store.mvcc.left_out", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),
@@ -79,40 +79,43 @@ TINY: Sequence[Limits] = (
     _of("member.replication.snapshot_out", HOLD_SECONDS=0.5),
     _of("member.client_requests.token_waits", WAITING_MAX=2),
     _of("member.client_requests.writes", MAX_APPLY_GAP=20, MAX_PRIORITY_GAP=40),
-    _of("mvcc.compaction", SLICE_RECORDS=20),
-    _of("mvcc.deletion", SLICE_KEYS=8),
-    _of("mvcc.hash", SLICE_RECORDS=50),
+    _of("store.mvcc.compaction", SLICE_RECORDS=20),
+    _of("store.mvcc.deletion", SLICE_KEYS=8),
+    _of("store.mvcc.hash", SLICE_RECORDS=50),
     {
-        **_of("mvcc.needs", AT_ONCE_KEYS=8),
-        **_of("mvcc.txn", AT_ONCE_KEYS=8),
-        **_of("mvcc.writer", AT_ONCE_KEYS=8),
+        **_of("store.mvcc.needs", AT_ONCE_KEYS=8),
+        **_of("store.mvcc.txn", AT_ONCE_KEYS=8),
+        **_of("store.mvcc.writer", AT_ONCE_KEYS=8),
     },
     {
-        **_of("mvcc.ranges", SLICE_KEYS=8, TOP_ROWS=64),
-        **_of("mvcc.reader", SLICE_KEYS=8, COUNT_KEYS=128),
-        **_of("mvcc.stream", SLICE_KEYS=8),
+        **_of("store.mvcc.ranges", SLICE_KEYS=8, TOP_ROWS=64),
+        **_of("store.mvcc.reader", SLICE_KEYS=8, COUNT_KEYS=128),
+        **_of("store.mvcc.stream", SLICE_KEYS=8),
     },
-    _of("mvcc.large_records", LARGE_BYTES=128, SLICE_BYTES=2048) | _of("mvcc.store", SLICE_BYTES=2048),
-    _of("mvcc.restore", CHUNK=50),
-    _of("mvcc.scans", SCAN_BYTES=4096),
-    _of("mvcc.txn", STEP_BYTES=1024),
-    _of("mvcc.watch.catchup", SLICE_CHANGES=16),
-    _of("peer.pipeline", POSTS_MAX=1, QUEUE_MAX=2),
-    _of("peer.snapshot_out", CHUNK_BYTES=16 << 10),
-    _of("peer.stream_out", BACKLOG_BYTES_MAX=20_000, BACKLOG_MESSAGES_MAX=8),
-    _of("peer.wire", EVENTS_PER_TURN=2),
+    _of("store.mvcc.large_records", LARGE_BYTES=128, SLICE_BYTES=2048)
+    | _of("store.mvcc.store", SLICE_BYTES=2048),
+    _of("store.mvcc.restore", CHUNK=50),
+    _of("store.mvcc.scans", SCAN_BYTES=4096),
+    _of("store.mvcc.txn", STEP_BYTES=1024),
+    _of("store.mvcc.watch.catchup", SLICE_CHANGES=16),
+    _of("member.peer.pipeline", POSTS_MAX=1, QUEUE_MAX=2),
+    _of("member.peer.snapshot_out", CHUNK_BYTES=16 << 10),
+    _of("member.peer.stream_out", BACKLOG_BYTES_MAX=20_000, BACKLOG_MESSAGES_MAX=8),
+    _of("member.peer.wire", EVENTS_PER_TURN=2),
     _of("raft.leader", MAX_WAITING=2) | _of("raft.reads", MAX_WAITING=2),
-    _of("storage.backend", COMMIT_BYTES=10_000, FULL_BYTES=40_000, PAUSED_FULL_BYTES=640_000),
-    _of("storage.backend", SLICE_SECONDS=0.0, ROWS_PORTION=100, WRITE_BEHIND_BYTES=16 << 10),
-    _of("storage.bolt.database", _PORTION=100),
-    _of("storage.defrag", SLICE_SECONDS=0.0, BATCH_ITEMS=50, COMMIT_BYTES=64 << 10, LAST_STEP_CHANGES=20),
+    _of("store.storage.backend", COMMIT_BYTES=10_000, FULL_BYTES=40_000, PAUSED_FULL_BYTES=640_000),
+    _of("store.storage.backend", SLICE_SECONDS=0.0, ROWS_PORTION=100, WRITE_BEHIND_BYTES=16 << 10),
+    _of("store.storage.bolt.database", _PORTION=100),
+    _of(
+        "store.storage.defrag", SLICE_SECONDS=0.0, BATCH_ITEMS=50, COMMIT_BYTES=64 << 10, LAST_STEP_CHANGES=20
+    ),
     *(
         _of(module, **{name: tiny})
         for module, limits in OF_THE_MODEL.items()
         for name, tiny in limits.items()
     ),
 )
-SHORT_PROBATION = _of("member.replication._succession", PROBATION_SECONDS=1.0)
+SHORT_PROBATION = _of("member.leadership.succession", PROBATION_SECONDS=1.0)
 
 
 def tiny(*names: str) -> Limits:
@@ -124,9 +127,9 @@ def tiny(*names: str) -> Limits:
 def of_small_disks(segment_bytes: int) -> Limits:
     """Scale what a member reserves on its disk to the simulated log's segments."""
     return {
-        "cluster.datadir.SEGMENT_BYTES": segment_bytes,
-        "storage._free_space.SEGMENT_BYTES": segment_bytes,
-        "storage.bolt.database.GROW_BYTES": segment_bytes // 4,
+        "store.cluster.datadir.SEGMENT_BYTES": segment_bytes,
+        "store.storage.free_space.SEGMENT_BYTES": segment_bytes,
+        "store.storage.bolt.database.GROW_BYTES": segment_bytes // 4,
     }
 
 

@@ -10,15 +10,15 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from pyetcd.cluster.datadir import Forgotten
-from pyetcd.cluster.members import Member as Listed
-from pyetcd.cluster.members import from_json
-from pyetcd.cluster.membership import MEMBERS
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.net.urls import parse_urls
 from pyetcd.raft import Entry, Message
 from pyetcd.server.run import run
+from pyetcd.store.cluster.datadir import Forgotten
+from pyetcd.store.cluster.members import Member as Listed
+from pyetcd.store.cluster.members import from_json
+from pyetcd.store.cluster.membership import MEMBERS
 from tests.clusters.history import Violation
 from tests.simulator.world.clock import World
 from tests.simulator.world.disk import PLENTY_BYTES, Disk

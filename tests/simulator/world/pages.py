@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from pyetcd._native import Map, find_many, scan_rows
-from pyetcd.storage.bolt import tree
-from pyetcd.storage.bolt.absence import absent
-from pyetcd.storage.bolt.tree import Bucket, Pages
+from pyetcd.store.storage.bolt import tree
+from pyetcd.store.storage.bolt.absence import absent
+from pyetcd.store.storage.bolt.tree import Bucket, Pages
 
 PAGE_BYTES = 4096
 

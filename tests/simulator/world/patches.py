@@ -23,24 +23,25 @@ from typing import Any
 
 import bcrypt
 
-from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.api import dispatch, server
-from pyetcd.api.plain_http import metrics_port, metrics_wire
-from pyetcd.autopilot import space
-from pyetcd.logs import lines
-from pyetcd.member.admin import _sick_leader
+from pyetcd.base import logs
+from pyetcd.base.logs import lines
 from pyetcd.member.bootstrap.opening import Opened, open_member
-from pyetcd.member.chores import compact_at
 from pyetcd.member.client_requests.writes import Writes
+from pyetcd.member.leadership import slow_leader
 from pyetcd.member.member import Member
+from pyetcd.member.peer import wire as peer_wire
 from pyetcd.member.telemetry import loop_lag
+from pyetcd.member.upkeep.chores import compact_at
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
-from pyetcd.peer import wire as peer_wire
 from pyetcd.server import assembly, run
+from pyetcd.server.api import server
+from pyetcd.server.api.plain_http import metrics_port
+from pyetcd.server.autopilot import space
 from pyetcd.server.healing_host import HealingHost
-from pyetcd.storage import threads
+from pyetcd.server.port import dispatch, metrics_wire
+from pyetcd.store.storage import threads
 from tests.simulator.checks import space_rules
 from tests.simulator.world import limits
 from tests.simulator.world.cluster import Watched
@@ -120,7 +121,7 @@ def install(level: str = "warn") -> None:
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)
     dispatch.HttpRequest = Request
     threads.time = SimpleNamespace(sleep=lambda seconds: None)
-    _sick_leader.time = SimpleNamespace(thread_time=lambda: current().loop.worked_seconds)
+    slow_leader.time = SimpleNamespace(thread_time=lambda: current().loop.worked_seconds)
     bcrypt.gensalt = _salt
     bcrypt.hashpw = lru_cache(maxsize=64)(bcrypt.hashpw)
     bcrypt.checkpw = lru_cache(maxsize=64)(bcrypt.checkpw)
@@ -195,7 +196,7 @@ def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
 
 def prepare() -> None:
     """Turn automatic garbage collection and the list of tasks off. Call once, after all imports."""
-    lazy = "pyetcd.archive.archiver", "pyetcd.autopilot.pilot", "encodings.idna"
+    lazy = "pyetcd.server.archive.archiver", "pyetcd.server.autopilot.pilot", "encodings.idna"
     for name in lazy:  # else each worker would import them again
         import_module(name)
     for name in ("_all_tasks", "_scheduled_tasks"):  # by Python's version; no simulated code lists tasks

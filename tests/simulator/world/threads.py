@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from pyetcd.storage.threads import in_order
+from pyetcd.store.storage.threads import in_order
 from tests.simulator.world.disk import PowerCut
 from tests.simulator.world.loop import DirectExecutor
 from tests.simulator.world.thread_future import Submitted

@@ -27,9 +27,9 @@ from pyetcd._native import (
     Limits,
     Meta,
 )
-from pyetcd.api import server as client_port
-from pyetcd.containers.turns import FREE_BYTES, SMALL_BYTES
-from pyetcd.member import response_budget
+from pyetcd.base.containers.fair_queue import FREE_BYTES, SMALL_BYTES
+from pyetcd.member.flow import response_budget
+from pyetcd.server.api import server as client_port
 from tests.simulator.world.network import Connection, Network
 
 if TYPE_CHECKING:

@@ -7,13 +7,13 @@ from urllib.request import urlopen
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmRequest, AlarmResponse
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from tests.api.scrape import scrape_url
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
+from tests.server.scrape import scrape_url
 
 KEYS = 20
 FOUND_SECONDS = 30.0

@@ -6,11 +6,11 @@ import asyncio
 import random
 from collections.abc import Callable
 
-from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
-from pyetcd.peer.wire import PeerWire
+from pyetcd.member.peer.wire import PeerWire
+from pyetcd.store.auth.simple_tokens import SimpleTokens
 
 
 def build_member(

@@ -11,15 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd._native import Appender, Wake
-from pyetcd.cluster.bootstrap import metadata
-from pyetcd.member._stalls import Stalls
-from pyetcd.member.client_requests._lost_writes import LostWrites
-from pyetcd.member.replication._ahead import Ahead
+from pyetcd.member.client_requests.lost_writes import LostWrites
+from pyetcd.member.health.stalls import Stalls
+from pyetcd.member.peer.announcement import NOTHING
+from pyetcd.member.replication.ahead import Ahead
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.requests import RequestIds, Waiters
 from pyetcd.member.telemetry.phases import Phases
-from pyetcd.peer._announcement import NOTHING
 from pyetcd.raft import (
     Config,
     Entry,
@@ -30,9 +29,10 @@ from pyetcd.raft import (
     Snapshot,
 )
 from pyetcd.raft.codec import conf_change_of
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import Wal
+from pyetcd.store.cluster.bootstrap import metadata
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import Wal
 from tests.support.direct_storage import close_now, open_wal
 from tests.support.member.rights import AllRights
 

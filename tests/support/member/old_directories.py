@@ -6,17 +6,17 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from pyetcd.cluster.bootstrap import metadata
-from pyetcd.cluster.datadir import DataDir, make_directory
-from pyetcd.cluster.members import Member, to_json
-from pyetcd.cluster.membership import CLUSTER, MEMBERS, REMOVED
-from pyetcd.cluster.v2store import membership_json
 from pyetcd.raft import ConfState, Entry
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
-from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.wal import HardState, Marker, Wal
+from pyetcd.store.cluster.bootstrap import metadata
+from pyetcd.store.cluster.datadir import DataDir, make_directory
+from pyetcd.store.cluster.members import Member, to_json
+from pyetcd.store.cluster.membership import CLUSTER, MEMBERS, REMOVED
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.schema import CONF_STATE, CONSISTENT_INDEX, META, TERM, create_buckets
+from pyetcd.store.storage.snap import Snapshot, Snapshots
+from pyetcd.store.storage.wal import HardState, Marker, Wal
 from tests.member.member_seams import UnsyncedFiles
 from tests.support.direct_storage import DirectAppender, close_now
 

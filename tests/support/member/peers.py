@@ -7,18 +7,18 @@ from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from typing import Any
 
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.members import Member, to_json
 from pyetcd.member.bootstrap.amnesia import Amnesia
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.seams import PeerRefusal
+from pyetcd.member.peer.wire import Unreachable
 from pyetcd.member.replication.peers import Peers, PeersListener
 from pyetcd.net.urls import Url
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.seams import PeerRefusal
-from pyetcd.peer.wire import Unreachable
 from pyetcd.raft import Message, MessageType
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.members import Member, to_json
 from tests.member.member_seams import UnsyncedFiles
+from tests.member.peer.fake_calls import Answer, Request, Wire
 from tests.member.small_cluster import CLUSTER_ID, member, membership
-from tests.peer.fake_calls import Answer, Request, Wire
 from tests.support.member.fake_node import FakeNode
 
 M = MessageType

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.versions import SERVER
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.reconfigure import HEALTH_SECONDS, Reconfiguration
+from pyetcd.member.membership.reconfigure import HEALTH_SECONDS, Reconfiguration
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, ProposalDropped
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.versions import SERVER
 from tests.member.small_cluster import member, membership
 from tests.support.member.fake_node import FakeNode
 

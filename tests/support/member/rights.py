@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.member.replication.fair_queue import Verdict
+from pyetcd.member.replication.proposal_queue import Verdict
 
 
 class AllRights:

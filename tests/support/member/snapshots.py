@@ -12,8 +12,8 @@ import pytest
 
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
-from pyetcd.mvcc.change import Change
 from pyetcd.proto.rpc_pb2 import RangeResponse
+from pyetcd.store.mvcc.change import Change
 from tests.member.member_seams import Network, UnsyncedFiles
 from tests.member.whole_members import (
     configured,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.endpoints import PeerHandlers, Response, Serving
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.endpoints import PeerHandlers, Response, Serving
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
-from tests.peer.fake_calls import FakeMember, Meta, Request, Straight
+from tests.member.peer.fake_calls import FakeMember, Meta, Request, Straight
 
 
 def handlers_of(member: Serving) -> PeerHandlers:

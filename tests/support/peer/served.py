@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 
 from pyetcd._native import HALF_CLOSE, MESSAGE
-from pyetcd.peer.wire import STREAMED_PATHS
-from tests.peer.memory_network import CLUSTER_ID, FakeRequest, Member
+from pyetcd.member.peer.wire import STREAMED_PATHS
+from tests.member.peer.memory_network import CLUSTER_ID, FakeRequest, Member
 
 GOOD = {
     "x-server-from": "2",

@@ -8,14 +8,14 @@ from functools import partial
 from pathlib import Path
 
 from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
+from pyetcd.member.peer.announcement import NOTHING
+from pyetcd.member.peer.context import Timeouts
+from pyetcd.member.peer.port import PeerPort
+from pyetcd.member.peer.transport import Transport
+from pyetcd.member.peer.wire import PeerWire
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
-from pyetcd.peer._announcement import NOTHING
-from pyetcd.peer.context import Timeouts
-from pyetcd.peer.port import PeerPort
-from pyetcd.peer.transport import Transport
-from pyetcd.peer.wire import PeerWire
-from tests.peer.memory_network import FakeRaft
+from tests.member.peer.memory_network import FakeRaft
 from tests.support.waiting import until_async
 
 CERTS = Path(__file__).parents[2] / "native" / "certs"

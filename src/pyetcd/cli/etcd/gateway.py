@@ -10,17 +10,17 @@ import sys
 from typing import NoReturn
 from urllib.parse import urlsplit
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url, UrlError, split_host_port
-from pyetcd.proxy.discovered import NothingDiscovered, discover
-from pyetcd.proxy.remotes import Remote, Remotes
-from pyetcd.proxy.tcp import TcpProxy
 from pyetcd.server.descriptors import raise_limit
+from pyetcd.server.proxy.discovered import NothingDiscovered, discover
+from pyetcd.server.proxy.remotes import Remote, Remotes
+from pyetcd.server.proxy.tcp import TcpProxy
 from pyetcd.server.systemd import notify_ready
 
 DEFAULT_RETRY_SECONDS = 300.0  # for --retry-delay=0

@@ -8,34 +8,34 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pyetcd import logs
 from pyetcd._native import Channel, ClientTls, plain_pem
-from pyetcd.api.plain_http.pprof import PREFIX
-from pyetcd.api.tls.certificates import BadCertificate, Certificates, describe
-from pyetcd.api.tls.self_signed import CannotGenerate, generated
+from pyetcd.base import logs
+from pyetcd.base.gotext import UINT32_MAX
+from pyetcd.base.logs.sinks import DescriptorSink
+from pyetcd.base.metrics import Registry
+from pyetcd.base.runtime.loop import run as run_loop
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
-from pyetcd.logs.gotext import UINT32_MAX
-from pyetcd.logs.sinks import DescriptorSink
-from pyetcd.member.telemetry.process_metrics import ProcessMetrics
-from pyetcd.metrics import Registry
 from pyetcd.net.dialing import Tls, keepalive, open_channel, uses_tls
 from pyetcd.net.endpoints import Target
 from pyetcd.net.listen import Entrance, Sockets
 from pyetcd.net.urls import Url, UrlError, parse_url, split_host_port
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
-from pyetcd.proxy.discovered import NothingDiscovered, discover
-from pyetcd.proxy.endpoints import Dial
-from pyetcd.proxy.server import GrpcProxy, ProxyConfig
-from pyetcd.proxy.upstream import SizeLimits
-from pyetcd.runtime.loop import run as run_loop
 from pyetcd.server.descriptors import raise_limit
+from pyetcd.server.port.pprof import PREFIX
+from pyetcd.server.port.process_metrics import ProcessMetrics
+from pyetcd.server.port.tls.certificates import BadCertificate, Certificates, describe
+from pyetcd.server.port.tls.self_signed import CannotGenerate, generated
+from pyetcd.server.proxy.discovered import NothingDiscovered, discover
+from pyetcd.server.proxy.endpoints import Dial
+from pyetcd.server.proxy.server import GrpcProxy, ProxyConfig
+from pyetcd.server.proxy.upstream import SizeLimits
 from pyetcd.server.systemd import notify_ready
-from pyetcd.storage.files import Files, OsFiles
+from pyetcd.store.storage.files import Files, OsFiles
 
 DIAL_SECONDS = 5.0
 MAX_INT32 = (1 << 31) - 1

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pyetcd.base.runtime.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE
-from pyetcd.runtime.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
 from pyetcd.server import slow_build
 
 USAGE = """Usage:

@@ -10,13 +10,13 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import UINT32_MAX
 from pyetcd.cli import command
 from pyetcd.cli.command import Command, Invocation
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import Flag, number, span, switch, text, unsigned
 from pyetcd.cli.usage import help_text, usage_text
-from pyetcd.logs.gotext import UINT32_MAX
 
 DEFAULT_LISTEN = "127.0.0.1:23790"
 DEFAULT_ENDPOINTS = ["127.0.0.1:2379"]

@@ -7,7 +7,7 @@ import os
 import signal
 from collections.abc import Coroutine
 
-from pyetcd import logs
+from pyetcd.base import logs
 
 
 async def until_stopped(work: Coroutine[None, None, None]) -> None:

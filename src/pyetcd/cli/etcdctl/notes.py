@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 import time
 
-from pyetcd.logs.gotext import zap_string
+from pyetcd.base.gotext import zap_string
 
 
 def info(message: str, fields: dict[str, str | int], *, caller: str, logger: str = "") -> None:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pyetcd.base import gotext
 from pyetcd.cli.exits import ERROR
-from pyetcd.logs import gotext
 
 if TYPE_CHECKING:
     from subprocess import Popen

@@ -14,14 +14,14 @@ import os
 import sys
 
 from pyetcd._native import ClientTls, plain_pem
+from pyetcd.base import gotext
+from pyetcd.base.gotext import os_error
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
 from pyetcd.cli.flag import Flag
-from pyetcd.logs import gotext
-from pyetcd.logs.gotext import os_error
 from pyetcd.net.dialing import AROUND_TOKEN, Tls, split_user, uses_tls
 from pyetcd.net.passwords import password_refusal
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES

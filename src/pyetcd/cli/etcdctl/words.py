@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from pyetcd.base import gotext
 from pyetcd.cli.exits import INVALID_INPUT, Exit
-from pyetcd.logs import gotext
 
 _WORD = re.compile(r"""\"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?""", re.ASCII)
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 
+from pyetcd.base.runtime.version import API_VERSION, SERVER_VERSION
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.completion_scripts import script
 from pyetcd.cli.usage import explain, usage_text
-from pyetcd.runtime.version import API_VERSION, SERVER_VERSION
 
 
 def version(call: Invocation) -> None:

@@ -9,25 +9,30 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 from typing import NamedTuple
 
-from pyetcd import logs
-from pyetcd.archive.batches import Moment
-from pyetcd.archive.catalog import Catalog, RestorePoint, described, find, read_catalogs
-from pyetcd.archive.errors import ArchiveError, Unusable
-from pyetcd.archive.expiry import Obstacles, expired, remove
-from pyetcd.archive.fetching import read_ahead
-from pyetcd.archive.layout import part_names, segment_numbers
-from pyetcd.archive.lineage import clusters, require_no_successor, require_one_at_a_time, require_one_cluster
-from pyetcd.archive.objects import Objects, open_objects
-from pyetcd.archive.raising import raise_for, tells_states_apart
-from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
-from pyetcd.archive.times import is_fixed, parse_time, shown
+from pyetcd.base import logs
+from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.new_member import NewMember
 from pyetcd.cli.etcdutl.progress import ByteProgress, advancing
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
-from pyetcd.logs.gotext import decimal_size
-from pyetcd.mvcc.answer import finish
+from pyetcd.server.archive.batches import Moment
+from pyetcd.server.archive.catalog import Catalog, RestorePoint, described, find, read_catalogs
+from pyetcd.server.archive.errors import ArchiveError, Unusable
+from pyetcd.server.archive.expiry import Obstacles, expired, remove
+from pyetcd.server.archive.fetching import read_ahead
+from pyetcd.server.archive.layout import part_names, segment_numbers
+from pyetcd.server.archive.lineage import (
+    clusters,
+    require_no_successor,
+    require_one_at_a_time,
+    require_one_cluster,
+)
+from pyetcd.server.archive.objects import Objects, open_objects
+from pyetcd.server.archive.raising import raise_for, tells_states_apart
+from pyetcd.server.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
+from pyetcd.server.archive.times import is_fixed, parse_time, shown
+from pyetcd.store.mvcc.answer import finish
 
 _log = logs.get("etcdutl")
 

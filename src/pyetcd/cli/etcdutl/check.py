@@ -23,15 +23,15 @@ from pyetcd.cli.etcdutl.checks.together import check_invariants, check_together
 from pyetcd.cli.etcdutl.output import chosen_format
 from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
-from pyetcd.cluster._standing.table import TABLE
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.side_files import bar_mark, doubt_mark
 from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.member.bootstrap.v2_keys import has_v2_store
-from pyetcd.storage._replacing import way_back
-from pyetcd.storage.bolt import DatabaseError, DatabaseLocked
-from pyetcd.storage.files import Files, OsFiles
-from pyetcd.storage.wal import exists
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.side_files import bar_mark, doubt_mark
+from pyetcd.store.cluster.standing.table import TABLE
+from pyetcd.store.storage.bolt import DatabaseError, DatabaseLocked
+from pyetcd.store.storage.files import Files, OsFiles
+from pyetcd.store.storage.replacing import way_back
+from pyetcd.store.storage.wal import exists
 
 FORMATS: Final = ("json", "simple")
 IN_USE: Final = "the database is in use: a member runs on it. Stop it, or check a snapshot of it"

@@ -1,4 +1,4 @@
-"""`defrag`: rewrites a stopped member's database without its free pages, using `storage.defrag`.
+"""`defrag`: rewrites a stopped member's database without its free pages, using `store.storage.defrag`.
 
 The database stays locked throughout. The checksum file `db.sum` describes the old pages and becomes invalid,
 because the new meta page has no seal that refers to it. The next server start computes new checksums.
@@ -11,9 +11,9 @@ from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.places import check_is_there, database_in, open_to_write, said
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.defrag import defragment_now
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.defrag import defragment_now
+from pyetcd.store.storage.files import OsFiles
 
 
 def defrag(call: Invocation) -> None:

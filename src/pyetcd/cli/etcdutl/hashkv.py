@@ -14,16 +14,16 @@ from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.mvcc.answer import finish
-from pyetcd.mvcc.hash import KeyValueHash
-from pyetcd.mvcc.restore import restore
-from pyetcd.mvcc.seams import NoLeases
-from pyetcd.mvcc.store import Store
 from pyetcd.proto.errors import EtcdError
-from pyetcd.storage.bolt import DatabaseError, Pin
-from pyetcd.storage.bolt.tree import value_bytes
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.write_buffer import Rows
+from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.hash import KeyValueHash
+from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.mvcc.seams import NoLeases
+from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage.bolt import DatabaseError, Pin
+from pyetcd.store.storage.bolt.tree import value_bytes
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.write_buffer import Rows
 
 
 def hash_kv(call: Invocation) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from pyetcd import logs
-from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.base import logs
+from pyetcd.base.logs.sinks import DescriptorSink
 
 _STDERR = 2
 # The timestamp that starts each line from `logs`: 2026-11-25T23:23:21.004512Z, or +0200 in place of Z.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.cli import program
 from pyetcd.cli.etcdutl.tree import root
 from pyetcd.cli.usage import usage_text

@@ -1,24 +1,23 @@
 """`migrate`: changes a stopped member's storage version, so that another version of etcd can start on it.
 
-`cluster.migration` has the steps and checks. `--force` sets the version even if a check fails.
+`store.cluster.migration` has the steps and checks. `--force` sets the version even if a check fails.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import gotext, logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.places import check_is_there, database_in, join, open_to_write, said
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.cluster.migration import CannotMigrate, change_version, set_version
-from pyetcd.cluster.versions import STORAGE_FIRST, Version
-from pyetcd.logs import gotext
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import LogEntry, WalError, read_only
+from pyetcd.store.cluster.migration import CannotMigrate, change_version, set_version
+from pyetcd.store.cluster.versions import STORAGE_FIRST, Version
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal import LogEntry, WalError, read_only
 
 OLDEST: Final = Version(3, 5)
 

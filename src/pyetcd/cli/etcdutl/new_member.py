@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pyetcd.cluster.bootstrap import BadCluster, NewCluster, new_cluster
-from pyetcd.cluster.members import Member
 from pyetcd.net.passwords import password_refusal
 from pyetcd.net.same_urls import (
     address_text,
@@ -18,6 +16,8 @@ from pyetcd.net.same_urls import (
     same,
 )
 from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_urls
+from pyetcd.store.cluster.bootstrap import BadCluster, NewCluster, new_cluster
+from pyetcd.store.cluster.members import Member
 
 
 class BadStart(ValueError):
@@ -77,6 +77,6 @@ async def _resolved(url: Url) -> str:
 
 
 def _quoted(text: str) -> str:
-    from pyetcd.logs.gotext import quote
+    from pyetcd.base.gotext import quote
 
     return quote(text)

@@ -7,15 +7,15 @@ from collections.abc import Callable
 from os.path import normpath
 from typing import Final, TypeVar
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import os_error
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, PANIC, Exit
-from pyetcd.logs.gotext import os_error
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Database, DatabaseError, DatabaseLocked, NotADatabase
-from pyetcd.storage.files import Files
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Database, DatabaseError, DatabaseLocked, NotADatabase
+from pyetcd.store.storage.files import Files
 
 T = TypeVar("T")
 

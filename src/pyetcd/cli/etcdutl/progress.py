@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.cli.progress_bar import ProgressBar
 
 EVERY_SECONDS: Final = 10.0

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import ADVICE
@@ -30,19 +30,19 @@ from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
 from pyetcd.cli.etcdutl.places import database_in, join, reason, said, verified
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
-from pyetcd.cluster.datadir import SEEN_CLUSTER, DataDir, note
-from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
-from pyetcd.cluster.v2store import membership_json
 from pyetcd.proto.raft_pb2 import ConfChange, ConfState, EntryType
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.files import Files, OsFiles
-from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.streaming import StreamedFile
-from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
-from pyetcd.storage.wal.segments import ASIDE, OF_THE_FILE_SYSTEM
+from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM, metadata
+from pyetcd.store.cluster.datadir import SEEN_CLUSTER, DataDir, note
+from pyetcd.store.cluster.membership import MEMBERS, REMOVED, Membership
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.files import Files, OsFiles
+from pyetcd.store.storage.snap import Snapshot, Snapshots
+from pyetcd.store.storage.streaming import StreamedFile
+from pyetcd.store.storage.wal import HardState, LogEntry, Wal, WalError
+from pyetcd.store.storage.wal.segments import ASIDE, OF_THE_FILE_SYSTEM
 
 if TYPE_CHECKING:
     from pyetcd.cli.etcdutl.archive import Rebuilt

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from pyetcd.cli.etcdutl.progress import reading
-from pyetcd.mvcc.scans import slices
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Pin
-from pyetcd.storage.bolt.tree import value_bytes
-from pyetcd.storage.write_buffer import Row
+from pyetcd.store.mvcc.scans import slices
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Pin
+from pyetcd.store.storage.bolt.tree import value_bytes
+from pyetcd.store.storage.write_buffer import Row
 
 SLICE_ROWS: Final = 500
 

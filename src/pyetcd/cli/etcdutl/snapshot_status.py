@@ -9,18 +9,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pyetcd._native import crc32c, crc_of_rows
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.cluster.versions import Version
-from pyetcd.logs import gotext
-from pyetcd.mvcc.record import key_of
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import DatabaseCorrupt, Pin
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.cluster.versions import Version
+from pyetcd.store.mvcc.record import key_of
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import DatabaseCorrupt, Pin
+from pyetcd.store.storage.files import OsFiles
 
 
 @dataclass(frozen=True, slots=True)

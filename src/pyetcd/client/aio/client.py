@@ -29,13 +29,13 @@ from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
-    from pyetcd.client.aio._callbacks import OnState
-    from pyetcd.client.aio._mirror import AsyncMirror, OnChange
-    from pyetcd.client.aio._registration import AsyncRegistration
-    from pyetcd.client.aio._semaphore import AsyncSemaphore
     from pyetcd.client.aio.admin import AsyncAuth, AsyncCluster, AsyncMaintenance
+    from pyetcd.client.aio.callbacks import OnState
     from pyetcd.client.aio.leases import AsyncLease, AsyncLeases, OnLost
     from pyetcd.client.aio.locks import AsyncElection, AsyncLock
+    from pyetcd.client.aio.mirror import AsyncMirror, OnChange
+    from pyetcd.client.aio.registration import AsyncRegistration
+    from pyetcd.client.aio.semaphore import AsyncSemaphore
 
 T = TypeVar("T")
 
@@ -382,7 +382,7 @@ class AsyncClient(runtime.Startable):
         on_lost: OnLost | None = None,
     ) -> AsyncSemaphore:
         """Return a lock, not yet acquired, that has up to `size` holders. The options are those of `lock`."""
-        from pyetcd.client.aio._semaphore import AsyncSemaphore
+        from pyetcd.client.aio.semaphore import AsyncSemaphore
 
         return AsyncSemaphore(self, name, size, to_bytes(holder, "holder"), ttl, timeout, on_lost)
 
@@ -417,7 +417,7 @@ class AsyncClient(runtime.Startable):
         value of `connected`. `timeout` limits the wait for the cluster at the start, and for each page of the
         first load. Later outages may last for any time.
         """
-        from pyetcd.client.aio._mirror import AsyncMirror
+        from pyetcd.client.aio.mirror import AsyncMirror
 
         mirror = runtime._unstarted(AsyncMirror, self, prefix, on_change, page_size, timeout, on_connected)
         return mirror._hand_over("mirror")
@@ -438,7 +438,7 @@ class AsyncClient(runtime.Startable):
         raises Conflict. The default is the client's timeout plus `ttl`, to outlast a crashed predecessor.
         The callbacks are called in the background with each new value of `connected` and `registered`.
         """
-        from pyetcd.client.aio._registration import AsyncRegistration
+        from pyetcd.client.aio.registration import AsyncRegistration
 
         registration = runtime._unstarted(
             AsyncRegistration, self, key, value, ttl, timeout, on_connected, on_registered

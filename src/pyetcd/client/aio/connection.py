@@ -18,8 +18,8 @@ from weakref import WeakSet, WeakValueDictionary
 from pyetcd._native import Channel
 from pyetcd.client import causes, errors, forks, policy
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio._owned import Finally
 from pyetcd.client.aio.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
+from pyetcd.client.aio.owned import Finally
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
@@ -27,7 +27,6 @@ from pyetcd.client.policy import Probe, Reply, Rpc
 from pyetcd.client.unread import Budget
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
-from pyetcd.proto._namespace import add_prefix, remove_prefix
 from pyetcd.proto.errors import (
     AUTH_OLD_REVISION,
     CANCELED_CODE,
@@ -40,9 +39,10 @@ from pyetcd.proto.errors import (
     UNAVAILABLE,
     UNIMPLEMENTED,
 )
+from pyetcd.proto.namespace import add_prefix, remove_prefix
 
 if TYPE_CHECKING:
-    from pyetcd.client.aio._member_list import MemberFollower
+    from pyetcd.client.aio.member_list import MemberFollower
     from pyetcd.proto import lite
 
 AUTHENTICATE = Rpc(retries.AUTHENTICATE, repeatable=True)
@@ -109,9 +109,9 @@ class Connection:
         self._probe_with(self._token or "")
         self._follower: MemberFollower | None = None
         if config.auto_sync_interval:
-            from pyetcd.client.aio import _member_list
+            from pyetcd.client.aio import member_list
 
-            self._follower = _member_list.MemberFollower(self)
+            self._follower = member_list.MemberFollower(self)
         _connections.add(self)
 
     def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:

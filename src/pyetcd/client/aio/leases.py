@@ -18,9 +18,9 @@ from weakref import WeakValueDictionary
 from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio._callbacks import checked
-from pyetcd.client.aio._owned import Owned, drops_on_error
+from pyetcd.client.aio.callbacks import checked
 from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.owned import Owned, drops_on_error
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger

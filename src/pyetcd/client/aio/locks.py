@@ -1,6 +1,6 @@
 """Locks and elections, as programs see them.
 
-`_contest` has the protocol with etcd. `client._ownership` decides whose slot a call means.
+`_contest` has the protocol with etcd. `client.ownership` decides whose slot a call means.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from copy import copy
 from functools import partial
 from typing import Any, Literal, Self, overload
 
-from pyetcd.client import _ownership, errors, forks, txn
-from pyetcd.client._ownership import Attempt, Caller
+from pyetcd.client import errors, forks, ownership, txn
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio._contest import Claim, Contender, Contest
-from pyetcd.client.aio._owned import Finally
-from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.block_exit import BlockExit
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import OnLost, to_callback
+from pyetcd.client.aio.lock_protocol import Claim, Contender, Contest
 from pyetcd.client.aio.observer import AsyncObserver
+from pyetcd.client.aio.owned import Finally
+from pyetcd.client.aio.turns import Turn
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
+from pyetcd.client.ownership import Attempt, Caller
 from pyetcd.client.results import KeyValue
 from pyetcd.proto.errors import CANCELED_CODE
 
@@ -209,7 +209,7 @@ class AsyncLock:
     def _caller(self) -> Caller:
         forks.notice()
         if self._name is None:
-            return _ownership.recall(self._contest, runtime.current_task()) or None
+            return ownership.recall(self._contest, runtime.current_task()) or None
         attempts = {*self._slots.copy(), *[each.attempt for each in self._contenders()]}
         return sorted([each for each in attempts if each.name == self._name], key=lambda each: each.asked_at)
 
@@ -221,12 +221,12 @@ class AsyncLock:
     def _begin(self, *, is_block: bool = False) -> list[Attempt]:
         """Return the caller's attempts with a new one. This runs in the caller, also under `wait_for`."""
         self._recent.append(attempt := Attempt(runtime.current_task(), self._name, is_block=is_block))
-        attempt.is_sole = _ownership.is_sole(list(self._recent), attempt, self._caller())
+        attempt.is_sole = ownership.is_sole(list(self._recent), attempt, self._caller())
         return self._remember([*self._unfinished(), attempt])
 
     def _remember(self, attempts: list[Attempt]) -> list[Attempt]:
         if self._name is None:
-            _ownership.remember(self._contest, attempts)
+            ownership.remember(self._contest, attempts)
         return attempts
 
     async def _win(self, attempts: list[Attempt], timeout: float | None) -> int:
@@ -276,12 +276,12 @@ class AsyncLock:
                 raise RuntimeError(f"{self._contest.title} is not reentrant: release it first")
 
     async def _report_loss(self, on_lost: OnLost, attempt: Attempt, error: errors.LeaseLost) -> None:
-        _ownership.remember(self._contest, [attempt])
+        ownership.remember(self._contest, [attempt])
         await runtime.invoke(on_lost, error)
 
     def _meant(self, caller: Caller) -> list[Claim]:
         slots = self._slots.copy()
-        claims = {each: slots[each][1] for each in _ownership.meant(slots, caller)}
+        claims = {each: slots[each][1] for each in ownership.meant(slots, caller)}
         for attempt, claim in claims.items():
             attempt.is_known_lost |= bool(caller) and claim.lost
         return list(claims.values())
@@ -293,20 +293,20 @@ class AsyncLock:
 
     def _slot_to_release(self, caller: Caller, *, by_block: bool = False) -> _Slot | None:
         slots = self._slots.copy()
-        attempt = _ownership.released(slots, caller, list(self._recent), by_block=by_block)
+        attempt = ownership.released(slots, caller, list(self._recent), by_block=by_block)
         return slots[attempt][0] if attempt else None
 
     def _slot_of_block(self, task: object, since: int) -> _Slot | None:
         # A class that has replaced `__aexit__` may have looked up ours long ago, for all its blocks.
         exits = [vars(each)["__aexit__"] for each in type(self).__mro__ if "__aexit__" in vars(each)]
         slots = self._slots.copy()
-        if isinstance(exits[0], BlockExit) and (attempt := _ownership.entered(slots, task, since)):
+        if isinstance(exits[0], BlockExit) and (attempt := ownership.entered(slots, task, since)):
             return slots[attempt][0]
         return self._slot_to_release(self._caller(), by_block=True)
 
     def _refusal(self) -> RuntimeError:
         """Return why the caller has no slot to release."""
-        meant = _ownership.meant(self._slots.copy(), self._caller())
+        meant = ownership.meant(self._slots.copy(), self._caller())
         if meant and all(each.is_block for each in meant):  # the block would go on without the lock
             return RuntimeError(f"{self._contest.title} is held by a `with` block: leave that to release it")
         return RuntimeError(f"{self._contest.title} {_UNCLEAR if meant else 'is not acquired'}")

@@ -17,16 +17,16 @@ from typing import Literal, NoReturn, Self
 
 from pyetcd.client import causes, codec, errors, forks, policy
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio._owned import Finally, Owned, drops_on_error
-from pyetcd.client.aio._turns import Turn
 from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.owned import Finally, Owned, drops_on_error
+from pyetcd.client.aio.turns import Turn
 from pyetcd.client.aio.watch_stream import MOVED, Subscription
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
 from pyetcd.net.dialing import Deadline
-from pyetcd.proto import _namespace, retries
+from pyetcd.proto import namespace, retries
 from pyetcd.proto.errors import COMPACTED, OUT_OF_RANGE, UNAVAILABLE
 
 RANGE = policy.Rpc("KV/Range", repeatable=True)
@@ -215,7 +215,7 @@ class AsyncWatch(Owned):
     def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
         start = 0 if from_now else self._next_revision
         request = codec.watch_request(*self._span, start, self._omit, self._previous)
-        request = _namespace.add_prefix(self._connection.config.namespace, _namespace.WATCH, request)
+        request = namespace.add_prefix(self._connection.config.namespace, namespace.WATCH, request)
         former = self._subscription
 
         def close_former() -> None:

@@ -34,8 +34,8 @@ from pyetcd.client.aio.balancer import NEVER
 from pyetcd.client.aio.connection import Connection
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
-from pyetcd.proto._namespace import remove_prefix
 from pyetcd.proto.errors import CANCELED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, UNIMPLEMENTED
+from pyetcd.proto.namespace import remove_prefix
 
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)

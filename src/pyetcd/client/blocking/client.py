@@ -30,13 +30,13 @@ from pyetcd.client.txn import Condition, Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
 
 if TYPE_CHECKING:
-    from pyetcd.client.blocking._callbacks import OnState
-    from pyetcd.client.blocking._mirror import Mirror, OnChange
-    from pyetcd.client.blocking._registration import Registration
-    from pyetcd.client.blocking._semaphore import Semaphore
     from pyetcd.client.blocking.admin import Auth, Cluster, Maintenance
+    from pyetcd.client.blocking.callbacks import OnState
     from pyetcd.client.blocking.leases import Lease, Leases, OnLost
     from pyetcd.client.blocking.locks import Election, Lock
+    from pyetcd.client.blocking.mirror import Mirror, OnChange
+    from pyetcd.client.blocking.registration import Registration
+    from pyetcd.client.blocking.semaphore import Semaphore
 
 T = TypeVar("T")
 
@@ -380,7 +380,7 @@ class Client(runtime.Startable):
         on_lost: OnLost | None = None,
     ) -> Semaphore:
         """Return a lock, not yet acquired, that has up to `size` holders. The options are those of `lock`."""
-        from pyetcd.client.blocking._semaphore import Semaphore
+        from pyetcd.client.blocking.semaphore import Semaphore
 
         return Semaphore(self, name, size, to_bytes(holder, "holder"), ttl, timeout, on_lost)
 
@@ -415,7 +415,7 @@ class Client(runtime.Startable):
         value of `connected`. `timeout` limits the wait for the cluster at the start, and for each page of the
         first load. Later outages may last for any time.
         """
-        from pyetcd.client.blocking._mirror import Mirror
+        from pyetcd.client.blocking.mirror import Mirror
 
         mirror = runtime._unstarted(Mirror, self, prefix, on_change, page_size, timeout, on_connected)
         return mirror._hand_over("mirror")
@@ -436,7 +436,7 @@ class Client(runtime.Startable):
         raises Conflict. The default is the client's timeout plus `ttl`, to outlast a crashed predecessor.
         The callbacks are called in the background with each new value of `connected` and `registered`.
         """
-        from pyetcd.client.blocking._registration import Registration
+        from pyetcd.client.blocking.registration import Registration
 
         registration = runtime._unstarted(
             Registration, self, key, value, ttl, timeout, on_connected, on_registered

@@ -20,15 +20,14 @@ from pyetcd._native import Channel
 from pyetcd.client import causes, errors, forks, policy
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking._owned import Finally
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
+from pyetcd.client.blocking.owned import Finally
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
 from pyetcd.client.policy import Probe, Reply, Rpc
 from pyetcd.client.unread import Budget
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
-from pyetcd.proto._namespace import add_prefix, remove_prefix
 from pyetcd.proto.errors import (
     AUTH_OLD_REVISION,
     CANCELED_CODE,
@@ -41,9 +40,10 @@ from pyetcd.proto.errors import (
     UNAVAILABLE,
     UNIMPLEMENTED,
 )
+from pyetcd.proto.namespace import add_prefix, remove_prefix
 
 if TYPE_CHECKING:
-    from pyetcd.client.blocking._member_list import MemberFollower
+    from pyetcd.client.blocking.member_list import MemberFollower
     from pyetcd.proto import lite
 
 AUTHENTICATE = Rpc(retries.AUTHENTICATE, repeatable=True)
@@ -110,9 +110,9 @@ class Connection:
         self._probe_with(self._token or "")
         self._follower: MemberFollower | None = None
         if config.auto_sync_interval:
-            from pyetcd.client.blocking import _member_list
+            from pyetcd.client.blocking import member_list
 
-            self._follower = _member_list.MemberFollower(self)
+            self._follower = member_list.MemberFollower(self)
         _connections.add(self)
 
     def __reduce__(self) -> tuple[type[Connection], tuple[Config]]:

@@ -20,9 +20,9 @@ from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking._callbacks import checked
-from pyetcd.client.blocking._owned import Owned, drops_on_error
+from pyetcd.client.blocking.callbacks import checked
 from pyetcd.client.blocking.connection import Connection
+from pyetcd.client.blocking.owned import Owned, drops_on_error
 from pyetcd.client.deadlines import CancellableDeadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc

@@ -19,9 +19,9 @@ from functools import partial
 from typing import Any, Generic, ParamSpec, Self, TypeVar, cast
 
 from pyetcd._native import Calls, Channel, Guarded, Wake
-from pyetcd.client import _green, _thread_starts, forks
-from pyetcd.client._thread_lock import ThreadLock
+from pyetcd.client import forks, green, thread_starts
 from pyetcd.client.policy import Reply, failure
+from pyetcd.client.thread_lock import ThreadLock
 from pyetcd.net.dialing import Deadline
 
 T = TypeVar("T")
@@ -55,7 +55,7 @@ class _Inbox(Generic[T]):
 
     def get(self, seconds: float | None) -> T | None:
         """Return the next item, or None after `seconds`."""
-        if self._items.empty() and (hub := _green.hub()) is not None:
+        if self._items.empty() and (hub := green.hub()) is not None:
             self._wait_in(hub, Deadline(seconds))
             seconds = 0
         try:
@@ -68,7 +68,7 @@ class _Inbox(Generic[T]):
             wake()
 
     def _wait_in(self, hub: Any, deadline: Deadline) -> None:
-        woken = _green.gevent("event").Event()
+        woken = green.gevent("event").Event()
         self._wake_greenlet = partial(hub.loop.run_callback_threadsafe, woken.set)
         while self._items.empty():
             woken.clear()
@@ -82,18 +82,18 @@ class _Poller:
     """A table of native calls, and the descriptor that signals their replies."""
 
     def __init__(self) -> None:
-        _green.refuse_eventlet()
+        green.refuse_eventlet()
         self._wake = Wake()
         self.calls = Calls(self._wake)
-        self._poll = _green.unpatched("select", "poll")()
+        self._poll = green.unpatched("select", "poll")()
         self._poll.register(self._wake.fileno(), select.POLLIN)
         self._pid = os.getpid()
 
     def wait(self, seconds: float | None) -> bool:
         """Return whether replies were signalled in time. A forked child leaves the signal to its parent."""
         poll = self._poll
-        if _green.hub() is not None:
-            poll = _green.gevent("select").poll()
+        if green.hub() is not None:
+            poll = green.gevent("select").poll()
             poll.register(self._wake.fileno(), select.POLLIN)
         if not poll.poll(None if seconds is None else min(seconds, POLL_SECONDS_MAX) * 1000):
             return False
@@ -169,7 +169,7 @@ class Call:
         metadata: Sequence[tuple[str, str]],
         timeout: float | None,
     ) -> None:
-        _green.refuse_eventlet()
+        green.refuse_eventlet()
         self._pool = _reactor.idle_pollers
         try:
             self._poller = self._pool.pop()
@@ -319,14 +319,14 @@ def eager(method: Callable[_P, T]) -> Callable[_P, T]:
 
 
 def sleep(seconds: float) -> None:
-    if _green.hub() is None:
-        _green.unpatched("time", "sleep")(seconds)
+    if green.hub() is None:
+        green.unpatched("time", "sleep")(seconds)
     else:
-        _green.gevent("hub").sleep(seconds)
+        green.gevent("hub").sleep(seconds)
 
 
 def current_task() -> object:
-    return _green.spawned_greenlet() or threading.current_thread()
+    return green.spawned_greenlet() or threading.current_thread()
 
 
 def is_cancellation(error: BaseException) -> bool:
@@ -356,16 +356,16 @@ class _Thread(threading.Thread):
 
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
-    _green.refuse_eventlet()
-    if _green.threads_are_greenlets():
-        if _green.is_main_thread():
+    green.refuse_eventlet()
+    if green.threads_are_greenlets():
+        if green.is_main_thread():
             _Thread(work, name).start()
         else:  # in gevent's thread pool, a greenlet would stand still between two tasks
-            _green.unpatched("_thread", "start_new_thread")(work, ())
+            green.unpatched("_thread", "start_new_thread")(work, ())
     elif threading.get_ident() == threading.main_thread().ident:
         _start_beyond_signals(_Thread(work, name))
     else:
-        _thread_starts.start(_Thread(work, name))
+        thread_starts.start(_Thread(work, name))
 
 
 def spawn_lasting(
@@ -391,7 +391,7 @@ def _start_beyond_signals(thread: _Thread) -> None:
 
     if sys.is_finalizing():  # Python 3.11 would start it, and never run it
         raise RuntimeError("cannot start a thread while the interpreter ends")
-    _green.unpatched("_thread", "start_new_thread")(start, ())
+    green.unpatched("_thread", "start_new_thread")(start, ())
     if error := outcome.get():
         raise error
 

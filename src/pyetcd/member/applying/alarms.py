@@ -6,8 +6,8 @@ applied, so all members have the same ones.
 
 from __future__ import annotations
 
-from pyetcd.cluster.membership import Buckets
 from pyetcd.proto.rpc_pb2 import CORRUPT, NONE, NOSPACE, AlarmMember
+from pyetcd.store.cluster.membership import Buckets
 
 BUCKET = b"alarm"
 NAMES = {NONE: "NONE", NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}

@@ -21,9 +21,9 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.logs import duration
+from pyetcd.base import logs
+from pyetcd.base.logs import duration
 from pyetcd.member.applying import old_entries
 from pyetcd.member.applying.inquiries import Inquiries
 from pyetcd.member.applying.quota import Quota
@@ -35,17 +35,17 @@ from pyetcd.member.applying.state import (
     ReplicatedState,
     decode,
 )
-from pyetcd.member.background import Background
-from pyetcd.member.jobs import Jobs
+from pyetcd.member.flow.background import Background
+from pyetcd.member.flow.jobs import Jobs
 from pyetcd.member.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
-from pyetcd.mvcc.answer import Answer, Applied, Unfinished
-from pyetcd.mvcc.checks import copies_values
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry, Snapshot
-from pyetcd.storage.backend import BackendFailed
+from pyetcd.store.mvcc.answer import Answer, Applied, Unfinished
+from pyetcd.store.mvcc.checks import copies_values
+from pyetcd.store.storage.backend import BackendFailed
 
 REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
 AHEAD_ENTRIES: Final = 64  # with AHEAD_BYTES, the most whose records are paged in together

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Membership
 from pyetcd.raft import ConfState, InvariantBroken
 from pyetcd.raft.describe import describe_conf_state
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Membership
 
 
 def conf_state_of(members: Iterable[Member]) -> ConfState:

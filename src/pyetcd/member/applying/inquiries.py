@@ -1,7 +1,7 @@
 """Counts the applied transactions that ask whether certain keys exist.
 
 A client that asks again for its place in a lock queue finds its key and writes nothing, so only the log shows
-that it is back. `api/locks/lock_places.py` must know that before it releases the place.
+that it is back. `server/api/locks/lock_keys.py` must know that before it releases the place.
 """
 
 from __future__ import annotations

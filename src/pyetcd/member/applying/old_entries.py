@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.proto.splice import BYTES, Malformed, fields
 
 _log = logs.get("etcdserver")

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.cluster.gojson import fields
-from pyetcd.cluster.membership import Buckets
 from pyetcd.raft import ConfState
+from pyetcd.store.cluster.gojson import fields
+from pyetcd.store.cluster.membership import Buckets
 
 META: Final = b"meta"
 _INDEX: Final = b"consistent_index"

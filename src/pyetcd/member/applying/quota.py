@@ -10,7 +10,7 @@ from typing import Final
 
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
-from pyetcd.storage.backend import Backend
+from pyetcd.store.storage.backend import Backend
 
 DEFAULT_BYTES = 2 << 30
 LEASE_COST: Final = 64

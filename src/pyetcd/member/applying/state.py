@@ -20,29 +20,13 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from google.protobuf.message import DecodeError, Message
 
-from pyetcd import logs
-from pyetcd.auth.caller import NOBODY
-from pyetcd.auth.entries import AuthEntries, EntryCallers
-from pyetcd.auth.requests import RequestChecks
-from pyetcd.auth.store import AuthStore
-from pyetcd.auth.tokens import Tokens
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
-from pyetcd.cluster.membership import Applied as AppliedChange
-from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.versions import LOWEST, Downgrade, Version
+from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.lease.lessor import Held, Lessor
 from pyetcd.member.applying import configuration, old_entries
 from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
 from pyetcd.member.applying.quota import cost_of
 from pyetcd.member.requests import LoggedRequest
-from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
-from pyetcd.mvcc.compaction import CompactionConfig
-from pyetcd.mvcc.existing import Existing
-from pyetcd.mvcc.left_out import LeftOut
-from pyetcd.mvcc.restore import Restored, restore, take_indexer
-from pyetcd.mvcc.store import Store
 from pyetcd.proto import deep, errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.membership_pb2 import (
@@ -77,7 +61,23 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.proto.splice import field_varint
 from pyetcd.raft import ConfChangeV2, Entry, InvalidConfChange, InvalidMessage, Node
 from pyetcd.raft.codec import conf_change_of
-from pyetcd.storage.backend import Backend
+from pyetcd.store.auth.caller import NOBODY
+from pyetcd.store.auth.entries import AuthEntries, EntryCallers
+from pyetcd.store.auth.requests import RequestChecks
+from pyetcd.store.auth.store import AuthStore
+from pyetcd.store.auth.tokens import Tokens
+from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.store.cluster.membership import Applied as AppliedChange
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.cluster.versions import LOWEST, Downgrade, Version
+from pyetcd.store.lease.lessor import Held, Lessor
+from pyetcd.store.mvcc.answer import Answer, Applied, Job, Unfinished, finish
+from pyetcd.store.mvcc.compaction import CompactionConfig
+from pyetcd.store.mvcc.existing import Existing
+from pyetcd.store.mvcc.left_out import LeftOut
+from pyetcd.store.mvcc.restore import Restored, restore, take_indexer
+from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage.backend import Backend
 
 CHECKPOINTS_SINCE: Final = Version(3, 6)  # from this cluster version on, all members store lease checkpoints
 NOTHING: Final[tuple[bytes, ...]] = ()

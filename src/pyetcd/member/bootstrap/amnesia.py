@@ -35,12 +35,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.cluster import side_files
-from pyetcd.cluster._standing.table import TABLE, Standing, remedy
-from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, OtherIncarnation
+from pyetcd.base import logs
 from pyetcd.raft import Message, MessageType
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster import side_files
+from pyetcd.store.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, OtherIncarnation
+from pyetcd.store.cluster.standing.table import TABLE, Standing, remedy
+from pyetcd.store.storage.files import Files
 
 CERTAIN_SECONDS: Final = 1.0
 

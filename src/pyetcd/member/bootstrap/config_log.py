@@ -10,15 +10,15 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from pyetcd import logs
+from pyetcd.base import logs
+from pyetcd.base.gotext import decimal_size
+from pyetcd.base.logs import duration, duration_ns
+from pyetcd.base.runtime.version import OS, PROCESSOR, PYTHON_VERSION, SERVER_VERSION
 from pyetcd.config.checks import compaction_retention_ns, prefix_quotas
 from pyetcd.config.processor_limit import usable_processors
 from pyetcd.config.server_config import DEFAULT_QUOTA_BYTES, ServerConfig
-from pyetcd.logs import duration, duration_ns
-from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.bootstrap.initial import Initial, from_flags
 from pyetcd.net.urls import Url, cluster_text
-from pyetcd.runtime.version import OS, PROCESSOR, PYTHON_VERSION, SERVER_VERSION
 
 RECOMMENDED_REQUEST_BYTES: Final = 10 << 20
 MAX_QUOTA_BYTES: Final = 8 << 30

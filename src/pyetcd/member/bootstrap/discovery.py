@@ -16,11 +16,11 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing
 from typing import Final, NamedTuple, Protocol
 
-from pyetcd import logs
-from pyetcd.cluster.bootstrap import BadCluster
+from pyetcd.base import logs
 from pyetcd.config.server_config import DiscoveryConfig
 from pyetcd.net.urls import UrlError, parse_cluster
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.bootstrap import BadCluster
+from pyetcd.store.storage.files import Files
 
 PREFIX: Final = "/_etcd/registry"
 BACKOFF_DOUBLINGS_MAX: Final = 8

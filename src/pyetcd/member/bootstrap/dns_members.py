@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from pyetcd import logs
+from pyetcd.base import logs
 from pyetcd.net import dns
 from pyetcd.net.dns import LookupFailed, SrvRecord
 from pyetcd.net.same_urls import address_text

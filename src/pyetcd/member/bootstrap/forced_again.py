@@ -13,14 +13,14 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.identity import DataOwner, write_identity
-from pyetcd.cluster.members import Member
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
+from pyetcd.member.peer.answers import CallFailed
+from pyetcd.member.peer.calls import Calls
 from pyetcd.net.urls import parse_url
-from pyetcd.peer.answers import CallFailed
-from pyetcd.peer.calls import Calls
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.identity import DataOwner, write_identity
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.storage.files import Files
 
 ASK_AGAIN_SECONDS: Final = 0.2
 

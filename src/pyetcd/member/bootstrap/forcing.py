@@ -23,16 +23,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd import logs
-from pyetcd.cluster import changes, side_files
-from pyetcd.cluster.datadir import DataDir, received_databases
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Membership
+from pyetcd.base import logs
 from pyetcd.member.bootstrap.invariants import Applied, repaired_state, shortfall
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import Entry, EntryType
-from pyetcd.storage.files import Files
-from pyetcd.storage.wal import HardState, Replay, Wal
+from pyetcd.store.cluster import changes, side_files
+from pyetcd.store.cluster.datadir import DataDir, received_databases
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.wal import HardState, Replay, Wal
 
 DEFAULT_PEER_URLS: Final = ("http://localhost:2380",)
 CUT_SHORT: Final = "a start with --force-new-cluster was interrupted, and may have changed the log"

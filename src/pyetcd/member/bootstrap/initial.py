@@ -10,8 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd import logs
-from pyetcd.cluster.bootstrap import BadCluster
+from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.net.same_urls import (
     advertising_problem,
@@ -23,6 +22,7 @@ from pyetcd.net.same_urls import (
     unresolved,
 )
 from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster
+from pyetcd.store.cluster.bootstrap import BadCluster
 
 RESOLVE_SECONDS: Final = 30.0
 RETRY_SECONDS: Final = 1.0

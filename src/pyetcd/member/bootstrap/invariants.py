@@ -16,8 +16,8 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeVar
 
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
-from pyetcd.storage.wal import EntryLike, HardState, Replay
+from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.store.storage.wal import EntryLike, HardState, Replay
 
 E = TypeVar("E", bound=EntryLike)
 

@@ -21,13 +21,7 @@ from concurrent.futures import Executor
 from functools import partial
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.cluster._standing.table import Standing, remedy
-from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, NewCluster, new_cluster
-from pyetcd.cluster.changes import check_learners
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
+from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.bootstrap.discovery import Discovery, DiscoveryFailed, OpenRegistry
 from pyetcd.member.bootstrap.initial import (
@@ -39,17 +33,23 @@ from pyetcd.member.bootstrap.initial import (
     from_flags,
     texts,
 )
+from pyetcd.member.peer.answers import BadAnswer, BadClusterId, CallFailed, ClusterInfo, Versions, has_served
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.etcd_calls import Requests
+from pyetcd.member.peer.protocol import MEMBERS
 from pyetcd.net import dns
 from pyetcd.net.same_urls import address_text, duplicate
 from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
-from pyetcd.peer.answers import BadAnswer, BadClusterId, CallFailed, ClusterInfo, Versions, has_served
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.etcd_calls import Requests
-from pyetcd.peer.protocol import MEMBERS
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry
-from pyetcd.storage import wal
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, NewCluster, new_cluster
+from pyetcd.store.cluster.changes import check_learners
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.standing.table import Standing, remedy
+from pyetcd.store.cluster.versions import LOWEST, SERVER, Version, is_too_old
+from pyetcd.store.storage import wal
+from pyetcd.store.storage.files import Files
 
 MEMBERS_SECONDS: Final = 10.0  # timeout for fetching a peer's member list
 BOOTSTRAPPED_SECONDS: Final = 1.0  # the same timeout when an answer is optional

@@ -6,13 +6,13 @@ snapshot. Its last entries cannot be kept, because they may differ from those th
 
 from __future__ import annotations
 
-from pyetcd import logs
-from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.v2store import membership_json
+from pyetcd.base import logs
 from pyetcd.member.applying.position import Position
 from pyetcd.raft import Entry
-from pyetcd.storage.snap import Snapshot, Snapshots
-from pyetcd.storage.wal import HardState, Marker, Replay, Wal
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage.snap import Snapshot, Snapshots
+from pyetcd.store.storage.wal import HardState, Marker, Replay, Wal
 
 _log = logs.get("member")
 

@@ -27,13 +27,7 @@ import json
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from pyetcd import logs
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
-from pyetcd.cluster.datadir import DataDir, DataDirError
-from pyetcd.cluster.members import BadMember, from_json
-from pyetcd.cluster.membership import Buckets, Membership
-from pyetcd.cluster.v2store import read_membership
-from pyetcd.cluster.versions import LOWEST, Version, is_too_old
+from pyetcd.base import logs
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.applying.old_entries import v2_request, v2_value
 from pyetcd.member.applying.position import conf_state_json
@@ -41,11 +35,17 @@ from pyetcd.member.bootstrap.invariants import Applied, E, commit_of, shortfall
 from pyetcd.member.bootstrap.roster import Roster, change_in
 from pyetcd.raft import ConfState, EntryType, InvalidMessage
 from pyetcd.raft.codec import decode_conf_state
-from pyetcd.storage import snap
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import Files
-from pyetcd.storage.schema import CONF_STATE, META
-from pyetcd.storage.wal import EntryLike, Marker, Replay
+from pyetcd.store.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.store.cluster.datadir import DataDir, DataDirError
+from pyetcd.store.cluster.members import BadMember, from_json
+from pyetcd.store.cluster.membership import Buckets, Membership
+from pyetcd.store.cluster.v2store import read_membership
+from pyetcd.store.cluster.versions import LOWEST, Version, is_too_old
+from pyetcd.store.storage import snap
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.schema import CONF_STATE, META
+from pyetcd.store.storage.wal import EntryLike, Marker, Replay
 
 BUCKETS_RULE_SINCE: Final = Version(3, 6)
 OLD_LEARNERS_MAX: Final = 1

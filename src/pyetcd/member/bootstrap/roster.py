@@ -10,13 +10,13 @@ from collections.abc import Iterable
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import ConfState, EntryType
-from pyetcd.storage.wal import EntryLike
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.storage.wal import EntryLike
 
 
 class Roster:

@@ -7,16 +7,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from pyetcd import logs
-from pyetcd.cluster.datadir import DataDir
+from pyetcd.base import logs
 from pyetcd.member.applying.old_entries import v2_request
-from pyetcd.member.bootstrap._checks import CannotOpen
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.invariants import E, commit_of
 from pyetcd.proto.splice import VARINT, fields
-from pyetcd.storage.files import Files
-from pyetcd.storage.schema import BucketReader, storage_version
-from pyetcd.storage.snap import Snapshots
-from pyetcd.storage.wal import EntryLike, Replay
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.schema import BucketReader, storage_version
+from pyetcd.store.storage.snap import Snapshots
+from pyetcd.store.storage.wal import EntryLike, Replay
 
 USER_KEYS: Final = "/1/"  # the v2 store keeps etcd's own records below /0/
 NAMED_KEYS_MAX: Final = 10

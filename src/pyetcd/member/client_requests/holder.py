@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pyetcd._native import Meta
-from pyetcd.auth.caller import NOBODY, Caller
-from pyetcd.member.client_requests.identity import Callers
+from pyetcd.member.client_requests.callers import Callers
 from pyetcd.proto import errors
+from pyetcd.store.auth.caller import NOBODY, Caller
 
 
 class Holder:

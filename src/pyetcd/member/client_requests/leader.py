@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeVar
 
-from pyetcd.cluster.members import Member
-from pyetcd.cluster.membership import Membership
+from pyetcd.member.peer.answers import CallFailed
 from pyetcd.net.urls import Url, UrlError, parse_urls
-from pyetcd.peer.answers import CallFailed
 from pyetcd.proto import errors
 from pyetcd.raft import Node
+from pyetcd.store.cluster.members import Member
+from pyetcd.store.cluster.membership import Membership
 
 ASKED_AT_ONCE: Final = 64
 RETRY_SECONDS: Final = 0.05

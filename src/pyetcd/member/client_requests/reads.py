@@ -30,11 +30,11 @@ from collections import deque
 from collections.abc import Callable, Collection
 from typing import Final
 
-from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.logs.gotext import duration
-from pyetcd.member._load import Load
+from pyetcd.base import logs
+from pyetcd.base.gotext import duration
 from pyetcd.member.applying.state import ReplicatedState
+from pyetcd.member.flow.load import Load
 from pyetcd.member.replication.consensus import is_sole_voter
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, SlowRequests
 from pyetcd.proto import errors

@@ -15,14 +15,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd import logs
 from pyetcd._native import FAILURES, Meta
-from pyetcd.auth.access import ROOT
-from pyetcd.auth.caller import Caller
-from pyetcd.auth.entries import ADMIN, EntryCallers
+from pyetcd.base import logs
 from pyetcd.member.applying.state import ReplicatedState, decode
-from pyetcd.member.client_requests.identity import Callers
-from pyetcd.member.replication.fair_queue import Verdict
+from pyetcd.member.client_requests.callers import Callers
+from pyetcd.member.replication.proposal_queue import Verdict
 from pyetcd.member.requests import QUEUED, LoggedRequest, Waiters, is_of_keys
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -38,6 +35,9 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserRevokeRoleRequest,
 )
 from pyetcd.raft import Compacted, Node
+from pyetcd.store.auth.access import ROOT
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.auth.entries import ADMIN, EntryCallers
 
 _RAFT: Final = InternalRaftRequest
 _OF_USERS: Final = frozenset({_RAFT.LEASE_GRANT_FIELD_NUMBER, _RAFT.LEASE_REVOKE_FIELD_NUMBER})

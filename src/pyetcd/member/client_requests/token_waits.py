@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 
 from pyetcd._native import Meta
-from pyetcd.member.client_requests.identity import Callers
+from pyetcd.member.client_requests.callers import Callers
 from pyetcd.proto import errors
 
 WAITING_MAX = 1000

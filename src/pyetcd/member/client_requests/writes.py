@@ -21,32 +21,29 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd._quorum import quorum_of
-from pyetcd.auth.caller import ANONYMOUS, Caller
-from pyetcd.cluster.bootstrap import publish
+from pyetcd.base import logs
+from pyetcd.base.containers.fair_queue import LIGHT_BYTES, SMALL_BYTES, sender_of
+from pyetcd.base.gotext import decimal_size
+from pyetcd.base.quorum import quorum_of
+from pyetcd.base.runtime.outcome import Outcome
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
-from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
-from pyetcd.member.background import Background
-from pyetcd.member.client_requests._clients import REPEATING, classify, turned_away
-from pyetcd.member.client_requests.identity import Callers
+from pyetcd.member.client_requests.callers import Callers
+from pyetcd.member.client_requests.clients import REPEATING, classify, turned_away
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
-from pyetcd.member.memory_shares import MemoryShares
+from pyetcd.member.flow.background import Background
+from pyetcd.member.flow.memory_shares import MemoryShares
+from pyetcd.member.peer.activity import connected_since
+from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.proposals import THIS_MEMBER
 from pyetcd.member.requests import MAX_WAITING, QUEUED, Done, Token, Waiter, Waiters
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
-from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.left_out import LeftOut
-from pyetcd.peer.activity import connected_since
-from pyetcd.peer.transport import Transport
-from pyetcd.proto import _replicas, errors, shadows
+from pyetcd.proto import errors, replicas, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
@@ -54,7 +51,10 @@ from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
-from pyetcd.runtime._outcome import Outcome
+from pyetcd.store.auth.caller import ANONYMOUS, Caller
+from pyetcd.store.cluster.bootstrap import publish
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.mvcc.left_out import LeftOut
 
 MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
 MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
@@ -189,7 +189,7 @@ class Writes:
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
         if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
-        if self._quota.admit is not None:  # `autopilot/gate.py`, with --autopilot or --prefix-quota
+        if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot or --prefix-quota
             try:
                 self._quota.admit(request)
             except EtcdError:
@@ -427,7 +427,7 @@ class Writes:
         """Propose this member's name and client URLs until the entry is applied."""
         urls = [url.text for url in self._config.advertise_client_urls]
         name = shadows.published(self._config.name, self._config.shadow)
-        request = publish(self._id, _replicas.published(name) if self._config.replica else name, urls)
+        request = publish(self._id, replicas.published(name) if self._config.replica else name, urls)
         payload = request.SerializeToString()
         last_error = ""
         while True:

@@ -2,7 +2,7 @@
 
 A renewal leaves at once, unless the member forwards very many and some are under way. It then waits for an
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
-(`peer/lease_batch.py`).
+(`member/peer/lease_batch.py`).
 
 A single renewal may wait at the leader, but a batch at first never does. So batches also take over once
 single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
@@ -17,13 +17,13 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pyetcd._native import FAILURES
-from pyetcd.member._load import Load
 from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
+from pyetcd.member.flow.load import Load
 from pyetcd.member.leasing.leases import Fail, Leases, Run
+from pyetcd.member.peer.answers import Unanswered
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.net.urls import Url
-from pyetcd.peer.answers import Unanswered
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.lease_batch import ASK_AGAIN, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
 from pyetcd.raft import Node

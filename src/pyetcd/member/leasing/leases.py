@@ -18,19 +18,19 @@ from typing import Final, NamedTuple, Protocol
 from google.protobuf.message import Message
 
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.lease.checkpointer import Checkpointer
-from pyetcd.lease.checkpointer import Done as CheckpointDone
-from pyetcd.lease.deadlines import Loop
-from pyetcd.lease.lease import Lease
-from pyetcd.lease.lessor import Lessor
-from pyetcd.lease.revoker import Revoker
-from pyetcd.member.leasing._unapplied import LogIndexes, Unapplied, WholeLog
+from pyetcd.member.leasing.unapplied import LogIndexes, Unapplied, WholeLog
 from pyetcd.member.requests import Done, Token
-from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
 from pyetcd.raft import Entry
+from pyetcd.store.lease.checkpointer import Checkpointer
+from pyetcd.store.lease.checkpointer import Done as CheckpointDone
+from pyetcd.store.lease.deadlines import Loop
+from pyetcd.store.lease.lease import Lease
+from pyetcd.store.lease.lessor import Lessor
+from pyetcd.store.lease.revoker import Revoker
+from pyetcd.store.mvcc.answer import Answer, Job
 
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER

@@ -26,8 +26,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
-from pyetcd.lease.lessor import NotRenewed
 from pyetcd.member.leasing.leases import Fail, Leases, Run
+from pyetcd.store.lease.lessor import NotRenewed
 
 STALE_SECONDS: Final = 0.5  # for which an answer may be held up: half of the unit in which a TTL is told
 

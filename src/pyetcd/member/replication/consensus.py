@@ -30,10 +30,10 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.containers.turns import connection_of
-from pyetcd.member.replication._contact import Contact
+from pyetcd.base import logs
+from pyetcd.base.containers.fair_queue import connection_of
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
+from pyetcd.member.replication.contact import Contact
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.window import Window

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, Protocol
 
-from pyetcd.member.replication._ahead import Ahead
-from pyetcd.member.replication.fair_queue import Verdict
+from pyetcd.member.replication.ahead import Ahead
+from pyetcd.member.replication.proposal_queue import Verdict
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.raft import Entry, MemoryStorage, Message, Node, ReadState, Snapshot
-from pyetcd.storage.wal import Wal
+from pyetcd.store.storage.wal import Wal
 
 
 class Loop(Protocol):

@@ -1,4 +1,4 @@
-"""Keeps this member apart from the members of another incarnation of its cluster (`cluster.incarnation`).
+"""Keeps this member apart from the members of another incarnation of its cluster (`store.cluster.incarnation`).
 
 Without it, a member that missed a restore would return with the higher term, and replicate its old data over
 the restored data. Rules that hold here:
@@ -18,30 +18,37 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Final
 
-from pyetcd import logs
-from pyetcd._quorum import quorum_of
-from pyetcd.cluster.datadir import OtherIncarnation
-from pyetcd.cluster.identity import read_identity, write_identity
-from pyetcd.cluster.incarnation import ADOPTED, FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
-from pyetcd.cluster.yielding import Stake, Verdict, who_yields
+from pyetcd.base import logs
+from pyetcd.base.quorum import quorum_of
 from pyetcd.member.applying.emptiness import has_applied_write, has_unapplied_write
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.member.replication._incarnation.conflicts import (
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.headers import Headers, header, parse_id
+from pyetcd.member.peer.port import Response
+from pyetcd.member.peer.protocol import CLUSTER_ID, EMPTY, INCARNATION
+from pyetcd.member.peer.wire import PeerWire
+from pyetcd.member.replication.incarnation.conflicts import (
     CONFLICT,
     HEARD_MAX,
     RECENT_SECONDS,
     Conflicts,
     PeerState,
 )
-from pyetcd.member.replication._incarnation.founding_hash import fits_log
-from pyetcd.member.replication._incarnation.member_lists import learned_from, unaware_of_member
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.headers import Headers, header, parse_id
-from pyetcd.peer.port import Response
-from pyetcd.peer.protocol import CLUSTER_ID, EMPTY, INCARNATION
-from pyetcd.peer.wire import PeerWire
+from pyetcd.member.replication.incarnation.founding_hash import fits_log
+from pyetcd.member.replication.incarnation.member_lists import learned_from, unaware_of_member
 from pyetcd.raft import Message, MessageType
+from pyetcd.store.cluster.datadir import OtherIncarnation
+from pyetcd.store.cluster.identity import read_identity, write_identity
+from pyetcd.store.cluster.incarnation import (
+    ADOPTED,
+    FOUNDED,
+    RESTORED,
+    UNKNOWN,
+    Incarnation,
+    parse_incarnation,
+)
+from pyetcd.store.cluster.yielding import Stake, Verdict, who_yields
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest

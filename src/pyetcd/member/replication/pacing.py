@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.member._load import Load
+from pyetcd.member.flow.load import Load
 
 PATIENCE_SECONDS: Final = 0.005
 _FOLLOWER_PATIENCE_SECONDS: Final = 0.02

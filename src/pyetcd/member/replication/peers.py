@@ -27,23 +27,23 @@ from typing import NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
-from pyetcd import logs
-from pyetcd.cluster import changes
-from pyetcd.cluster._standing.table import Standing, remedy
-from pyetcd.cluster.datadir import DataDirError
-from pyetcd.cluster.members import BadMember, Member
-from pyetcd.cluster.membership import Applied, Membership
+from pyetcd.base import logs
 from pyetcd.member.bootstrap.amnesia import Amnesia
+from pyetcd.member.peer.answers import CallFailed, ClusterInfo, has_served
+from pyetcd.member.peer.calls import Calls
+from pyetcd.member.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import RecentAppends, Thinning
 from pyetcd.net.urls import Url, UrlError, parse_url, parse_urls
-from pyetcd.peer.answers import CallFailed, ClusterInfo, has_served
-from pyetcd.peer.calls import Calls
-from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
+from pyetcd.store.cluster import changes
+from pyetcd.store.cluster.datadir import DataDirError
+from pyetcd.store.cluster.members import BadMember, Member
+from pyetcd.store.cluster.membership import Applied, Membership
+from pyetcd.store.cluster.standing.table import Standing, remedy
 
 INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
 ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
@@ -56,7 +56,7 @@ _log = logs.get("member")
 
 
 class Transport(Protocol):
-    """The part of `peer.transport.Transport` that is needed here."""
+    """The part of `member.peer.transport.Transport` that is needed here."""
 
     def add_peer(self, id: int, urls: Sequence[Url]) -> None: ...
     def update_peer(self, id: int, urls: Sequence[Url]) -> None: ...
@@ -91,7 +91,7 @@ class PeersListener(NamedTuple):
 
 
 class Peers:
-    """Implements `peer.seams.RaftReceiver`. Use it only on the loop."""
+    """Implements `member.peer.seams.RaftReceiver`. Use it only on the loop."""
 
     def __init__(
         self,
@@ -224,7 +224,7 @@ class Peers:
         if out:
             self._transport.send(out)
 
-    # `peer.seams.RaftReceiver`
+    # `member.peer.seams.RaftReceiver`
 
     def process(self, message: Message) -> None:
         """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""

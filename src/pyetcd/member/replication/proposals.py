@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-from pyetcd.member.replication.fair_queue import ProposalQueue, Verdict
+from pyetcd.member.replication.proposal_queue import ProposalQueue, Verdict
 from pyetcd.member.requests import first_tag
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import NONE, Node

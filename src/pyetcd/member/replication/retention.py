@@ -42,21 +42,21 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TypeVar
 
-from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.cluster.v2store import membership_json
+from pyetcd.base import logs
+from pyetcd.base.gotext import duration
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.gotext import duration
 from pyetcd.member.applying.configuration import conf_state_of
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.member.memory_shares import CACHE_BYTES_MAX, MemoryShares
+from pyetcd.member.flow.memory_shares import CACHE_BYTES_MAX, MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.raft import Compacted, Entry
 from pyetcd.raft import Snapshot as RaftSnapshot
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage import schema
-from pyetcd.storage.backend import BackendFailed
-from pyetcd.storage.snap import Saved, Snapshot
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import BackendFailed
+from pyetcd.store.storage.snap import Saved, Snapshot
 
 COMPACT_EVERY_ENTRIES = 100
 CACHE_BYTES_KEPT = 48 << 20  # below `CACHE_BYTES_MAX`, so that a full cache is not compacted for every entry

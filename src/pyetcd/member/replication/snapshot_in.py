@@ -1,8 +1,8 @@
 """Receives a leader's snapshot next to the database, makes it durable, and then installs it.
 
-    <snap>/<index>.snap.db       the database, verified (`storage.received`) before raft gets the message
+    <snap>/<index>.snap.db       the database, verified (`store.storage.received`) before raft gets the message
     <snap>/<term>-<index>.snap   the message's membership, as etcd writes it
-    the log's marker             from here on, a start uses the received database (`cluster.datadir`)
+    the log's marker             from here on, a start uses the received database (`store.cluster.datadir`)
     <snap>/db                    the database is renamed to this and opened, and all state is reloaded
 
 Each step is durable before the next begins, so a crash at any moment leaves either the old state with its
@@ -17,28 +17,28 @@ from concurrent.futures import Executor
 from functools import partial
 from itertools import count
 
-from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.cluster.datadir import DataDir, place_received
-from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.versions import check_not_newer
+from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.lease.lessor import Lessor
 from pyetcd.member.applying.state import LoadedDatabase
-from pyetcd.member.bootstrap._checks import check_contents
+from pyetcd.member.bootstrap.checks import check_contents
 from pyetcd.member.bootstrap.old_members import settle_received
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.member.jobs import Jobs
-from pyetcd.mvcc.restore import Indexer, restore, take_indexer
-from pyetcd.peer.seams import PeerRefusal, SnapshotSink
+from pyetcd.member.flow.jobs import Jobs
+from pyetcd.member.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.raft import Message, Snapshot
 from pyetcd.raft.codec import encode_conf_state
-from pyetcd.storage import snap
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import Files
-from pyetcd.storage.paging import Paging
-from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
-from pyetcd.storage.threads import in_thread, rest
+from pyetcd.store.cluster.datadir import DataDir, place_received
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.cluster.versions import check_not_newer
+from pyetcd.store.lease.lessor import Lessor
+from pyetcd.store.mvcc.restore import Indexer, restore, take_indexer
+from pyetcd.store.storage import snap
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.paging import Paging
+from pyetcd.store.storage.received import NotTheSnapshot, ReceivedDatabase
+from pyetcd.store.storage.threads import in_thread, rest
 
 BAD_REQUEST = 400
 FAILED = 500
@@ -122,7 +122,7 @@ class _Operations:
 
 
 class _Sink:
-    """Writes one received database to its file, as a `peer.seams.SnapshotSink`."""
+    """Writes one received database to its file, as a `member.peer.seams.SnapshotSink`."""
 
     def __init__(
         self, create: Callable[[], ReceivedDatabase], operations: _Operations, incoming: Incoming

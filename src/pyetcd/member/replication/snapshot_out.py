@@ -15,18 +15,18 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from typing import Protocol
 
-from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.v2store import membership_json
-from pyetcd.logs.gotext import decimal_size
+from pyetcd.base import logs
+from pyetcd.base.gotext import decimal_size
 from pyetcd.member.applying.configuration import conf_state_of
-from pyetcd.peer.seams import SnapshotSource
+from pyetcd.member.peer.seams import SnapshotSource
 from pyetcd.raft import Message, Snapshot, SnapshotMetadata
-from pyetcd.storage import schema
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.bolt import Pin
-from pyetcd.storage.bolt._image import Image
+from pyetcd.store.cluster.membership import Membership
+from pyetcd.store.cluster.v2store import membership_json
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.bolt import Pin
+from pyetcd.store.storage.bolt.image import Image
 
 HOLD_SECONDS = 30.0
 # As in etcd, a transfer is overdue after this time, unless its size needs longer at this rate.
@@ -37,7 +37,7 @@ _log = logs.get("member")
 
 
 class Transport(Protocol):
-    """The part of `peer.transport.Transport` that is needed here."""
+    """The part of `member.peer.transport.Transport` that is needed here."""
 
     def send_snapshot(self, message: Message, database: SnapshotSource) -> None: ...
 

@@ -29,7 +29,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-from pyetcd.member.replication.fair_queue import ENTRY_BYTES, ProposalQueue, cost_of
+from pyetcd.member.replication.proposal_queue import ENTRY_BYTES, ProposalQueue, cost_of
 from pyetcd.raft import Node
 
 WINDOW_BYTES = 2 << 20

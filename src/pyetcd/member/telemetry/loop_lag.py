@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd import logs
-from pyetcd.metrics import Histogram
+from pyetcd.base import logs
+from pyetcd.base.metrics import Histogram
 
 INTERVAL_SECONDS: Final = 0.1
 WARN_SECONDS: Final = 0.1

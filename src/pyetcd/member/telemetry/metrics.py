@@ -3,7 +3,7 @@
 Counts that the packages keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
 that dashboards find every name. Other families are in `request_times`, `process_metrics`, `peer_metrics` and
-`api.telemetry.grpc_metrics`.
+`server.port.grpc_metrics`.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from pyetcd.base.metrics import Counter, Gauge, Histogram, Registry, exponential
+from pyetcd.base.runtime.version import SERVER_VERSION
 from pyetcd.config.features import FEATURES
-from pyetcd.metrics import Counter, Gauge, Histogram, Registry, exponential
-from pyetcd.runtime.version import SERVER_VERSION
 
 MILLISECONDS_UP: Final = exponential(0.001, 2, 14)
 _TENTHS_UP: Final = exponential(0.1, 2, 13)

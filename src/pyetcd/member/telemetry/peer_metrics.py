@@ -1,6 +1,7 @@
 """Defines the metrics of peer traffic: `etcd_network_peer_…`, `…_active_peers` and snapshot transfers.
 
-The numbers come from `peer.counters`. As in Go, a series appears once it has something to count, and stays.
+The numbers come from `member.peer.counters`. As in Go, a series appears once it has something to count, and
+stays.
 """
 
 from __future__ import annotations
@@ -9,8 +10,8 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
-from pyetcd.metrics import Registry, Row, exponential
-from pyetcd.peer.counters import Counters
+from pyetcd.base.metrics import Registry, Row, exponential
+from pyetcd.member.peer.counters import Counters
 
 _SNAPSHOT: Final = exponential(0.1, 2, 10)
 _ROUND_TRIP: Final = exponential(0.0001, 2, 16)

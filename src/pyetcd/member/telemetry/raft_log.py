@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd import logs
+from pyetcd.base import logs
 
 # Several appends are under way at once, so two often acknowledge the same entry. etcd makes one at a time.
 REPEATED_ACKNOWLEDGEMENT = "missing from unstable log; ignoring"

@@ -4,8 +4,8 @@ Reads, watches and writes are sampled apart. Of each kind, a connection's first 
 one for every `SAMPLE_BYTES`. Every list and every watch is one, because a small request may have a huge
 response. Any other request costs a look-up and a subtraction.
 
-Only the prefix of a key is kept. `api/telemetry/connection_metrics.py` shows the samples, and drops those of
-closed connections.
+Only the prefix of a key is kept. `server/api/telemetry/connection_metrics.py` shows the samples, and drops
+those of closed connections.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from collections.abc import Set
 from typing import Final
 
 from pyetcd._native import Meta
-from pyetcd.auth.caller import Caller
 from pyetcd.proto.plain_put import PlainGet, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import RangeRequest, TxnRequest
+from pyetcd.store.auth.caller import Caller
 
 SAMPLE_BYTES: Final = 64 << 10
 REQUEST_BYTES: Final = 1 << 10  # what a request counts besides its size, so that small ones are sampled too

@@ -14,18 +14,18 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd import logs
-from pyetcd.logs import duration
+from pyetcd.base import logs
+from pyetcd.base.logs import duration
+from pyetcd.base.metrics import Histogram, HistogramVec, exponential
 from pyetcd.member.telemetry.phases import Spent
 from pyetcd.member.telemetry.request_text import Shown, operation_name, proposal_text, request_text
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, SlowRequests, phase_fields, response_revision
-from pyetcd.metrics import Histogram, HistogramVec, exponential
-from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import splice
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, TxnRequest, TxnResponse
 from pyetcd.proto.splice import BYTES, Malformed, varint
+from pyetcd.store.mvcc.answer import Answer
 
 AUTH_STATUS: Final = InternalRaftRequest.AUTH_STATUS_FIELD_NUMBER
 GATHERED_MAX: Final = 1000

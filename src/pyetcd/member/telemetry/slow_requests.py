@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pyetcd import logs
-from pyetcd.logs import duration
+from pyetcd.base import logs
+from pyetcd.base.logs import duration
 from pyetcd.member.telemetry.phases import Phases, Spent
 from pyetcd.member.telemetry.request_text import field_name
-from pyetcd.mvcc.answer import Answer
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from pyetcd.store.mvcc.answer import Answer
 
 SLOW_SECONDS: Final = 0.1
 LINES_PER_SECOND: Final = 20

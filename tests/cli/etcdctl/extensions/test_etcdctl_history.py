@@ -12,8 +12,8 @@ import yaml
 
 import pyetcd
 from pyetcd.cli.etcdctl import main
-from pyetcd.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
 from pyetcd.explore import past
+from pyetcd.proto.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
 from pyetcd.proto.rpc_pb2 import RangeResponse, ResponseHeader
 from tests.cli.etcdctl.ctl_runner import Etcdctl, Ran
 from tests.cli.etcdctl.scripted import scripted

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from tests.cli.etcdctl.ctl_runner import Etcdctl
-from tests.decoding.envelopes import METADATA, enveloped
+from tests.proto.decoding.envelopes import METADATA, enveloped
 
 POD = enveloped("v1", "Pod", (1, METADATA))
 

@@ -31,8 +31,8 @@ from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECON
 from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.table import columns_of
 from pyetcd.client.admin_results import Member, Status
-from pyetcd.explore.facts import Observed, Sample, Seen
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS, Scrape
+from pyetcd.explore.observing.facts import Observed, Sample, Seen
 from tests.cli.etcdctl.ctl_runner import RUN_ETCDCTL, Etcdctl
 from tests.interop.servers import Etcd
 

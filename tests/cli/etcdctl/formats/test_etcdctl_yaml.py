@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter, dumps
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
 from pyetcd.cli.etcdctl.formats.yaml import YamlPrinter, document
-from pyetcd.decoding.json_text import Number
+from pyetcd.proto.decoding.json_text import Number
 from pyetcd.proto.lite import Message
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 

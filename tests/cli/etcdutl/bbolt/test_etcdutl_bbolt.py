@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage.backend import Backend
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.backend import Backend
+from pyetcd.store.storage.files import OsFiles
 from tests.cli.etcdutl.utl_runner import Made, Utl, content
 from tests.go_programs import go_program
 from tests.support.direct_storage import close_now

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from pyetcd.cli.etcdutl.check import look_at
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.storage import schema
-from pyetcd.storage.schema import KEY, META, revision_key
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.schema import KEY, META, revision_key
 from tests.cli.etcdutl.crash_files import StepFiles
 from tests.cli.etcdutl.utl_runner import Made, Utl, content, make_database
 from tests.interop.servers import Etcd, GoEtcd

@@ -14,28 +14,28 @@ from typing import NamedTuple
 
 import pytest
 
-from pyetcd.autopilot.logbook import Logbook
-from pyetcd.autopilot.rejoining import Rejoining
 from pyetcd.cli.etcdutl.checks.members import FOREIGN
-from pyetcd.cluster import side_files
-from pyetcd.cluster._standing.errors import standing_of
-from pyetcd.cluster._standing.table import TABLE, Healing, Standing, remedy
-from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.identity import read_identity
-from pyetcd.cluster.members import new_member, to_json
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.corruption import Inconsistent
-from pyetcd.member.bootstrap._checks import CannotOpen
 from pyetcd.member.bootstrap.amnesia import Amnesia
+from pyetcd.member.bootstrap.checks import CannotOpen
 from pyetcd.member.bootstrap.joining import find_cluster
+from pyetcd.member.integrity.corruption import Inconsistent
+from pyetcd.server.autopilot.logbook import Logbook
+from pyetcd.server.autopilot.rejoining import Rejoining
 from pyetcd.server.refusals import REFUSALS, log_fields
 from pyetcd.server.registry import EtcdRegistry
+from pyetcd.store.cluster import side_files
+from pyetcd.store.cluster.bootstrap import BadCluster
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.identity import read_identity
+from pyetcd.store.cluster.members import new_member, to_json
+from pyetcd.store.cluster.standing.errors import standing_of
+from pyetcd.store.cluster.standing.table import TABLE, Healing, Standing, remedy
 from tests.cli.etcdutl.utl_runner import Utl
 from tests.member.member_seams import InPlace, Network, UnsyncedFiles
+from tests.member.peer.fake_calls import says, silent
 from tests.member.virtual_time import run
 from tests.member.whole_members import config_of, opened, put, running, until, voting
-from tests.peer.fake_calls import says, silent
 
 FILES = UnsyncedFiles()
 RELEASES = ["559b078", "1eedfd3", "1afb54e", "e14409d", "ff8beae", "d7e0118"]  # 0.1.0 to 0.4.0

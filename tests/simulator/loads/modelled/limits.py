@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 LIMITS: Mapping[str, Mapping[str, int]] = {
-    "api.server": {"GRPC_OVERHEAD_BYTES": 64},  # sizes fragments
-    "auth.entries": {"CALLERS_MAX": 1},
-    "auth.remembered": {"ENTRIES_MAX": 1},
-    "auth.store": {"CACHED_MAX": 1},
-    "mvcc.births_and_deaths": {"KEEP": 8, "KEEP_BLOCKS": 1},
-    "mvcc.hash": {"HASHES_KEPT": 2},
-    "mvcc.ranges": {"AT_ONCE_SLICES": 1},
-    "mvcc.reader": {"COUNTS_KEPT": 2},
-    "mvcc.record": {"JOINED_BYTES": 64},
-    "mvcc.record_cache": {"GENERATION_BYTES": 256},
-    "mvcc.sorting": {"RUN": 8},
-    "mvcc.txn": {"AT_ONCE_SLICES": 1},
-    "mvcc.watch.catchup": {
+    "server.api.server": {"GRPC_OVERHEAD_BYTES": 64},  # sizes fragments
+    "store.auth.entries": {"CALLERS_MAX": 1},
+    "store.auth.remembered": {"ENTRIES_MAX": 1},
+    "store.auth.store": {"CACHED_MAX": 1},
+    "store.mvcc.births_and_deaths": {"KEEP": 8, "KEEP_BLOCKS": 1},
+    "store.mvcc.hash": {"HASHES_KEPT": 2},
+    "store.mvcc.ranges": {"AT_ONCE_SLICES": 1},
+    "store.mvcc.reader": {"COUNTS_KEPT": 2},
+    "store.mvcc.record": {"JOINED_BYTES": 64},
+    "store.mvcc.record_cache": {"GENERATION_BYTES": 256},
+    "store.mvcc.sorting": {"RUN": 8},
+    "store.mvcc.txn": {"AT_ONCE_SLICES": 1},
+    "store.mvcc.watch.catchup": {
         "SLICES_PER_FLUSH": 1,
         "ROUND_BYTES": 256,
         "ROUND_WATCHERS": 1,
@@ -27,7 +27,7 @@ LIMITS: Mapping[str, Mapping[str, int]] = {
         "CLOSE_REVISIONS": 1,
         "ADMIT_PER_TURN": 1,
     },
-    "mvcc.watch.group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
-    "mvcc.watch.hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
-    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
+    "store.mvcc.watch.group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
+    "store.mvcc.watch.hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
+    "store.mvcc.watch.send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
 }

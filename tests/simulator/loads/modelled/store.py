@@ -1,7 +1,7 @@
 """The model of etcd's store: every version of every key, and what each request does to them.
 
-It follows etcd's rules in the plainest way, and shares no code with `pyetcd.mvcc`. It forgets nothing. What
-is compacted and which leases exist is not part of the history, so each request is given that as `Given`.
+It follows etcd's rules in the plainest way, and shares no code with `pyetcd.store.mvcc`. It forgets nothing.
+What is compacted and which leases exist is not part of the history, so each request is given that as `Given`.
 """
 
 from __future__ import annotations

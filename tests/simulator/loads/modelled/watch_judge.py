@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, NoReturn
 
-from pyetcd.api import server
 from pyetcd.proto import errors
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse
+from pyetcd.server.api import server
 from tests.clusters.history import Violation
 from tests.simulator.loads.modelled.calls import OF_TOKENS, Call, Look, difference, text
 from tests.simulator.loads.modelled.chronicle import Chronicle

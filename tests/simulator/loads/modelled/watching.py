@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from pyetcd.api.services.slow_readers import PATIENCE_SECONDS
-from pyetcd.api.services.watch import OVERRUN
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
     WatchCreateRequest,
@@ -14,6 +12,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from pyetcd.server.api.services.slow_readers import PATIENCE_SECONDS
+from pyetcd.server.api.services.watch import OVERRUN
 from tests.clusters.history import Violation
 from tests.simulator.loads.modelled.calls import WATCH, Call, is_circumstantial, together
 from tests.simulator.loads.modelled.causes import PREFIX

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import permutations
 from pathlib import Path
 
-from pyetcd.member.lost_files import RESTORE_SECONDS
+from pyetcd.member.health.lost_files import RESTORE_SECONDS
 from tests.simulator.faults.damage import spoil_a_value
 from tests.simulator.runs.careless.estate import Estate
 from tests.simulator.runs.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS

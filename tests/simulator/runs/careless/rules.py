@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 
-from pyetcd.cluster.members import Member as Listed
 from pyetcd.member.member import Member
+from pyetcd.store.cluster.members import Member as Listed
 from tests.clusters.history import Violation
 from tests.simulator.checks.journal import OUR_FAULT
 from tests.simulator.checks.log_model import Log, misreading

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 
-from pyetcd.cluster.bootstrap import new_cluster
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.cluster.members import Member as Listed
 from pyetcd.member.member import Member
+from pyetcd.store.cluster.bootstrap import new_cluster
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.cluster.members import Member as Listed
 from tests.simulator.faults.injection import GARBAGE
 from tests.simulator.world.clock import World
 from tests.simulator.world.machine import Machine

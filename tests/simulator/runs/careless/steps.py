@@ -20,7 +20,7 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotRequest,
     SnapshotResponse,
 )
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.files import OsFiles
 from tests.simulator.runs.careless.estate import Estate
 from tests.simulator.runs.careless.sites import Data, Incarnation, Site, cluster_id_of, initial_cluster
 from tests.simulator.world.client import CallFailed, Stream, unary

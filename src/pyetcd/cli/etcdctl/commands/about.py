@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from pyetcd.base.runtime.version import API_VERSION, SERVER_VERSION
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.tree import help_of
 from pyetcd.cli.usage import explain, flags_text
-from pyetcd.runtime.version import API_VERSION, SERVER_VERSION
 
 
 def version(call: Invocation) -> None:

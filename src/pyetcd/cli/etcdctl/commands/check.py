@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.load import Tally
 from pyetcd.cli.etcdctl.connection import line
@@ -11,7 +12,6 @@ from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import raw
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, INVALID_INPUT, Exit
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message

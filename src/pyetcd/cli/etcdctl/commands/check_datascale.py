@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.check import (
     compact,
@@ -19,7 +20,6 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.explore.fetching import Unknown, fetch
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline, Tls
 
 # The number of keys and of clients for each load.

@@ -9,11 +9,11 @@ import sys
 import time
 from collections.abc import Callable
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, hex_id, raw
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
-from pyetcd.logs import gotext
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 import time
 
 from pyetcd._native import RpcError
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, hex_id
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import may_reopen

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 import time
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.balancer import CallError
 from pyetcd.cli.etcdctl.connection.client import Client
@@ -16,7 +17,6 @@ from pyetcd.cli.etcdctl.formats.output import EndpointHealth, emit, flush
 from pyetcd.cli.etcdctl.session import Session, asked_endpoints, printer_for, settings_of
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.kv import serializable
 from pyetcd.cli.etcdctl.connection.balancer import CallError
@@ -10,7 +11,6 @@ from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
 from pyetcd.net.passwords import password_refusal
 from pyetcd.net.urls import UrlError, parse_urls

@@ -14,6 +14,9 @@ import time
 from collections.abc import Callable
 from contextlib import closing, redirect_stdout
 
+from pyetcd.base import gotext
+from pyetcd.base.gotext import os_error
+from pyetcd.base.runtime.directories import sync_parent
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.commands.streams import messages
@@ -22,11 +25,8 @@ from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
-from pyetcd.logs import gotext
-from pyetcd.logs.gotext import os_error
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import lite
-from pyetcd.runtime._directories import sync_parent
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 SECTOR_BYTES = 512  # a database's size is a multiple of this, so an appended hash shows in the length
@@ -97,8 +97,8 @@ def _write_to_stdout(data: bytes) -> None:
 
 def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     """Download the database to `part`. Return the server's version, or "" before 3.6. Raises Exit."""
-    from pyetcd.storage.files import OsFiles
-    from pyetcd.storage.streaming import StreamedFile
+    from pyetcd.store.storage.files import OsFiles
+    from pyetcd.store.storage.streaming import StreamedFile
 
     try:
         fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)

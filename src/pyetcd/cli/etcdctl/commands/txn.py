@@ -11,6 +11,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 
+from pyetcd.base import gotext
 from pyetcd.cli import command
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import words
@@ -21,7 +22,6 @@ from pyetcd.cli.etcdctl.stdin import STDIN
 from pyetcd.cli.etcdctl.tree import del_command, get_command, put_command
 from pyetcd.cli.exits import BAD_ARGS, INVALID_INPUT, Exit
 from pyetcd.cli.usage import usage_text
-from pyetcd.logs import gotext
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto.lite import Message
 

@@ -9,6 +9,7 @@ import os
 import sys
 from collections.abc import Iterator
 
+from pyetcd.base import gotext
 from pyetcd.cli import command
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import programs
@@ -16,7 +17,6 @@ from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
-from pyetcd.logs import gotext
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message

@@ -8,7 +8,7 @@ the next endpoint. If the server rejects a stale token, the client logs in again
 from __future__ import annotations
 
 from pyetcd._native import ClientStream, RpcError
-from pyetcd._quorum import quorum_of
+from pyetcd.base.quorum import quorum_of
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.connection.balancer import Balancer, CallError
 from pyetcd.cli.etcdctl.settings import Settings

@@ -6,7 +6,6 @@ import json
 import sys
 import time
 
-from pyetcd.archive._patience import NOTICE_SECONDS, PATIENCE_SECONDS, Notices
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.connection.client import Client
 from pyetcd.cli.etcdctl.formats.output import emit
@@ -16,6 +15,7 @@ from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table
 from pyetcd.explore.fetching import Unknown, fetch
 from pyetcd.net.endpoints import Target
+from pyetcd.server.archive.patience import NOTICE_SECONDS, PATIENCE_SECONDS, Notices
 
 POLL_SECONDS = 0.2
 _ATTEMPTS_MAX = 100  # to meet one member again behind a balancer

@@ -6,12 +6,6 @@ import sys
 from itertools import takewhile
 from typing import Final
 
-from pyetcd.archive.catalog import Catalog, described, read_catalogs
-from pyetcd.archive.history import Changes, Gap, History
-from pyetcd.archive.layout import timelines
-from pyetcd.archive.lineage import left_out
-from pyetcd.archive.objects import open_objects
-from pyetcd.archive.times import shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import reading, time_flag
 from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argument
@@ -20,6 +14,12 @@ from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.explore import key_text
+from pyetcd.server.archive.catalog import Catalog, described, read_catalogs
+from pyetcd.server.archive.history import Changes, Gap, History
+from pyetcd.server.archive.layout import timelines
+from pyetcd.server.archive.lineage import left_out
+from pyetcd.server.archive.objects import open_objects
+from pyetcd.server.archive.times import shown
 
 DAY_MS: Final = 86_400_000
 LARGE_KEYS: Final = 10

@@ -14,13 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from pyetcd import logs
-from pyetcd.archive.catalog import Catalog, find, read_catalogs
-from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import Timeline, timelines
-from pyetcd.archive.lineage import clusters, holder_of
-from pyetcd.archive.objects import open_objects
-from pyetcd.archive.times import parse_time, shown
+from pyetcd.base import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive import OFF, report_of
 from pyetcd.cli.etcdctl.session import typed_client
@@ -29,6 +23,12 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.fetching import Unknown
+from pyetcd.server.archive.catalog import Catalog, find, read_catalogs
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.layout import Timeline, timelines
+from pyetcd.server.archive.lineage import clusters, holder_of
+from pyetcd.server.archive.objects import open_objects
+from pyetcd.server.archive.times import parse_time, shown
 
 _WAIT_SECONDS = 30  # three times the default --archive-interval
 

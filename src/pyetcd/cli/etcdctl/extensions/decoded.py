@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pyetcd.base import gotext
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.simple import SimplePrinter, hex_bytes
 from pyetcd.cli.exits import BAD_FEATURE, Exit
-from pyetcd.decoding import kubernetes
-from pyetcd.decoding.json_text import Json, as_object
-from pyetcd.logs import gotext
+from pyetcd.proto.decoding import kubernetes
+from pyetcd.proto.decoding.json_text import Json, as_object
 from pyetcd.proto.lite import Message
 
 Show = Callable[[Message], None]  # prints a RangeResponse
@@ -65,7 +65,7 @@ def _comment(key: bytes, hexadecimal: bool) -> str:
 
 def _document(value: bytes) -> str:
     """Return the value's object as YAML. Fall back to text or base64, with the reason in a comment."""
-    from pyetcd.decoding import yaml_text
+    from pyetcd.proto.decoding import yaml_text
 
     try:
         return yaml_text.document(kubernetes.decode(value))

@@ -1,4 +1,4 @@
-"""`doctor`: prints the findings of `pyetcd.doctor`. Its exit codes are those of a monitoring plug-in."""
+"""`doctor`: prints the findings of `pyetcd.tools.doctor`. Its exit codes are those of a monitoring plug-in."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.doctor import Effort, Finding, Report, judge, observe
+from pyetcd.tools.doctor import Effort, Finding, Report, judge, observe
 
 CODES = {"healthy": 0, "warning": 1, "critical": 2}
 UNKNOWN = 3

@@ -12,9 +12,9 @@ from pyetcd.cli.etcdctl.session import Session, typed_client
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.client.errors import EtcdError
 from pyetcd.client.results import KeyValue
-from pyetcd.decoding import differences
-from pyetcd.decoding.json_text import Json, as_object
 from pyetcd.explore.past import Past, Revision
+from pyetcd.proto.decoding import differences
+from pyetcd.proto.decoding.json_text import Json, as_object
 from pyetcd.proto.lite import Message
 
 GOES_WITH = frozenset({"history", "decode", "consistency"})

@@ -10,6 +10,7 @@ from contextlib import closing, redirect_stdout
 from typing import BinaryIO, NamedTuple
 
 from pyetcd import explore
+from pyetcd.base.gotext import os_error
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.exploring import (
     connected,
@@ -27,13 +28,12 @@ from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.snapshots import SnapshotFile
 from pyetcd.explore import Change, ExportReport, Refused, Work, Written, key_text
-from pyetcd.explore._etcd_files import can_stream
-from pyetcd.explore._remarks import KEEP_ADVICE, STRIP_ADVICE
-from pyetcd.explore._spool import Spool
 from pyetcd.explore.changes import WRITE_BYTES, write_checked
 from pyetcd.explore.cursor import Cursor
-from pyetcd.explore.importing import IMPORT_BYTES_MAX, check_format, format_of_name, stream_import
-from pyetcd.logs.gotext import os_error
+from pyetcd.explore.files.etcd_files import can_stream
+from pyetcd.explore.files.importing import IMPORT_BYTES_MAX, check_format, format_of_name, stream_import
+from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE
+from pyetcd.explore.files.spool import Spool
 
 _DESCRIPTOR = re.compile(r"/dev/(stdout|stderr)|/(dev|proc/\w+)/fd/\d+")
 _CHUNK_BYTES = 1 << 20

@@ -7,6 +7,7 @@ from dataclasses import asdict
 from itertools import chain, islice, pairwise
 
 from pyetcd import explore
+from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
@@ -15,7 +16,6 @@ from pyetcd.cli.etcdctl.formats.simple import hex_bytes
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.explore import Entry
-from pyetcd.logs.gotext import decimal_size
 
 PAGE_ENTRIES = 10_000
 DEPTH_MAX = 200  # deeper folders stay closed

@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote
 
-from pyetcd._quorum import quorum_of
+from pyetcd.base.quorum import quorum_of
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.output import emit, flush
@@ -26,20 +26,20 @@ from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
 from pyetcd.client.admin_results import Member
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, OutcomeUnknown, Unavailable
-from pyetcd.cluster.datadir import DataDir, move_aside
-from pyetcd.cluster.identity import salvage_identity
-from pyetcd.doctor import Effort, Observed, observe
-from pyetcd.doctor.checks.members import release
-from pyetcd.doctor.checks.wording import UNSEEN, names
 from pyetcd.explore import Refused, key_text, rights
 from pyetcd.explore.fetching import Unknown, learners_max_at, text_at
 from pyetcd.net.endpoints import Target
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
-from pyetcd.proto._replicas import is_replica, unmarked
-from pyetcd.storage import wal
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal.segments import ASIDE, list_segments
+from pyetcd.proto.replicas import is_replica, unmarked
+from pyetcd.store.cluster.datadir import DataDir, move_aside
+from pyetcd.store.cluster.identity import salvage_identity
+from pyetcd.store.storage import wal
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.wal.segments import ASIDE, list_segments
+from pyetcd.tools.doctor import Effort, Observed, observe
+from pyetcd.tools.doctor.checks.members import release
+from pyetcd.tools.doctor.checks.wording import UNSEEN, names
 
 POLL_SECONDS = 0.5
 LEARNER = "learner"  # in a note, behind the URLs

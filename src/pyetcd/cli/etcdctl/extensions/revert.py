@@ -95,10 +95,10 @@ def _plan(
 
 def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision: int) -> Iterator[KeyValue]:
     """Read a prefix from the archive that the flags or the members name. Raises Exit."""
-    from pyetcd.archive.replay import read_range
     from pyetcd.cli.etcdctl.extensions.archive_source import reading
     from pyetcd.cli.etcdutl.progress import advancing
     from pyetcd.proto import kv_pb2
+    from pyetcd.server.archive.replay import read_range
 
     key, end = Span.of_prefix(prefix)
     with reading(call, settings, revision) as source, advancing("reading the archive") as advance:

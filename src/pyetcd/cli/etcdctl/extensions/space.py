@@ -7,6 +7,7 @@ from dataclasses import asdict, astuple
 from typing import Literal
 
 from pyetcd import explore
+from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
@@ -15,7 +16,6 @@ from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.cli.table import table
 from pyetcd.explore import Database, Space, Usage, key_text
-from pyetcd.logs.gotext import decimal_size
 
 HISTORIES: tuple[Literal["latest", "all", "none"], ...] = ("latest", "all", "none")
 

@@ -16,8 +16,8 @@ from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.session import settings_of, typed_client
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.screen import NoScreen, Screen
-from pyetcd.explore.facts import Observed
-from pyetcd.explore.observer import Observer
+from pyetcd.explore.observing.facts import Observed
+from pyetcd.explore.observing.observer import Observer
 
 NS = 1e-9
 INTERVAL_MIN = 0.1

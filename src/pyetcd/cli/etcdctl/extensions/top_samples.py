@@ -11,7 +11,7 @@ from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import HotPrefixes
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
-from pyetcd.explore.observer import Observer
+from pyetcd.explore.observing.observer import Observer
 from pyetcd.proto.lite import Message
 
 ALL_KEYS = b"\0"

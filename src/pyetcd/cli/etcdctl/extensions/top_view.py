@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pyetcd.base import gotext
+from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
-from pyetcd.doctor.checks.surroundings import expiry_severity
-from pyetcd.doctor.checks.wording import DAY, expiring
-from pyetcd.doctor.judging import judge
-from pyetcd.doctor.observing import unhashed
-from pyetcd.explore.connections import heavy_connections
-from pyetcd.explore.facts import Observed, Seen
 from pyetcd.explore.metrics import PUTS
-from pyetcd.explore.overview import overview_of
-from pyetcd.logs import gotext
-from pyetcd.logs.gotext import decimal_size
+from pyetcd.explore.observing.connections import heavy_connections
+from pyetcd.explore.observing.facts import Observed, Seen
+from pyetcd.explore.observing.overview import overview_of
+from pyetcd.tools.doctor.checks.surroundings import expiry_severity
+from pyetcd.tools.doctor.checks.wording import DAY, expiring
+from pyetcd.tools.doctor.judging import judge
+from pyetcd.tools.doctor.observing import unhashed
 
 Cells = dict[str, str]  # by the title of their column
 Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total

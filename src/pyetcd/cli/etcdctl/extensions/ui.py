@@ -25,9 +25,9 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, PermissionDenied, Unavailable
 from pyetcd.client.results import KeyValue
 from pyetcd.net.listen import PORT_MAX
-from pyetcd.ui.actions import start_action
-from pyetcd.ui.context import Context
-from pyetcd.ui.server import PageServer
+from pyetcd.tools.ui.actions import start_action
+from pyetcd.tools.ui.context import Context
+from pyetcd.tools.ui.server import PageServer
 
 # Without one of these, Python would start a text browser. That takes the terminal and cannot run the page.
 DESKTOP_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pyetcd.base.gotext import quote
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.cli.etcdctl.formats.rows import boolean
-from pyetcd.logs.gotext import quote
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 

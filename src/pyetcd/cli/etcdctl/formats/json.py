@@ -8,7 +8,7 @@ responses into hexadecimal strings.
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
-from pyetcd.decoding.json_text import Json, as_object, dumps
+from pyetcd.proto.decoding.json_text import Json, as_object, dumps
 from pyetcd.proto.lite import Message
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyetcd.base.gotext import decimal_size
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth
-from pyetcd.logs.gotext import decimal_size
 from pyetcd.proto.lite import Message
 
 MEMBER_HEADER = ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"]

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
-from pyetcd.decoding.json_text import Json
-from pyetcd.decoding.yaml_text import document
+from pyetcd.proto.decoding.json_text import Json
+from pyetcd.proto.decoding.yaml_text import document
 
 
 class YamlPrinter(JsonPrinter):

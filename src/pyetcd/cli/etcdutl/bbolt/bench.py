@@ -13,12 +13,12 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.places import said
-from pyetcd.logs import gotext
-from pyetcd.storage.bolt import Database, DatabaseError, Pin
-from pyetcd.storage.bolt.database import PAGE_SIZE
-from pyetcd.storage.files import OsFiles
+from pyetcd.store.storage.bolt import Database, DatabaseError, Pin
+from pyetcd.store.storage.bolt.database import PAGE_SIZE
+from pyetcd.store.storage.files import OsFiles
 
 BUCKET: Final = b"bench"
 READ_NS: Final = 1_000_000_000  # the minimum duration of the read benchmark

@@ -1,16 +1,16 @@
-"""`compact`: copies a database into a new file without its free pages, using `storage.packing`."""
+"""`compact`: copies a database into a new file without its free pages, using `store.storage.packing`."""
 
 from __future__ import annotations
 
 import os
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import size_of_source, whole
 from pyetcd.cli.etcdutl.bbolt.texts import line
 from pyetcd.cli.etcdutl.places import said
-from pyetcd.logs import gotext
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.packing import BucketsTooDeep, pack
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.packing import BucketsTooDeep, pack
 
 
 def compact(call: Invocation) -> None:

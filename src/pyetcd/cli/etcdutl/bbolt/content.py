@@ -6,12 +6,12 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import whole
 from pyetcd.cli.etcdutl.bbolt.texts import formatted, given, line, parsed, text
-from pyetcd.logs import gotext
-from pyetcd.storage.bolt import page
-from pyetcd.storage.inspection import BadPage, Inspection, Visit
+from pyetcd.store.storage.bolt import page
+from pyetcd.store.storage.inspection import BadPage, Inspection, Visit
 
 Names = tuple[bytes, ...]
 """The path of names to a bucket. The root's is empty."""

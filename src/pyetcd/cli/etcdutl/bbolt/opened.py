@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.places import patiently, reason, said
-from pyetcd.logs import gotext
-from pyetcd.storage.bolt import DatabaseError, NotADatabase
-from pyetcd.storage.files import OsFiles
-from pyetcd.storage.inspection import BadPage, Inspection
-from pyetcd.storage.raw_pages import RawPages, Unreadable
+from pyetcd.store.storage.bolt import DatabaseError, NotADatabase
+from pyetcd.store.storage.files import OsFiles
+from pyetcd.store.storage.inspection import BadPage, Inspection
+from pyetcd.store.storage.raw_pages import RawPages, Unreadable
 
 
 def size_of_source(path: str) -> int:

@@ -6,13 +6,13 @@ import struct
 from collections.abc import Sequence
 from typing import Final
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import by_pages, whole
 from pyetcd.cli.etcdutl.bbolt.texts import formatted, is_printable, line, number, write
-from pyetcd.logs import gotext
-from pyetcd.storage.bolt import page as pages_of
-from pyetcd.storage.inspection import BadPage, PageView, branch_of, freelist_of, leaf_of
-from pyetcd.storage.raw_pages import RawMeta, RawPages, Unreadable
+from pyetcd.store.storage.bolt import page as pages_of
+from pyetcd.store.storage.inspection import BadPage, PageView, branch_of, freelist_of, leaf_of
+from pyetcd.store.storage.raw_pages import RawMeta, RawPages, Unreadable
 
 SEPARATOR: Final = "=" * 47
 LINE_BYTES: Final = 16

@@ -1,4 +1,4 @@
-"""`surgery`: copies a database file and edits pages of the copy, using `storage.surgery`.
+"""`surgery`: copies a database file and edits pages of the copy, using `store.storage.surgery`.
 
 The source is never written. The copy must be a new file, and it is kept if an operation fails.
 """
@@ -9,17 +9,17 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import by_pages, size_of_source
 from pyetcd.cli.etcdutl.bbolt.texts import line
 from pyetcd.cli.etcdutl.places import reason, said
-from pyetcd.logs import gotext
-from pyetcd.storage import surgery
-from pyetcd.storage.bolt import DatabaseError
-from pyetcd.storage.bolt.meta import NO_FREELIST
-from pyetcd.storage.files import Files, OsFiles
-from pyetcd.storage.inspection import BadPage
-from pyetcd.storage.raw_pages import RawMeta, RawPages, Unreadable
+from pyetcd.store.storage import surgery
+from pyetcd.store.storage.bolt import DatabaseError
+from pyetcd.store.storage.bolt.meta import NO_FREELIST
+from pyetcd.store.storage.files import Files, OsFiles
+from pyetcd.store.storage.inspection import BadPage
+from pyetcd.store.storage.raw_pages import RawMeta, RawPages, Unreadable
 
 COPY_BYTES: Final = 1 << 20
 ABANDON: Final = "Please consider executing `./bbolt surgery freelist abandon ...`"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import sys
 
+from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError
-from pyetcd.logs import gotext
 
 
 def formatted(data: bytes, how: str) -> str:

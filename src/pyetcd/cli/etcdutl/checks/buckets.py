@@ -8,17 +8,17 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.base import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.history import ADVICE
-from pyetcd.cluster.membership import BadMembership, Membership
-from pyetcd.logs import gotext
 from pyetcd.member.bootstrap.old_members import is_old, stored_conf_state
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.lease_pb2 import Lease
 from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmType
 from pyetcd.raft import ConfState
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Pin
+from pyetcd.store.cluster.membership import BadMembership, Membership
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Pin
 
 META: Final = "bucket meta"
 NUMBER_BYTES: Final = 8

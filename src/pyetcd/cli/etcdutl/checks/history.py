@@ -11,12 +11,12 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.base import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.scans import scan_bucket
-from pyetcd.logs import gotext
 from pyetcd.proto.kv_pb2 import KeyValue
-from pyetcd.storage import schema
-from pyetcd.storage.bolt import Pin
+from pyetcd.store.storage import schema
+from pyetcd.store.storage.bolt import Pin
 
 WHERE: Final = "bucket key"
 ADVICE: Final = (

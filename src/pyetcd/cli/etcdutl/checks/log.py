@@ -11,15 +11,15 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
-from pyetcd.cluster.bootstrap import read_metadata
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
-from pyetcd.storage.files import Files
-from pyetcd.storage.snap import SnapError, Snapshots, decode
-from pyetcd.storage.wal import LogEntry, Replay, WalCorrupt, WalError, read_only
-from pyetcd.storage.wal.scan import Contents, check_chain, read_segment
-from pyetcd.storage.wal.segments import check_order, list_segments
-from pyetcd.storage.wal.tail import end_of_data, judge
+from pyetcd.store.cluster.bootstrap import read_metadata
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.snap import SnapError, Snapshots, decode
+from pyetcd.store.storage.wal import LogEntry, Replay, WalCorrupt, WalError, read_only
+from pyetcd.store.storage.wal.scan import Contents, check_chain, read_segment
+from pyetcd.store.storage.wal.segments import check_order, list_segments
+from pyetcd.store.storage.wal.tail import end_of_data, judge
 
 PARSERS: Final[dict[int, Callable[[bytes], Message]]] = {
     0: InternalRaftRequest.FromString,

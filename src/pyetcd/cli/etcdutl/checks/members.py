@@ -8,11 +8,11 @@ from typing import Final
 from pyetcd.cli.etcdutl.checks.buckets import META, DatabaseContents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState
-from pyetcd.cluster.datadir import DataDir
-from pyetcd.member.bootstrap import _checks, old_members
+from pyetcd.member.bootstrap import checks, old_members
 from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.member.bootstrap.roster import Roster
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage.files import Files
 
 WHERE: Final = "database and log"
 FOREIGN: Final = "Put back a database and a log from the same copy of the data directory."
@@ -28,7 +28,7 @@ def check_members(
 ) -> None:
     cluster, owner = contents.cluster, log.member_id
     history = old_members.LogTail.of(log.replay, Applied(contents.consistent_index, contents.term))
-    is_foreign = _checks.is_foreign(owner, contents.members, contents.removed, history)
+    is_foreign = checks.is_foreign(owner, contents.members, contents.removed, history)
     if is_foreign and (cluster is None or not old_members.lists_only_former(cluster, history)):
         report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
         return

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyetcd.base import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.progress import reading
-from pyetcd.logs import gotext
 from pyetcd.server.remedies import REPLACE
-from pyetcd.storage.bolt.meta import Meta
-from pyetcd.storage.files import Files
-from pyetcd.storage.inspection import BadPage, Inspection, Visit, Walked
+from pyetcd.store.storage.bolt.meta import Meta
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.inspection import BadPage, Inspection, Visit, Walked
 
 RESTORE: Final = f"Do not start a member on it. {REPLACE}"
 

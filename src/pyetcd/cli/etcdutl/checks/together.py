@@ -7,11 +7,11 @@ from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
 from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
-from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.bootstrap import invariants, v2_keys
 from pyetcd.member.bootstrap.invariants import Applied
-from pyetcd.storage._replacing import way_back
-from pyetcd.storage.files import Files
+from pyetcd.store.cluster.datadir import DataDir
+from pyetcd.store.storage.files import Files
+from pyetcd.store.storage.replacing import way_back
 
 
 def check_together(

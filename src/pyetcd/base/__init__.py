@@ -1,0 +1,1 @@
+"""What every package may use: logs, metrics, Go's text forms, containers, quorums and the runtime."""

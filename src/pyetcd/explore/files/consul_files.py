@@ -1,0 +1,39 @@
+"""Reads Consul's keys: the output of `consul kv export`, and that of its HTTP API with `?recurse`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from pyetcd.explore.documents import Tree, refusal
+from pyetcd.explore.files.etcd_files import Entry, from_base64
+from pyetcd.explore.values import utf8
+
+_FIELDS = {"key", "flags", "value"}  # the API writes them with a capital
+_SOME_LEASE = math.inf  # stands for a session, with which a key ends as it does with a lease
+
+
+def is_export(tree: Tree) -> bool:
+    """Go by `flags`. Without it, nothing says that the values are in base64."""
+    if not isinstance(tree, list) or not tree:
+        return False
+    return all(isinstance(record, dict) and {name.lower() for name in record} >= _FIELDS for record in tree)
+
+
+def entries(export: Tree) -> Iterator[Entry]:
+    """Yield the entries of a document that `is_export` has accepted. Raises Refused."""
+    assert isinstance(export, list), "an export is a list"
+    for number, record in enumerate(export, 1):
+        assert isinstance(record, dict), "its records are mappings"
+        name, fields = next(iter(record)), {name.lower(): field for name, field in record.items()}
+        key, value = fields["key"], from_base64(fields["value"] or "")
+        if not isinstance(key, str) or value is None:
+            raise refusal(name, f"record {number} of Consul's export needs a key, and a value in base64")
+        has_session = bool(fields.get("session"))
+        if fields["flags"] != "0" and not has_session:
+            raise refusal(
+                name,
+                f"Consul's key {key} has the flags {fields['flags']}, which etcd cannot store; "
+                "remove the record if it is a lock, or else set its flags to 0",
+            )
+        yield Entry(name, utf8(key), value, _SOME_LEASE if has_session else 0)

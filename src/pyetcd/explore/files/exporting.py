@@ -1,0 +1,153 @@
+"""Writes the keys under a prefix to a file that an import reads back unchanged."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.results import KeyValue
+from pyetcd.explore.cursor import Cursor
+from pyetcd.explore.documents import to_json
+from pyetcd.explore.files import env_files, yaml_files
+from pyetcd.explore.files.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, guess_format
+from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE, Remarks
+from pyetcd.explore.holders import is_contender
+from pyetcd.explore.values import is_kubernetes, key_text
+from pyetcd.explore.work import Refused, Work
+from pyetcd.proto.decoding import json_text
+
+_SHELL_NAME = re.compile(rb"[A-Za-z_]\w*")
+_FORMAT_MARKS = {"yaml": "---\n", "env": "export "}  # for a misleading first key, such as `a=b` or `a:`
+
+
+@dataclass(slots=True)
+class ExportReport:
+    """How many keys and bytes an export has, and its warnings. `export` fills it in for its last step."""
+
+    count: int = 0
+    size: int = 0
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the file exceeds the limits of `parse_import`."""
+        return self.count > IMPORT_KEYS_MAX or self.size > IMPORT_BYTES_MAX
+
+
+def export(
+    client: Client,
+    prefix: bytes = b"",
+    format: str = "etcd",
+    *,
+    strip_prefix: bool = False,
+    skip_leased: bool | None = None,
+    report: ExportReport | None = None,
+) -> Work[bytes]:
+    """Read the keys at one revision. Each step has the next piece of the file.
+
+    `etcd` is the format of `etcdctl get -w json`, and holds any bytes. `json`, `yaml` and `env` raise Refused
+    when they reach a key or value that is not text. The keys of locks and elections are left out unless the
+    file has their whole names and their leases, by which an import recognises them. By default, so are all
+    other leased keys in a format without leases. `skip_leased` decides that for any format.
+
+    Raises Refused if the user may read only a part of the prefix.
+    """
+    check_format(format)
+    cursor = Cursor(client, prefix, revision=0)
+    if cursor.restricted:
+        raise Refused("permission denied: you may read only a part of this prefix")
+    if skip_leased is None:
+        skip_leased = format != "etcd"
+    writer = _Writer(
+        format, cursor.revision, prefix if strip_prefix else b"", skip_leased, report or ExportReport()
+    )
+    for page in cursor.pages():
+        if page:
+            yield cursor.progress(b"".join(map(writer.add, page)))
+    yield cursor.progress(writer.finish())
+
+
+class _Writer:
+    """Turns keys into the pieces of one file, and fills in its report."""
+
+    def __init__(
+        self, format: str, revision: int, stripped: bytes, skip_leased: bool, report: ExportReport
+    ) -> None:
+        self._format = format
+        self._stripped = stripped
+        self._skip_leased = skip_leased
+        self._report = report
+        self._remarks = Remarks()
+        self._count = self._size = 0
+        self._opening, self._comma = {
+            "etcd": (f'{{"header":{{"revision":{revision}}},"kvs":[', ","),
+            "json": ("{", ","),
+        }.get(format, ("", ""))
+
+    def add(self, kv: KeyValue) -> bytes:
+        if is_contender(kv) and (self._format != "etcd" or self._stripped):
+            self._remarks.add("left out {}: an imported lock or election would never be released", kv.key)
+            return b""
+        if kv.lease and self._skip_leased:
+            self._remarks.add("left out {}, which had a lease; " + KEEP_ADVICE, kv.key)
+            return b""
+        name = kv.key.removeprefix(self._stripped)
+        self._remark_on(name, kv)
+        text = (self._comma if self._count else self._opening) + _record(name, kv, self._format)
+        if not self._count and self._format in _FORMAT_MARKS and guess_format(text) != self._format:
+            text = _FORMAT_MARKS[self._format] + text
+        piece = text.encode()
+        self._count += 1
+        self._size += len(piece)
+        return piece
+
+    def finish(self) -> bytes:
+        """Return the last piece. Raise Refused if all keys were left out."""
+        closing = {"etcd": f'\n],"count":{self._count}}}\n', "json": "\n}\n"}.get(self._format, "")
+        piece = (closing if self._count else self._opening + closing).encode()
+        report = self._report
+        report.count, report.size, report.warnings = (
+            self._count,
+            self._size + len(piece),
+            self._remarks.warnings(),
+        )
+        if report.warnings and not report.count:
+            raise Refused("; ".join(["no key remains to export", *report.warnings]))
+        if report.is_large and self._format != "etcd":
+            limits = f"{IMPORT_KEYS_MAX} keys and {IMPORT_BYTES_MAX >> 20} MiB"
+            report.warnings.append(f"import reads at most {limits} in this format; choose the format etcd")
+        return piece
+
+    def _remark_on(self, name: bytes, kv: KeyValue) -> None:
+        add = self._remarks.add
+        if not name:
+            add("{} has an empty name in the file, so an import must add a prefix", kv.key)
+        if is_kubernetes(kv.key, kv.value):
+            add("Kubernetes objects, such as {}, need `etcdctl import --allow-kubernetes`", kv.key)
+        if kv.lease and self._format != "etcd":
+            add("{} had a lease, which this format does not record", kv.key)
+        if self._format == "env" and not _SHELL_NAME.fullmatch(name):
+            advice = "" if self._stripped else "; " + STRIP_ADVICE
+            add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
+
+
+def _record(name: bytes, kv: KeyValue, format: str) -> str:
+    if format == "etcd":
+        fields = {label: content for label, content in kv._asdict().items() if content}
+        return "\n" + json_text.dumps(fields | {"key": name})
+    key, value = _text(name), _text(kv.value)
+    if key is None or value is None:
+        raise Refused(f"{key_text(kv.key)} holds bytes that are not text; choose the format etcd")
+    if format == "env" and not key:
+        raise Refused(f"{key_text(kv.key)} has no name without the prefix; choose another format")
+    if format == "json":
+        return f"\n  {to_json(key)}: {to_json(value)}"
+    return yaml_files.entry(key, value) if format == "yaml" else env_files.line(key, value)
+
+
+def _text(data: bytes) -> str | None:
+    try:
+        return None if b"\0" in data else data.decode()
+    except UnicodeDecodeError:
+        return None

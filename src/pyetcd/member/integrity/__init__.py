@@ -1,0 +1,1 @@
+"""Finds the members whose data differs. `peer_hashes` collects; `self_check` and `corruption` act."""

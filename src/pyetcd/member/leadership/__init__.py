@@ -1,0 +1,6 @@
+"""When the leadership moves, and to whom. `succession` chooses the next leader, and `transfer` hands over.
+
+A leader gives way if its disk stalls (`stalled_leader`), if it answers late (`slow_leader`), or if another
+member has a higher `priority`. Followers replace one whose process has ended (`early_election`). Raft's own
+elections are in `pyetcd.raft`.
+"""

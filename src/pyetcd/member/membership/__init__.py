@@ -1,0 +1,1 @@
+"""Changes the member list and the cluster's version. Start at `reconfigure`."""

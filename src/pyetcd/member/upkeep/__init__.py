@@ -1,0 +1,1 @@
+"""Work on the whole database: compaction, defragmentation, hashes and copies. `chores` lists the loops."""

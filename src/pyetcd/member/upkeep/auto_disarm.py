@@ -1,0 +1,121 @@
+"""`--auto-disarm`: clears the alarm NOSPACE once there is room again.
+
+A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
+every member defragments during the alarm once compactions have removed enough, so that it does not raise the
+next alarm. That counts free pages and half-empty ones alike. Each member then clears its own alarm, and never
+that of another. A defragmentation makes no room if it fails, or if it overlaps the last writes or their
+deletion. The next one follows after a pause that doubles each time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from typing import Protocol
+
+from pyetcd.base import logs
+from pyetcd.member.applying.alarms import Alarms
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
+from pyetcd.store.storage.backend import BackendFailed
+from pyetcd.store.storage.bolt import DatabaseError
+
+DISARM_CHECK_SECONDS = 1.0
+ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
+GAIN_SHARE = 0.05  # of the file; a smaller gain is worth no defragmentation before the alarm
+FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
+DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
+
+_log = logs.get("member")
+
+
+class Sizes(Protocol):
+    """The part of the backend that is needed here."""
+
+    @property
+    def size_bytes(self) -> int: ...
+    @property
+    def size_in_use_bytes(self) -> int: ...
+    @property
+    def packed_bytes(self) -> int: ...
+
+
+class Disarming:
+    """Clears this member's alarm NOSPACE when there is room again. Run `for_ever`."""
+
+    def __init__(
+        self,
+        member_id: int,
+        quota_bytes: int,
+        alarms: Alarms,
+        backend: Sizes,
+        defragment: Callable[[], Awaitable[None]],
+        send: Callable[[AlarmRequest], Awaitable[object]] | None,
+        clock: Callable[[], float],
+        fits: Callable[[], Awaitable[bool]],
+        is_learner: Callable[[], bool],
+    ) -> None:
+        """`send` puts a request through the log. Without it, the alarm is left to the operator.
+
+        `fits` tells whether the disk has the space for a defragmentation. A learner that exceeds its quota
+        defragments without an alarm, because the autopilot lets it raise none, and does not promote it.
+        """
+        self._is_learner = is_learner
+        self._quota_bytes = quota_bytes
+        self._fits = fits
+        self._member_id = member_id
+        self._room_bytes = quota_bytes * ROOM_SHARE
+        self._alarms = alarms
+        self._backend = backend
+        self._defragment = defragment
+        self._send = send
+        self._clock = clock
+        self._pause_seconds = FIRST_PAUSE_SECONDS
+        self._paused_until = clock()
+
+    async def for_ever(self, check_seconds: float, early_bytes: float) -> None:
+        """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
+        backend = self._backend
+        while True:
+            await asyncio.sleep(check_seconds)
+            size, used, packed = backend.size_bytes, backend.size_in_use_bytes, backend.packed_bytes
+            is_full = size > self._room_bytes
+            is_pressed = is_full or used > early_bytes
+            if not is_pressed:
+                self._pause_seconds = FIRST_PAUSE_SECONDS
+            # Free pages are reused, so they matter only once the file is about to reach the quota.
+            gain = (size if is_full else used) - packed
+            is_early = early_bytes < math.inf and is_pressed and gain > size * GAIN_SHARE
+            delays_vote = packed < self._quota_bytes <= size and self._is_learner()
+            alarms = self._alarms.active(NOSPACE)
+            try:
+                if self._send and not is_full and any(alarm.memberID == self._member_id for alarm in alarms):
+                    await self._disarm(self._send)
+                elif delays_vote or ((is_early or (alarms and is_full)) and packed <= self._room_bytes):
+                    await self._give_back()
+            except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
+                text = error.message if isinstance(error, EtcdError) else str(error)
+                _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
+
+    async def _give_back(self) -> None:
+        if self._clock() < self._paused_until or not await self._fits():
+            return
+        before = self._backend.size_bytes
+        try:
+            await self._defragment()
+            if self._backend.size_bytes < before * (1 - GAIN_SHARE):
+                self._pause_seconds = FIRST_PAUSE_SECONDS
+        finally:
+            self._paused_until = self._clock() + self._pause_seconds
+            self._pause_seconds = min(2 * self._pause_seconds, DEFRAGMENT_SECONDS)
+
+    async def _disarm(self, send: Callable[[AlarmRequest], Awaitable[object]]) -> None:
+        request = AlarmRequest(memberID=self._member_id, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE)
+        await send(request)
+        fields = {
+            "member-id": f"{self._member_id:x}",
+            "current-db-size-bytes": self._backend.size_bytes,
+            "current-db-size-in-use-bytes": self._backend.size_in_use_bytes,
+        }
+        _log.info("cleared the alarm NOSPACE, since there is room again", fields)

@@ -1,5 +1,0 @@
-"""The key-value store: keys at every revision, transactions, watches, compaction and hashes.
-
-Start at `store`. `index` maps keys to revisions in memory, and the records lie in `pyetcd.storage.backend`.
-`ranges` reads, `txn` and `writer` write, `compaction` removes history, and `watch` delivers changes.
-"""

@@ -1,0 +1,1 @@
+"""What a member's client port shares with the gRPC proxy: dispatch, TLS, metrics and profiles."""

@@ -1,0 +1,1 @@
+"""What `etcdctl` builds on `explore`: the doctor's checks, and the web page."""

@@ -1,0 +1,122 @@
+"""The actions of the view Access."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final, Literal
+
+from pyetcd import explore
+from pyetcd.client.errors import AuthenticationFailed, EtcdError, Unavailable
+from pyetcd.proto.errors import INVALID_AUTH_MANAGEMENT
+from pyetcd.tools.ui.context import Context
+from pyetcd.tools.ui.messages import fields
+
+ACCESS: Final[dict[str, Literal["read", "write", "readwrite"]]] = {
+    "read": "read",
+    "write": "write",
+    "readwrite": "readwrite",
+}
+_FIELDS_OF_SCOPES: Final = {  # whether each has a key, and an end
+    "all": (False, False),
+    "prefix": (True, False),
+    "key": (True, False),
+    "range": (True, True),
+}
+_HAS_NO_PASSWORD: Final = "no password user"  # in the refusal of a login
+
+
+def rights(context: Context) -> object:
+    own = explore.rights(context.client)
+    context.is_root = own.is_root
+    return fields(own) | {"grants": [fields(grant, "prefix") for grant in own.grants]}
+
+
+def accounts(context: Context) -> object:
+    found = explore.accounts(context.client)
+    roles = {name: [fields(grant, "prefix") for grant in grants] for name, grants in found.roles.items()}
+    return fields(found) | {"roles": roles}
+
+
+def who_may(context: Context, *, key: bytes) -> object:
+    found = explore.accounts(context.client)
+    return {"auth_enabled": found.auth_enabled, "users": found.who_may(key)}
+
+
+def add_user(context: Context, *, user: str, password: str) -> None:
+    """A user without a password signs in with a client certificate."""
+    context.client.auth.add_user(user, password or None)
+
+
+def delete_user(context: Context, *, user: str) -> None:
+    with _explaining_root():
+        context.client.auth.delete_user(user)
+
+
+def change_password(context: Context, *, user: str, password: str) -> bool:
+    """Set a password, and return whether a login with it could be tried.
+
+    etcd acknowledges and ignores the password of a user that was created without one. Only a login tells.
+    """
+    client = context.client
+    client.auth.change_password(user, password)
+    try:
+        with client.at(client.endpoints, user=user, password=password) as trial:
+            return bool(trial.auth.token())
+    except Unavailable:
+        return False
+    except EtcdError as error:
+        if not isinstance(error, AuthenticationFailed) and _HAS_NO_PASSWORD not in error.message:
+            raise
+        raise explore.Refused(
+            f"{user} cannot log in with this password. etcd gives none to a user that was created without "
+            "one. Delete the user, and create it with a password."
+        ) from None
+
+
+def grant_role(context: Context, *, user: str, role: str) -> None:
+    context.client.auth.grant_role(user, role)
+
+
+def revoke_role(context: Context, *, user: str, role: str) -> None:
+    with _explaining_root():
+        context.client.auth.revoke_role(user, role)
+
+
+def add_role(context: Context, *, role: str) -> None:
+    context.client.auth.add_role(role)
+
+
+def delete_role(context: Context, *, role: str) -> None:
+    with _explaining_root():
+        context.client.auth.delete_role(role)
+
+
+def grant_permission(
+    context: Context, *, role: str, access: str, scope: str, key: bytes = b"", end: bytes = b""
+) -> None:
+    """Grant access to a `key`, a `prefix`, a `range` or `all` keys. An empty field never stands for all."""
+    if access not in ACCESS:
+        raise explore.Refused(f"access must be one of {', '.join(ACCESS)}")
+    if _FIELDS_OF_SCOPES.get(scope) != (bool(key), bool(end)):
+        raise explore.Refused("Name a key, a prefix or both ends of a range, or choose all keys.")
+    if end and not explore.Span(key, end).holds(key):
+        raise explore.Refused("The end of the range must come after its first key.")
+    is_prefix = scope in ("prefix", "all")
+    context.client.auth.grant_permission(role, ACCESS[access], key, prefix=is_prefix, end=end or None)
+
+
+def revoke_permission(context: Context, *, role: str, key: bytes, end: bytes) -> None:
+    context.client.auth.revoke_permission(role, key, end=end or None)
+
+
+@contextmanager
+def _explaining_root() -> Iterator[None]:
+    try:
+        yield
+    except EtcdError as error:
+        if error.message != INVALID_AUTH_MANAGEMENT.message:
+            raise
+        raise explore.Refused(
+            "While authentication is on, the user root and its role root must stay."
+        ) from None

@@ -1,0 +1,58 @@
+"""The state that all actions of one run share."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from threading import Lock
+from typing import Generic, TypeVar
+
+from pyetcd import explore
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError
+from pyetcd.explore.observing.facts import Observed
+from pyetcd.explore.reverting import Archived
+
+T = TypeVar("T")
+
+
+class Recent(Generic[T]):
+    """An answer or an error that all tabs share, so that more tabs do not mean more load on the cluster."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._outcome: T | EtcdError | None = None
+        self._at = 0.0
+
+    def get(self, ask: Callable[[], T], seconds: float) -> T:
+        """Return an answer that had arrived at most `seconds` before this call."""
+        oldest = time.monotonic() - seconds
+        with self._lock:
+            if self._outcome is None or self._at < oldest:
+                try:
+                    self._outcome = ask()
+                except EtcdError as error:
+                    self._outcome = error
+                self._at = time.monotonic()
+            if isinstance(self._outcome, EtcdError):
+                raise self._outcome
+            return self._outcome
+
+
+@dataclass(slots=True)
+class Context:
+    """Actions run in several threads, so they replace a field's value and never change it in place."""
+
+    client: Client
+    monitor: explore.Monitor
+    may_write: bool
+    compared: dict[str, list[explore.Change]] = field(default_factory=dict)  # the latest import, by plan ID
+    archived: Archived | None = None  # serves the revisions that the cluster has compacted
+    undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
+    is_root: bool | None = None  # as last asked; asking adds an entry to the cluster's log
+    has_archive: bool = False  # a flag names one, or a member keeps one
+    variables: dict[str, str] = field(default_factory=dict)  # for the commands of cures
+    thorough: Observed | None = None  # the latest examination with hashes
+    observed: Recent[Observed] = field(default_factory=Recent)
+    reports: Recent[object] = field(default_factory=Recent)
