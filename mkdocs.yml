@@ -117,3 +117,9 @@ nav:
   - Performance: performance.md
   - Threat model: security.md
   - Testing: testing.md
+  - Internals:
+      - internals/index.md
+      - Safety rules: internals/safety.md
+      - The gates: internals/gates.md
+      - A member's states: internals/states.md
+      - A new version of etcd: internals/new-version.md

@@ -1,50 +1,41 @@
-"""Rooms import only the rooms that ARCHITECTURE.md allows, and imports form no circle at any level.
-
-A room is a package directly below `pyetcd`. A part is a folder or a module directly inside a package.
-"""
+"""Imports point one way: down the list of packages, and in no circle at any level below."""
 
 import ast
-import re
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[1]
-SOURCE = ROOT / "src" / "pyetcd"
+SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
-LEAVES = {"logs", "runtime", "_quorum"}  # known to everyone but to each other
-STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
-MEMBER = {*STATE, "config", "net", "metrics", "_native"}
-TOOLS = {"archive", "client", "decoding", "doctor", "explore", "ui"}
+BELOW_ALL = {"net", "proto", "base", "_native"}
 MAY_IMPORT: dict[str, set[str]] = {
-    "proto": set(),
-    "metrics": set(),
-    "containers": {"_native"},
-    "net": {"proto", "_native"},
-    "raft": {"proto"},
-    "storage": {"proto", "_native"},
-    "mvcc": {"containers", "storage", "proto", "_native"},
-    "lease": {"containers", "storage", "proto"},
-    "auth": {"storage", "proto"},
-    "cluster": {"net", "storage", "proto"},
-    "config": {"net", "storage"},
-    "peer": {"raft", "cluster", "net", "proto", "_native"},
-    "member": {*MEMBER, "containers", "peer"},
-    "api": {*MEMBER, "containers", "peer", "member"},
-    "proxy": {"api", "net", "metrics", "proto", "_native"},
-    "archive": {*MEMBER, "member"},
-    "autopilot": {*MEMBER, "peer", "member"},
-    "client": {"net", "proto", "_native"},
-    "decoding": {"proto", "_native"},
-    "explore": {"client", "decoding", "net", "proto"},
-    "doctor": {"client", "explore", "net", "proto"},
-    "ui": {"client", "decoding", "doctor", "explore", "net", "proto", "_native"},
-    "server": {*MEMBER, "peer", "member", "api", "archive", "autopilot", "client"},
-    "embed": {"server", "config", "cluster", "storage"},
-    "testing": {"server", "config", "client", "member", "peer", "proto"},
-    "cli": {*MEMBER, *TOOLS, "peer", "member", "api", "proxy", "server"},
+    "cli": {"server", "member", "config", "store", "raft", "tools", "explore", "client", *BELOW_ALL},
+    "embed": {"server", "config", "store", "base"},
+    "testing": {"server", "member", "config", "client", "proto", "base"},
+    "server": {"member", "config", "store", "raft", "client", *BELOW_ALL},
+    "member": {"config", "store", "raft", *BELOW_ALL},
+    "config": {"store", "net", "base"},
+    "store": BELOW_ALL,
+    "raft": {"proto", "base"},
+    "tools": {"explore", "client", *BELOW_ALL},
+    "explore": {"client", *BELOW_ALL},
+    "client": BELOW_ALL,
+    "net": {"proto", "base", "_native"},
+    "proto": {"base", "_native"},
+    "base": {"_native"},
+}
+# The parts of a package that must do without some of its others.
+MAY_NOT_IMPORT = {
+    "server.proxy": ("server.api", "member", "store.mvcc"),
+    "server.port": ("member",),
+    "member.peer": ("config", "store.mvcc", "store.lease", "store.auth"),
+    "store.storage": ("store.mvcc", "store.lease", "store.auth", "store.cluster"),
+    "store.mvcc": ("store.lease", "store.auth", "store.cluster"),
+    "store.lease": ("store.mvcc", "store.auth", "store.cluster"),
+    "store.auth": ("store.mvcc", "store.lease", "store.cluster"),
+    "store.cluster": ("store.mvcc", "store.lease", "store.auth"),
 }
 MODULES = {
     ".".join(path.relative_to(SOURCE.parent).with_suffix("").parts).removesuffix(".__init__"): path
@@ -67,6 +58,10 @@ def imported(module: str) -> set[str]:
     return {name for name in names if name.startswith("pyetcd.")} - {module}
 
 
+def is_within(module: str, part: str) -> bool:
+    return f"{module}.".startswith(f"pyetcd.{part}.")
+
+
 def imports_between_parts(package: str) -> dict[str, set[str]]:
     """Return each folder and module directly inside a package, with the others that it imports."""
 
@@ -81,32 +76,22 @@ def imports_between_parts(package: str) -> dict[str, set[str]]:
     return arrows
 
 
-def documented_parts(package: str) -> list[str]:
-    """Return the names in the first column of a package's table in ARCHITECTURE.md, from the top."""
-    _, rest = (ROOT / "ARCHITECTURE.md").read_text().split(f"| part of `{package}` |")
-    rows = rest.partition("\n\n")[0].splitlines()[1:]
-    return [name for row in rows for name in re.findall(r"`(\w+)(?:/|\.py)`", row.split("|")[1])]
+def test_a_package_imports_only_those_that_it_may() -> None:
+    arrows = imports_between_parts("pyetcd")
+    assert arrows.keys() == MAY_IMPORT.keys()
+    assert {(package, other) for package in arrows for other in arrows[package] - MAY_IMPORT[package]} == set()
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if name != "pyetcd"])
-def test_a_module_imports_only_the_packages_that_it_may_depend_on(module: str) -> None:
-    room = module.split(".")[1]
-    rooms = {name.split(".")[1] for name in imported(module)} - {room}
-    allowed = set() if room in LEAVES else MAY_IMPORT[room] | LEAVES
-    assert rooms <= allowed, f"{room} may not know {rooms - allowed}"
+@pytest.mark.parametrize(("part", "others"), MAY_NOT_IMPORT.items())
+def test_a_part_does_without_those_that_it_must_not_know(part: str, others: tuple[str, ...]) -> None:
+    needed = {name for module in MODULES if is_within(module, part) for name in imported(module)}
+    assert needed
+    assert [name for name in needed for other in others if is_within(name, other)] == []
 
 
-@pytest.mark.parametrize("package", [name for name in PACKAGES if name.count(".")])
+@pytest.mark.parametrize("package", PACKAGES)
 def test_no_parts_of_a_package_import_each_other_in_a_circle(package: str) -> None:
     TopologicalSorter(imports_between_parts(package)).prepare()  # raises CycleError with the circle
-
-
-@pytest.mark.parametrize("package", ["api", "member"])
-def test_a_part_imports_only_those_that_the_architecture_lists_after_it(package: str) -> None:
-    order, arrows = documented_parts(package), imports_between_parts(f"pyetcd.{package}")
-    assert sorted(order) == sorted(arrows), "the table lists each part once"
-    for at, part in enumerate(order):
-        assert not arrows[part] & set(order[:at]), f"{part} imports a part above it"
 
 
 def test_no_modules_import_each_other_in_a_circle() -> None:

@@ -45,7 +45,7 @@ pub fn delimited_without<'py>(
     Some(PyBytes::new(py, &out))
 }
 
-/// Frame each of `bodies` for the log (`store/storage/wal/frames.py`). A record is `head`, the rolling checksum, `tag`, the
+/// Frame each of `bodies` for the log (`storage/wal/frames.py`). A record is `head`, the rolling checksum, `tag`, the
 /// body's length and the body. Returns the frames and the last checksum.
 #[pyfunction]
 pub fn log_frames<'py>(

@@ -474,7 +474,7 @@ def sorted_bytes(items: list[bytes]) -> list[bytes]:
     """`sorted(items)`, with fewer cache misses."""
 
 def split_numbers(numbers: list[int], shift: int, separator: int) -> list[bytes] | None:
-    """Encode each number as a key of the form in `store.mvcc.revision`. Return None if one exceeds 64 bits."""
+    """Encode each number as a key of the form in `mvcc.revision`. Return None if one exceeds 64 bits."""
 
 def joined_numbers(keys: list[bytes], shift: int, separator: int) -> list[int]:
     """Undo `split_numbers`. A key that it cannot have made yields 0."""

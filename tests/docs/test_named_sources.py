@@ -34,7 +34,7 @@ def expanded(name: str) -> list[str]:
 
 
 def missing_paths(text: str) -> list[str]:
-    """Return the named paths that do not exist. A name may omit leading folders, as `server/api/rpcs.py` does."""
+    """Return the named paths that do not exist. A name may omit leading folders, as `api/rpcs.py` does."""
     return [
         name
         for quoted in QUOTED.findall(text)
@@ -50,7 +50,7 @@ def test_every_source_path_that_a_page_names_exists(page: Path) -> None:
 
 
 def test_a_wrong_path_is_found_in_every_form() -> None:
-    right = "`server/api/rpcs.py` `lib.rs` `raft/` `tests/docs` `ui/*.py` `member/snap/db` `/debug/pprof/` `.proto`"
+    right = "`api/rpcs.py` `lib.rs` `raft/` `tests/docs` `ui/*.py` `member/snap/db` `/debug/pprof/` `.proto`"
     wrong = "`raft/kv.py:12` `api/{rpcs,gone}.py` `tests/gone` `gone/` `gone.rs`"
     assert missing_paths(right) == []
     assert missing_paths(wrong) == ["raft/kv.py", "api/gone.py", "tests/gone", "gone/", "gone.rs"]

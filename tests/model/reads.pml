@@ -1,4 +1,4 @@
-/* A model of a safety rule of ARCHITECTURE.md: a leader answers a request for a read index at once if it and the
+/* A model of a safety rule of docs/internals/safety.md: a leader answers a request for a read index at once if it and the
  * sender are a quorum. The index must cover all that was committed when the read arrived.
  *
  * Four members go through three terms, with logs of up to LENGTH entries. Those in the set VOTERS vote at first, and the

@@ -1,4 +1,4 @@
-/* A model of two safety rules of ARCHITECTURE.md: a member applies a committed entry without waiting for its own
+/* A model of two safety rules of docs/internals/safety.md: a member applies a committed entry without waiting for its own
  * disk, and it proposes a write again only if its first proposal can never commit.
  *
  * Three voters go through three terms, with logs of up to four entries and any number of power cuts. Member 0 leads

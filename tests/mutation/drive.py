@@ -18,7 +18,7 @@ from tests.mutation.mutants import Mutant, named, sample
 from tests.mutation.trials import Copy, Steps, reaching, within
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-PACKAGES = ("raft", "member", "mvcc", "lease", "auth", "peer")
+PACKAGES = ("raft", "member", "store/mvcc", "store/lease", "store/auth")
 SEEDS_FACTOR = 3  # so many times more seeds are recorded than a mutant meets, for lines that few reach
 BY_TESTS, BY_SEEDS, SAME, SURVIVED = VERDICTS = ("by tests", "by seeds", "equivalent", "SURVIVED")
 
@@ -95,7 +95,7 @@ def _tell(verdicts: Sequence[tuple[Mutant, str]], packages: Sequence[str]) -> No
     for mutant, verdict in verdicts:
         if verdict == SURVIVED:
             print(f"\n{mutant.name}, line {mutant.line}", *mutant.difference(), sep="\n    ")
-    print(f"\n{'':<8}" + "".join(f"{title:>12}" for title in ("mutants", *VERDICTS)))
+    print(f"\n{'':<12}" + "".join(f"{title:>12}" for title in ("mutants", *VERDICTS)))
     for package in packages:
         counts = Counter(verdict for mutant, verdict in verdicts if mutant.package == package)
-        print(f"{package:<8}" + "".join(f"{n:>12}" for n in (counts.total(), *(counts[v] for v in VERDICTS))))
+        print(f"{package:<12}" + "".join(f"{n:>12}" for n in (counts.total(), *(counts[v] for v in VERDICTS))))

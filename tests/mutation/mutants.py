@@ -39,7 +39,8 @@ class Mutant:
 
     @property
     def package(self) -> str:
-        return self.module.partition("/")[0]
+        """The folder whose tests try the mutant. Each part of `store` has its own."""
+        return "/".join(self.module.split("/")[: 2 if self.module.startswith("store/") else 1])
 
     def source(self) -> str:
         """The whole module with the change."""

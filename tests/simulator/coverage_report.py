@@ -3,7 +3,7 @@
 python -m tests.simulator.coverage_report SECONDS             new seeds for so long
 python -m tests.simulator.coverage_report --seeds 1-40        these, however long they take
 python -m tests.simulator.coverage_report 600 --keep          add to what earlier runs took
-python -m tests.simulator.coverage_report 0 --keep --package lease      only print, and only this
+python -m tests.simulator.coverage_report 0 --keep --package member     only print, and only this
 
 coverage.py says what a branch is. It counts neither the call of a function nor an `except`, so those that
 never ran are listed too, without a part in the shares. `unreachable.py` has what cannot run here.
@@ -39,7 +39,7 @@ TESTS = Path(__file__).resolve().parents[1]
 SOURCE = TESTS.parent / "src" / "pyetcd"
 DATA = TESTS.parent / "build" / "simulate-coverage.json"
 MEMORY = Path("/dev/shm")
-PACKAGES = ("raft", "member", "mvcc", "lease", "auth", "peer")
+PACKAGES = ("raft", "member", "store/mvcc", "store/lease", "store/auth")
 RUN_SECONDS = 60.0
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef

@@ -266,7 +266,7 @@ class Twin:
         ]
 
     def hash_kv(self, revision: int) -> int:
-        """CRC-32C over the history up to `revision`, by the book (see the docstring of pyetcd.store.mvcc.hash)."""
+        """CRC-32C over the history up to `revision`, by the book (see the docstring of mvcc/hash.py)."""
         if revision in self.hashes:
             return self.hashes[revision]
         reborn = {kv.key for main, _, deleted, kv in self.log if deleted and main == revision}

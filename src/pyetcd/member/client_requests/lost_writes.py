@@ -2,7 +2,7 @@
 
 A *bound* proposal can enter the log only in the term in which it was made. Terms never fall along the log.
 So if this member applies an entry of a later term, and has not met the write, the write can never commit.
-ARCHITECTURE.md has the whole argument. Rules that hold here:
+docs/internals/safety.md has the whole argument. Rules that hold here:
 
 * A leader's own proposals are bound. A follower's are bound only if its leader has announced support.
 * A write is repeated only while it has a waiter. Applying its entry removes that, and so do the end of its

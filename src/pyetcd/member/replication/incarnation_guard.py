@@ -1,4 +1,4 @@
-"""Keeps this member apart from the members of another incarnation of its cluster (`store.cluster.incarnation`).
+"""Keeps this member apart from the members of another incarnation of its cluster (`cluster.incarnation`).
 
 Without it, a member that missed a restore would return with the higher term, and replicate its old data over
 the restored data. Rules that hold here:

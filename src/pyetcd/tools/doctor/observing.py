@@ -192,7 +192,7 @@ def _compare_hashes(
             if has_differed:
                 if any(_may_have_keys(client, revision) for client in clients.values()):
                     return replace(observed, hashes=hashes)
-                # Healthy members have several hashes for a compacted store without keys (see `store.mvcc.hash`).
+                # Healthy members have several hashes for a compacted store without keys (see `mvcc.hash`).
                 return observed
             has_differed = True
     raise explore.Refused("the members were at different revisions or compactions each time")

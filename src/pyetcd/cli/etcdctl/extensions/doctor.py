@@ -1,4 +1,4 @@
-"""`doctor`: prints the findings of `pyetcd.tools.doctor`. Its exit codes are those of a monitoring plug-in."""
+"""`doctor`: prints the findings of `tools.doctor`. Its exit codes are those of a monitoring plug-in."""
 
 from __future__ import annotations
 
