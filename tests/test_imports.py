@@ -79,7 +79,9 @@ def imports_between_parts(package: str) -> dict[str, set[str]]:
 def test_a_package_imports_only_those_that_it_may() -> None:
     arrows = imports_between_parts("pyetcd")
     assert arrows.keys() == MAY_IMPORT.keys()
-    assert {(package, other) for package in arrows for other in arrows[package] - MAY_IMPORT[package]} == set()
+    assert {
+        (package, other) for package in arrows for other in arrows[package] - MAY_IMPORT[package]
+    } == set()
 
 
 @pytest.mark.parametrize(("part", "others"), MAY_NOT_IMPORT.items())

@@ -113,7 +113,7 @@ def a_child_finishes_the_change_that_its_parent_was_applying(endpoint):
         client.close()  # so that it loads nothing
         assert (list(mirror), mirror.revision) == ([b"a", b"b"], revision)
 
-    mirror._updater.replica.items = Stalling()
+    mirror._updater.state.items = Stalling()
     revision = client.txn(when().then(put("a", "v"), put("b", "v"))).revision
     halfway.wait()
     in_child(child)

@@ -43,7 +43,7 @@ def is_running(resource):
     if hasattr(resource, "_subscription"):
         return resource._subscription and not resource._subscription.is_closed
     if hasattr(resource, "_updater"):
-        return resource._updater.replica.revision and not resource._updater.replica.ended.is_set()
+        return resource._updater.state.revision and not resource._updater.state.ended.is_set()
     return hasattr(resource, "_upkeep") and not resource._ended.is_set()
 
 

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 
 import pyetcd
-from pyetcd.client.blocking.mirror_state import Replica
+from pyetcd.client.blocking.mirror_state import MirrorState
 from pyetcd.client.mirrored import difference
 from pyetcd.client.txn import delete, put, when
 from tests.client.client_harness import PATIENCE, backed_up, only_pyetcd
@@ -108,7 +108,7 @@ def test_a_mirror_equals_the_store_under_random_writes_cuts_and_compactions(conn
     "read", [len, lambda mirror: len(mirror.snapshot()), lambda mirror: mirror["b"].version + 1]
 )
 def test_a_reader_waits_for_the_second_half_of_a_transaction(read, other, monkeypatch):
-    apply, readings = Replica.apply, queue.SimpleQueue()
+    apply, readings = MirrorState.apply, queue.SimpleQueue()
 
     def with_a_read_halfway(events):
         for event in events:
@@ -119,7 +119,7 @@ def test_a_reader_waits_for_the_second_half_of_a_transaction(read, other, monkey
                 readings.put(reading)
 
     monkeypatch.setattr(
-        Replica, "apply", lambda self, at, events: apply(self, at, with_a_read_halfway(events))
+        MirrorState, "apply", lambda self, at, events: apply(self, at, with_a_read_halfway(events))
     )
     with ThreadPoolExecutor() as pool, other.mirror() as mirror:
         other.txn(when().then(put("a", "v"), put("b", "v")))

@@ -98,4 +98,6 @@ def _tell(verdicts: Sequence[tuple[Mutant, str]], packages: Sequence[str]) -> No
     print(f"\n{'':<12}" + "".join(f"{title:>12}" for title in ("mutants", *VERDICTS)))
     for package in packages:
         counts = Counter(verdict for mutant, verdict in verdicts if mutant.package == package)
-        print(f"{package:<12}" + "".join(f"{n:>12}" for n in (counts.total(), *(counts[v] for v in VERDICTS))))
+        print(
+            f"{package:<12}" + "".join(f"{n:>12}" for n in (counts.total(), *(counts[v] for v in VERDICTS)))
+        )

@@ -83,10 +83,10 @@ def listen_unix(server: Server, path: str, tls: Tls | None = None) -> None:
 
 
 def _open(server: Server, url: str, tls: Tls | None, also_plain: bool, **serves: bool) -> Any:
-    entrance = Sockets().bind([parse_url(url)], **serves)[0]
-    entrance.tls, entrance.plain = tls, also_plain or tls is None
-    address = entrance.socket.getsockname()
-    entrance.open(server)
+    listener = Sockets().bind([parse_url(url)], **serves)[0]
+    listener.tls, listener.plain = tls, also_plain or tls is None
+    address = listener.socket.getsockname()
+    listener.open(server)
     return address
 
 

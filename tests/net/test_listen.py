@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd._native import Tls
 from pyetcd.net.endpoints import Target
-from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.listen import Listener, Sockets
 from pyetcd.net.urls import Url, parse_urls
 from tests.support.waiting import HANG_SECONDS
 
@@ -25,21 +25,21 @@ def urls(*texts: str) -> tuple[Url, ...]:
 
 
 @pytest.fixture
-def bound() -> list[Entrance]:
+def bound() -> list[Listener]:
     """What a test binds is closed again."""
-    kept: list[Entrance] = []
+    kept: list[Listener] = []
     with ExitStack() as stack:
-        stack.callback(lambda: [entrance.close() for entrance in kept])
+        stack.callback(lambda: [listener.close() for listener in kept])
         yield kept
 
 
-def test_both_schemes_of_one_address_are_one_socket_that_takes_both(bound: list[Entrance]) -> None:
+def test_both_schemes_of_one_address_are_one_socket_that_takes_both(bound: list[Listener]) -> None:
     certificate = Tls(pem("server.pem"), pem("server.key"))
     bound += Sockets().bind(urls("http://127.0.0.1:0", "https://127.0.0.1:0"), certificate)
     assert [(each.tls, each.plain) for each in bound] == [(certificate, True)]
 
 
-def test_a_secure_address_takes_no_plain_text(bound: list[Entrance]) -> None:
+def test_a_secure_address_takes_no_plain_text(bound: list[Listener]) -> None:
     bound += Sockets().bind(urls("https://127.0.0.1:0"), http=False)
     assert [(each.plain, each.grpc, each.http) for each in bound] == [(False, True, False)]
 
@@ -68,7 +68,7 @@ def test_an_invalid_port_gets_etcds_error() -> None:
 
 @pytest.mark.parametrize("host", ["", "0.0.0.0", "[::]"])
 def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
-    bound: list[Entrance], host: str, monkeypatch: pytest.MonkeyPatch
+    bound: list[Listener], host: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Ipv4(socket.socket):
         def __init__(self, family: int, kind: int) -> None:
@@ -82,13 +82,13 @@ def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
 
 
 @pytest.mark.parametrize("host", ["", "[::]", "0.0.0.0", "localhost", "127.0.0.1"])
-def test_a_listen_host_that_covers_ipv4_is_reached_over_ipv4(bound: list[Entrance], host: str) -> None:
+def test_a_listen_host_that_covers_ipv4_is_reached_over_ipv4(bound: list[Listener], host: str) -> None:
     bound += Sockets().bind(urls(f"http://{host}:0"))
     with socket.create_connection(("127.0.0.1", bound[0].socket.getsockname()[1]), timeout=HANG_SECONDS):
         pass
 
 
-def test_an_empty_port_is_any_free_one(bound: list[Entrance]) -> None:
+def test_an_empty_port_is_any_free_one(bound: list[Listener]) -> None:
     bound += Sockets().bind(urls("http://127.0.0.1:"))
     assert bound[0].socket.getsockname()[1] > 0
 
@@ -100,7 +100,7 @@ def test_a_port_may_be_the_name_of_a_service(monkeypatch: pytest.MonkeyPatch) ->
         Sockets().bind([Url("", "http", "192.0.2.1:etcd-client", "")])
 
 
-def test_a_port_is_shared_only_when_that_is_asked_for(bound: list[Entrance]) -> None:
+def test_a_port_is_shared_only_when_that_is_asked_for(bound: list[Listener]) -> None:
     bound += Sockets(reuse_port=True).bind(urls("http://127.0.0.1:0"))
     same = urls(f"http://127.0.0.1:{bound[0].socket.getsockname()[1]}")
     bound += Sockets(reuse_port=True).bind(same)
@@ -109,7 +109,7 @@ def test_a_port_is_shared_only_when_that_is_asked_for(bound: list[Entrance]) -> 
 
 
 def test_a_socket_file_left_behind_is_replaced_and_any_other_file_is_not(
-    bound: list[Entrance], tmp_path: Path
+    bound: list[Listener], tmp_path: Path
 ) -> None:
     left = tmp_path / "left"
     bound += Sockets().bind(urls(f"unix://{left}"))
@@ -128,24 +128,24 @@ def test_a_socket_file_left_behind_is_replaced_and_any_other_file_is_not(
     [("127.0.0.1", "127.0.0.1"), ("127.0.0.1", "localhost"), ("0.0.0.0", "[::]"), ("0.0.0.0", "")],
 )
 def test_a_socket_that_was_passed_is_taken_by_the_url_of_its_address(
-    bound: list[Entrance], passed: str, host: str
+    bound: list[Listener], passed: str, host: str
 ) -> None:
-    with socket.create_server((passed, 0)) as listener:
-        sockets = Sockets([listener])
-        port = listener.getsockname()[1]
+    with socket.create_server((passed, 0)) as listening:
+        sockets = Sockets([listening])
+        port = listening.getsockname()[1]
         bound += sockets.bind(urls(f"http://{host}:{port}"))
-        assert bound[0].socket is listener
+        assert bound[0].socket is listening
         assert sockets.unclaimed == []
 
 
 def test_a_socket_that_was_passed_is_not_taken_by_another_address(
-    bound: list[Entrance], tmp_path: Path
+    bound: list[Listener], tmp_path: Path
 ) -> None:
     path = tmp_path / "passed"
-    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket(socket.AF_UNIX) as unix:
+    with socket.create_server(("127.0.0.1", 0)) as listening, socket.socket(socket.AF_UNIX) as unix:
         unix.bind(str(path))
         unix.listen()
-        sockets = Sockets([listener, unix])
+        sockets = Sockets([listening, unix])
         bound += sockets.bind(urls("http://127.0.0.1:0", f"unix://{tmp_path / 'other'}"))
-        assert sockets.unclaimed == [f"127.0.0.1:{listener.getsockname()[1]}", str(path)]
+        assert sockets.unclaimed == [f"127.0.0.1:{listening.getsockname()[1]}", str(path)]
         assert sockets.bind(urls(f"unix://{path}"))[0].socket is unix

@@ -25,16 +25,16 @@ def server() -> Iterator[Server]:
 
 def test_a_file_goes_when_its_listener_does(server: Server, tmp_path: Path) -> None:
     path = tmp_path / "etcd.sock"
-    (entrance,) = Sockets().bind(parse_urls([f"unix://{path}"]))
-    entrance.open(server)
+    (listener,) = Sockets().bind(parse_urls([f"unix://{path}"]))
+    listener.open(server)
     assert path.is_socket()
     server.stop_accepting()
     until(lambda: not path.exists(), f"{path} is removed", PATIENCE_SECONDS)
 
 
 def test_a_listener_that_was_never_opened_leaves_no_file(tmp_path: Path) -> None:
-    (entrance,) = Sockets().bind(parse_urls([f"unix://{tmp_path}/etcd.sock"]))
-    entrance.close()
+    (listener,) = Sockets().bind(parse_urls([f"unix://{tmp_path}/etcd.sock"]))
+    listener.close()
     assert not list(tmp_path.iterdir())
 
 
@@ -45,8 +45,8 @@ def test_the_files_of_others_stay(server: Server, tmp_path: Path) -> None:
         inherited.bind(str(managed))
         inherited.listen()
         sockets = Sockets([inherited.dup()])
-        for entrance in sockets.bind(parse_urls([f"unix://{managed}", f"unix://{taken}"])):
-            entrance.open(server)
+        for listener in sockets.bind(parse_urls([f"unix://{managed}", f"unix://{taken}"])):
+            listener.open(server)
         taken.rename(tmp_path / "old")
         next_one.bind(str(taken))
         server.shutdown(0.0)

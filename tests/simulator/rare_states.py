@@ -1,4 +1,4 @@
-"""The rare states that the safety rules of docs/internals/safety.md are about, and which of them a run has entered.
+"""The rare states that the rules of docs/internals/safety.md are about, and which of them a run has entered.
 
 A check that passes says nothing about a state that no run enters. So `make simulate` counts the runs that
 enter each, and names those that none did. Whoever sees a state calls `enter`.

@@ -42,9 +42,9 @@ def a_port_that_is_taken_in_one_family_ends_the_start(_):
 
 def two_urls_may_divide_a_port_between_the_families(_):
     for hosts in [("0.0.0.0", "[::1]"), ("0.0.0.0", "localhost"), ("127.0.0.1", "localhost")]:
-        entrances = bind(*hosts)
-        assert [each.socket.getsockname()[0] for each in entrances] == [hosts[0], "::1"]
-        for each in entrances:
+        listeners = bind(*hosts)
+        assert [each.socket.getsockname()[0] for each in listeners] == [hosts[0], "::1"]
+        for each in listeners:
             each.close()
 
 

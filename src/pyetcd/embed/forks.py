@@ -36,8 +36,8 @@ _addresses: Final[list[Address]] = []
 @contextmanager
 def kept_from_children(config: ServerConfig) -> Iterator[None]:
     """Within the block, forked children release the files and sockets of the member with this `config`."""
-    place = DataDir(config.data_dir, config.wal_dir)
-    directories = [os.path.abspath(path) for path in (place.snap, place.wal, f"{place.wal}.tmp")]
+    data_dir = DataDir(config.data_dir, config.wal_dir)
+    directories = [os.path.abspath(path) for path in (data_dir.snap, data_dir.wal, f"{data_dir.wal}.tmp")]
     addresses = list(_listen_addresses(config))
     _directories.extend(directories)
     _addresses.extend(addresses)

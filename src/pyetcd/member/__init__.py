@@ -1,1 +1,1 @@
-"""Orders requests through raft and applies them. Start at `_assembly`, which builds the parts, and `turn`."""
+"""Orders requests through raft and applies them. Start at `assembly`, which builds the parts, and `turn`."""

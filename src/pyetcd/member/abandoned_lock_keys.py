@@ -24,7 +24,7 @@ async def release(member: Member, lock_key: Release) -> None:
     """Have the leader release the key. Raises TIMEOUT or NO_LEADER if the caller should look again."""
     seconds = member.config.request_timeout_seconds
     try:
-        await member.ask_leader.ask(lambda url: member.calls.release_place(url, lock_key, seconds))
+        await member.ask_leader.ask(lambda url: member.calls.release_lock_key(url, lock_key, seconds))
     except WeLead:
         await release_here(member, lock_key)
 

@@ -130,7 +130,7 @@ class PeerService:
             await self._member.jobs.run(self._member.store.settle(), goes_first=True)
         return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
 
-    async def release_place(self, place: Release) -> None:
+    async def release_lock_key(self, place: Release) -> None:
         await release_here(self._member, place)
 
     async def hash_kv(self, revision: int) -> PeerHash:

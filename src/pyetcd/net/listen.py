@@ -33,7 +33,7 @@ class CannotListen(OSError):
 
 
 @dataclass(slots=True)
-class Entrance:
+class Listener:
     """A bound socket and the protocols that it accepts. `tls` is None if it accepts only plain text."""
 
     url: Url
@@ -75,7 +75,7 @@ class Sockets:
 
     def bind(
         self, urls: Sequence[Url], tls: Tls | None = None, *, grpc: bool = True, http: bool = True
-    ) -> list[Entrance]:
+    ) -> list[Listener]:
         """Bind one socket per address, in the order of the URLs. Secure URLs require `tls`.
 
         Raise CannotListen if an address cannot be bound.
@@ -83,17 +83,17 @@ class Sockets:
         places: dict[str, list[Url]] = {}
         for url in urls:
             places.setdefault(url.host + url.path, []).append(url)
-        bound: list[Entrance] = []
+        bound: list[Listener] = []
         try:
             for same in places.values():
                 secured = tls if any(url.is_secure for url in same) else None
                 plain = not all(url.is_secure for url in same)
-                listener, is_ours = self._bind(same[0], _neighbours(same[0], urls))
+                listening, is_ours = self._bind(same[0], _neighbours(same[0], urls))
                 has_file = is_ours and same[0].is_unix
-                bound.append(Entrance(same[0], listener, secured, plain, grpc, http, has_file))
+                bound.append(Listener(same[0], listening, secured, plain, grpc, http, has_file))
         except OSError:
-            for entrance in bound:
-                entrance.close()
+            for listener in bound:
+                listener.close()
             raise
         return bound
 
@@ -156,32 +156,32 @@ def _bind_tcp(url: Url, neighbours: set[str], reuse_port: bool) -> socket.socket
 
 
 def _listener(family: int, address: Any, reuse_port: bool) -> socket.socket:
-    listener = socket.socket(family, socket.SOCK_STREAM)
+    listening = socket.socket(family, socket.SOCK_STREAM)
     try:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if reuse_port:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
-            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        listener.bind(address)
-        listener.listen(BACKLOG)
+            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        listening.bind(address)
+        listening.listen(BACKLOG)
     except OSError:
-        listener.close()
+        listening.close()
         raise
-    return listener
+    return listening
 
 
 def _bind_unix(path: str) -> socket.socket:
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         if os.path.lexists(path) and stat.S_ISSOCK(os.lstat(path).st_mode):
             os.remove(path)
-        listener.bind(path)
-        listener.listen(BACKLOG)
+        listening.bind(path)
+        listening.listen(BACKLOG)
     except OSError as error:
-        listener.close()
+        listening.close()
         raise _failed(error, f"listen unix {path}") from None
-    return listener
+    return listening
 
 
 def _failed(error: OSError, what: str) -> CannotListen:
@@ -192,9 +192,9 @@ def _failed(error: OSError, what: str) -> CannotListen:
     return failure
 
 
-def _is_at(listener: socket.socket, url: Url) -> bool:
-    address = listener.getsockname()
-    if listener.family == socket.AF_UNIX:
+def _is_at(listening: socket.socket, url: Url) -> bool:
+    address = listening.getsockname()
+    if listening.family == socket.AF_UNIX:
         return url.is_unix and address == url.socket_path
     if url.is_unix or str(address[1]) != url.port:
         return False
@@ -203,6 +203,6 @@ def _is_at(listener: socket.socket, url: Url) -> bool:
     return any(address[0] == named[0] for _, named in _addresses(url, set()))
 
 
-def _text(listener: socket.socket) -> str:
-    address = listener.getsockname()
-    return str(address) if listener.family == socket.AF_UNIX else join_host_port(*address[:2])
+def _text(listening: socket.socket) -> str:
+    address = listening.getsockname()
+    return str(address) if listening.family == socket.AF_UNIX else join_host_port(*address[:2])

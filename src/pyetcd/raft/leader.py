@@ -303,7 +303,7 @@ def _confirm_read(raft: Raft, message: Message) -> None:
 
 
 def _is_its_own_proof(raft: Raft, request: Message) -> bool:
-    """Return whether a request shows that we still led when it was sent. docs/internals/safety.md has the argument.
+    """Return whether a request shows that we still led when it was sent. See docs/internals/safety.md.
 
     etcd-raft's requests have no term, so they never do.
     """

@@ -39,7 +39,7 @@ from pyetcd.member.peer_service import PeerService
 from pyetcd.member.telemetry.loop_lag import LoopLag
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.server.api.interceptors.permissions import peer_refusal
-from pyetcd.server.api.listeners import Entrances
+from pyetcd.server.api.listeners import Listeners
 from pyetcd.server.api.server import ClientServer, Recorders
 from pyetcd.server.api.telemetry import http2_debug
 from pyetcd.server.api.telemetry.http2_debug import Authorities
@@ -75,7 +75,7 @@ class Outside(NamedTuple):
     executor: ThreadPoolExecutor
     hashing: ThreadPoolExecutor
     certificates: Certificates
-    entrances: Entrances
+    listeners: Listeners
     allowed: ConnectionLimits
     local: str | None
     tracing: Tracing | None
@@ -141,7 +141,7 @@ async def assemble(
         server = _build_client_port(member, wake, metrics, chance, outside)
         expiry = _watch_expiry(config, outside.certificates, server, peer_wire, registry)
         member.incarnation_guard.record()
-        server.listen(outside.entrances)
+        server.listen(outside.listeners)
         peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
         await opened.discard()
@@ -181,7 +181,7 @@ async def _open_data(
         beginning = await find_cluster(config, files, peer_wire, executor, _open_registry, initial=initial)
     else:
         beginning = await rejoining.find_cluster(
-            peer_wire, outside.entrances.peers, executor, _open_registry, initial
+            peer_wire, outside.listeners.peers, executor, _open_registry, initial
         )
     opening = partial(open_member, config, files, executor, appender, chance, cluster=beginning)
     try:
@@ -247,7 +247,7 @@ def _open_peer_port(member: Member, wire: PeerWire, outside: Outside) -> PeerPor
     prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
     port = PeerPort(wire, member.transport, {}, prefixes, partial(_peer_refusal, member), endpoints.shortcut)
     wire.on_request = port.handle
-    port.listen(outside.entrances.peers)
+    port.listen(outside.listeners.peers)
     return port
 
 

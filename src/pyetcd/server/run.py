@@ -103,8 +103,8 @@ async def _start_and_serve(
             config = with_certificates(files, config, time.time())
             certificates = Certificates(files, config)
             sockets = Sockets(host.passed_sockets(), reuse_port=config.socket_reuse_port)
-            entrances = bind_all(config, certificates, sockets)
-            undo.callback(entrances.close)
+            listeners = bind_all(config, certificates, sockets)
+            undo.callback(listeners.close)
             initialized = has_log(files, DataDir(config.data_dir, config.wal_dir))
             initial = None if initialized else await find_initial(config, executor)
             local = local_address(config)
@@ -119,7 +119,7 @@ async def _start_and_serve(
                 executor=executor,
                 hashing=hashing,
                 certificates=certificates,
-                entrances=entrances,
+                listeners=listeners,
                 allowed=allowed,
                 local=local,
                 tracing=tracing,

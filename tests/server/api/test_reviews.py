@@ -13,7 +13,7 @@ from pyetcd.member.client_requests.callers import Callers
 from pyetcd.member.client_requests.holder import Holder
 from pyetcd.proto import errors
 from pyetcd.proto import rpc_pb2 as rpc
-from pyetcd.server.api.admission import Leadership
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.reviews import SLICE_STEPS, Reviews
 from pyetcd.server.api.services.watch import Watch
 from pyetcd.server.port.failures import Failures
@@ -45,10 +45,10 @@ class Scene(World):
         reviews = Reviews(self.hub, self.loop, self.failures)
         auth.subscribe(reviews.rights_narrowed)
         holder_of = partial(Holder, Callers(auth, False))
-        leadership = Leadership(Mock(leader=1, is_learner=False))
+        admission = LeaderAdmission(Mock(leader=1, is_learner=False))
         self._service = Watch(
             self.hub,
-            leadership,
+            admission,
             self._finish,
             lambda *_: None,
             holder_of,

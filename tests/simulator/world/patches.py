@@ -70,7 +70,7 @@ class _Sink:
 
 @dataclass(frozen=True, slots=True)
 class _Socket:
-    """A fake socket for `listen.Entrance`. Its descriptor is the address itself."""
+    """A fake socket for `listen.Listener`. Its descriptor is the address itself."""
 
     address: str
 

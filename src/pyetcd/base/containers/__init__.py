@@ -5,5 +5,5 @@ average, but have three long steps: an insertion can copy a whole dictionary, dr
 its items at once, and the cycle collector visits every item of every list. Use these containers for anything
 that may grow to millions of items.
 
-Start at `key_list`, the sorted list of keys. `turns` is the fair queue that flow control uses.
+Start at `key_list`, the sorted list of keys. Flow control uses `fair_queue`.
 """

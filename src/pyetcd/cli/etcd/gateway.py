@@ -39,20 +39,20 @@ def start(call: Invocation) -> None:
     if not remotes:
         _refuse("no endpoints found\n")
     try:
-        (entrance,) = Sockets().bind([Url(f"http://{listen}", "http", listen, "")])
+        (listener,) = Sockets().bind([Url(f"http://{listen}", "http", listen, "")])
     except OSError as error:
         raise Exit(ERROR, str(error)) from None
     raise_limit()
     seconds = call.number("retry-delay") / SECOND_NS or DEFAULT_RETRY_SECONDS
-    asyncio.run(until_stopped(_serve(entrance.socket, remotes, seconds)))
+    asyncio.run(until_stopped(_serve(listener.socket, remotes, seconds)))
 
 
-async def _serve(listener: socket.socket, remotes: list[Remote], retry_seconds: float) -> None:
+async def _serve(listening: socket.socket, remotes: list[Remote], retry_seconds: float) -> None:
     loop = asyncio.get_running_loop()
     with logs.aside():
         notify_ready(os.environ)
         _log.info("ready to proxy client requests", {"endpoints": [remote.address for remote in remotes]})
-        await TcpProxy(Remotes(remotes, random.Random()), retry_seconds, loop).serve(listener)
+        await TcpProxy(Remotes(remotes, random.Random()), retry_seconds, loop).serve(listening)
 
 
 def _remotes(call: Invocation) -> list[Remote]:

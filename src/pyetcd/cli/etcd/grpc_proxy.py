@@ -22,7 +22,7 @@ from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.net.dialing import Tls, keepalive, open_channel, uses_tls
 from pyetcd.net.endpoints import Target
-from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.listen import Listener, Sockets
 from pyetcd.net.urls import Url, UrlError, parse_url, split_host_port
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 from pyetcd.server.descriptors import raise_limit
@@ -68,7 +68,7 @@ def start(call: Invocation) -> None:
         listen = call.text("listen-addr")
         scheme = "http" if tls is None else "https"
         _listenable(listen)
-        entrances = sockets.bind([Url(f"{scheme}://{listen}", scheme, listen, "")], tls)
+        listeners = sockets.bind([Url(f"{scheme}://{listen}", scheme, listen, "")], tls)
         _log.info("listening for gRPC proxy client requests", {"address": listen})
         found = discover(
             call.text("discovery-srv"),
@@ -77,12 +77,12 @@ def start(call: Invocation) -> None:
             insecure=call.on("insecure-discovery"),
         )
         dialling = _Dialling(files, call, certificates)
-        metrics = _metrics_entrances(call, sockets, certificates, serving)
+        metrics = _metrics_listeners(call, sockets, certificates, serving)
     except REFUSALS as error:
         raise Exit(ERROR, str(error)) from None
     raise_limit()
     config = _config(call, found.endpoints or call.items("endpoints"))
-    doors = (entrances, metrics)
+    doors = (listeners, metrics)
     run_loop(until_stopped(_serve(files, call, config, dialling, serving, certificates, doors)))
 
 
@@ -93,12 +93,12 @@ async def _serve(
     dialling: _Dialling,
     serving: TlsConfig | None,
     certificates: Certificates,
-    doors: tuple[Sequence[Entrance], Sequence[Entrance]],
+    doors: tuple[Sequence[Listener], Sequence[Listener]],
 ) -> None:
     loop = asyncio.get_running_loop()
     registry = Registry()
     ProcessMetrics(registry, files, loop.time, time.time)
-    secure = any(entrance.tls is not None for entrance in doors[0])
+    secure = any(listener.tls is not None for listener in doors[0])
     own = _own_dial(files, serving)
     proxy = GrpcProxy(config, registry, dialling.dial, own, dialling.tls, loop, is_secure=secure)
     dialling.changed = proxy.renew
@@ -207,9 +207,9 @@ def _serving_tls(files: Files, call: Invocation) -> TlsConfig | None:
     return generated(files, call.text("data-dir"), "proxy", hosts, years, time.time())
 
 
-def _metrics_entrances(
+def _metrics_listeners(
     call: Invocation, sockets: Sockets, certificates: Certificates, serving: TlsConfig | None
-) -> list[Entrance]:
+) -> list[Listener]:
     given = call.text("metrics-addr")
     if not given:
         return []
@@ -223,9 +223,9 @@ def _metrics_entrances(
         if serving is None:
             raise OSError(f"cannot listen on TLS for {url.host}: KeyFile and CertFile are not presented")
         tls = certificates.serve(serving, check_address=True)
-    entrances = sockets.bind([url], tls, grpc=False)
+    listeners = sockets.bind([url], tls, grpc=False)
     _log.info("gRPC proxy listening for metrics", {"address": url.text})
-    return entrances
+    return listeners
 
 
 class _Dialling:

@@ -21,7 +21,7 @@ from pyetcd.cli.etcdutl.checks.log import LogState, check_log, check_snap_files
 from pyetcd.cli.etcdutl.checks.pages import RESTORE, check_pages, open_pages
 from pyetcd.cli.etcdutl.checks.together import check_invariants, check_together
 from pyetcd.cli.etcdutl.output import chosen_format
-from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said, verified
+from pyetcd.cli.etcdutl.paths import check_is_there, join, patiently, reason, said, verified
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.member.bootstrap.invariants import Applied
 from pyetcd.member.bootstrap.v2_keys import has_v2_store

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.places import check_is_there, database_in, open_to_write, said
+from pyetcd.cli.etcdutl.paths import check_is_there, database_in, open_to_write, said
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.store.storage.bolt import DatabaseError

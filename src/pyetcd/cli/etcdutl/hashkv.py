@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Sequence
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
-from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
+from pyetcd.cli.etcdutl.paths import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.progress import reading
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto.errors import EtcdError

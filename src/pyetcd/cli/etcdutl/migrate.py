@@ -10,7 +10,7 @@ from typing import Final
 from pyetcd.base import gotext, logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.places import check_is_there, database_in, join, open_to_write, said
+from pyetcd.cli.etcdutl.paths import check_is_there, database_in, join, open_to_write, said
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.store.cluster.migration import CannotMigrate, change_version, set_version
 from pyetcd.store.cluster.versions import STORAGE_FIRST, Version

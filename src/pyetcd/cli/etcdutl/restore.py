@@ -27,7 +27,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
-from pyetcd.cli.etcdutl.places import database_in, join, reason, said, verified
+from pyetcd.cli.etcdutl.paths import database_in, join, reason, said, verified
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.raft_pb2 import ConfChange, ConfState, EntryType

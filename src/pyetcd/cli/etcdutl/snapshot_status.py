@@ -13,7 +13,7 @@ from pyetcd.base import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
-from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
+from pyetcd.cli.etcdutl.paths import check_is_there, open_to_read
 from pyetcd.cli.etcdutl.scans import scan_bucket
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.store.cluster.versions import Version

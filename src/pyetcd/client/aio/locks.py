@@ -1,6 +1,6 @@
 """Locks and elections, as programs see them.
 
-`_contest` has the protocol with etcd. `client.ownership` decides whose slot a call means.
+`lock_protocol` has the protocol with etcd. `client.ownership` decides whose slot a call means.
 """
 
 from __future__ import annotations

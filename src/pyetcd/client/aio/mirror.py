@@ -1,4 +1,4 @@
-"""A mirror of a prefix, as programs see it. `_replica` holds its state, and `mirror_updater` updates it."""
+"""A mirror of a prefix, as programs see it. `mirror_state` holds it, and `mirror_updater` updates it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.aio.balancer import ONE_ADDRESS_PATIENCE
 from pyetcd.client.aio.callbacks import OnState, call_back, checked
 from pyetcd.client.aio.key_space import PagedKeySpace
-from pyetcd.client.aio.mirror_state import AsyncChanges, Replica
+from pyetcd.client.aio.mirror_state import AsyncChanges, MirrorState
 from pyetcd.client.aio.mirror_updater import MirrorUpdater
 from pyetcd.client.aio.owned import Finally, Owned, drops_on_error
 from pyetcd.client.aio.turns import Turn
@@ -48,13 +48,13 @@ class AsyncMirror(KeyMapping, Owned):
         self._on_connected = checked(on_connected, "on_connected")
         self._page_size = to_integer(page_size, "page_size", 1)
         self._timeout = to_wait(timeout)
-        self._updater = MirrorUpdater(client, self._prefix, page_size, Replica())
+        self._updater = MirrorUpdater(client, self._prefix, page_size, MirrorState())
         self._starters: list[Turn] = []
         self._has_started = False  # in this process
         super().__init__()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._prefix!r} at revision {self._updater.replica.revision}>"
+        return f"<{type(self).__name__} of {self._prefix!r} at revision {self._updater.state.revision}>"
 
     def __hash__(self) -> int:
         """Hash by identity, unlike other mappings, because `asyncio.gather` hashes what it awaits."""
@@ -66,26 +66,26 @@ class AsyncMirror(KeyMapping, Owned):
     @property
     def revision(self) -> int:
         """The revision whose state the mirror shows. It falls only if the cluster is restored."""
-        return self._replica().revision
+        return self._state().revision
 
     @property
     def connected(self) -> bool:
         """Whether a member is sending the mirror its changes."""
-        self._replica()
+        self._state()
         return self._updater.connected
 
     def snapshot(self) -> MirrorSnapshot:
         """Return the current state with its revision. The first call after a change copies the mapping."""
-        return self._replica().snapshot()
+        return self._state().snapshot()
 
     def changes(self) -> AsyncChanges:
         """Return an iterator over the current state and each later change."""
-        return AsyncChanges(self._replica())
+        return AsyncChanges(self._state())
 
     async def wait_revision(self, revision: int, timeout: float | None = None) -> bool:
         """Wait until the mirror is connected and has reached `revision`. Return False after `timeout`."""
         revision, deadline = to_integer(revision, "revision"), Deadline(to_wait(timeout))
-        self._replica()
+        self._state()
         return await self._updater.wait_revision(revision, deadline)
 
     @drops_on_error
@@ -96,9 +96,9 @@ class AsyncMirror(KeyMapping, Owned):
         self._updater.stop()
 
     def __len__(self) -> int:
-        replica = self._replica()
-        with replica.lock:
-            return len(replica.items)
+        state = self._state()
+        with state.lock:
+            return len(state.items)
 
     def __iter__(self) -> Iterator[bytes]:
         return iter(self.snapshot())
@@ -120,29 +120,29 @@ class AsyncMirror(KeyMapping, Owned):
 
     def _drop(self) -> None:
         forks.notice()
-        if self._updater.replica.revision:
+        if self._updater.state.revision:
             self._updater.stop()
         elif not self._starters:  # its start can be tried again
             self._updater.close_feed()
 
     def _find(self, key: bytes) -> KeyValue | None:
-        replica = self._replica()
-        with replica.lock:
-            return replica.items.get(key)
+        state = self._state()
+        with state.lock:
+            return state.items.get(key)
 
-    def _replica(self) -> Replica:
+    def _state(self) -> MirrorState:
         """Return the loaded state. In a forked child, a blocking mirror starts again first."""
         forks.notice()
         if not self._has_started:
             self._restart()
         if not self._has_started:
             raise RuntimeError("the mirror has not been loaded yet: it must be awaited")
-        return self._updater.replica
+        return self._updater.state
 
     async def _start(self) -> Self:
         forks.notice()
         self._note_use()
-        if self._updater.replica.revision:
+        if self._updater.state.revision:
             return await self._start_in_turn()
         return await self._start_first()
 
@@ -155,7 +155,7 @@ class AsyncMirror(KeyMapping, Owned):
         with Finally(turn.leave):
             await turn.wait(Deadline())
             if not self._has_started:
-                await (self._resume() if self._updater.replica.revision else self._load())
+                await (self._resume() if self._updater.state.revision else self._load())
         return self
 
     async def _load(self) -> None:
@@ -190,14 +190,14 @@ class AsyncMirror(KeyMapping, Owned):
             await call_back(on_change, change, failure, self._prefix, change.revision)
 
     def _abandon(self) -> None:
-        self._updater.replica.ended.set()
+        self._updater.state.ended.set()
 
     async def _shut_down(self, deadline: Deadline) -> None:
         await self.close()
 
     def _after_fork(self) -> None:
         """Keep the keys, and leave the callbacks and the iterators to the parent."""
-        inherited = self._updater.replica
+        inherited = self._updater.state
         if not inherited.ended.is_set():
             self._updater = MirrorUpdater(self._client, self._prefix, self._page_size, inherited.hand_over())
             self._starters, self._has_started = [], False
@@ -212,7 +212,7 @@ def _warn_of_fork() -> None:
     with suppress(KeyError):
         while True:
             _, mirror = _with_callbacks.popitem()
-            if not mirror._updater.replica.ended.is_set():
+            if not mirror._updater.state.ended.is_set():
                 logger().warning(
                     "the callbacks of the mirror of %r do not run in forked processes: "
                     "if those need them, create the mirror after the fork",

@@ -19,7 +19,7 @@ from pyetcd.client.thread_lock import ThreadLock
 from pyetcd.net.dialing import Deadline
 
 
-class Replica:
+class MirrorState:
     """The keys of a prefix at `revision`, which is 0 until they are loaded."""
 
     def __init__(self) -> None:
@@ -34,15 +34,15 @@ class Replica:
         # The last change is noted before it begins, so that a forked child can finish it.
         self._last_change: tuple[int, dict[bytes, KeyValue], list[Event]] = 0, self.items, []
 
-    def hand_over(self) -> Replica:
+    def hand_over(self) -> MirrorState:
         """Move the keys to a replica for a forked child. The fork may have copied a lock that was held."""
         revision, items, events = self._last_change
-        heir = Replica()
-        heir.items = items
-        heir.apply(revision, events)
+        successor = MirrorState()
+        successor.items = items
+        successor.apply(revision, events)
         self.items, self.is_inherited = {}, True
         self.ended.set()  # a greenlet, unlike a thread, survives a fork
-        return heir
+        return successor
 
     def snapshot(self) -> MirrorSnapshot:
         with self.lock:
@@ -105,26 +105,26 @@ class Replica:
 class AsyncChanges:
     """An iterator over a mirror's changes. The first one puts all keys that the mirror had at the start."""
 
-    def __init__(self, replica: Replica) -> None:
-        self._replica = replica
+    def __init__(self, state: MirrorState) -> None:
+        self._state = state
         self._closed = False
         self._backlog = Backlog()
-        with replica.lock:
-            start = replica.snapshot()
-            replica.backlogs.add(self._backlog)
+        with state.lock:
+            start = state.snapshot()
+            state.backlogs.add(self._backlog)
         self._backlog.put_first(difference({}, start._items, start.revision))  # too slow for the lock
 
     async def next(self, timeout: float | None = None) -> Change | None:
         """Return the next change, or None after `timeout` seconds or once this or the mirror is closed."""
         forks.notice()
-        replica, deadline = self._replica, Deadline(to_wait(timeout))
-        if replica.is_inherited:
+        state, deadline = self._state, Deadline(to_wait(timeout))
+        if state.is_inherited:
             raise RuntimeError("these changes belong to the parent process: call the mirror's changes again")
         while True:
-            await replica.wait_until(lambda: self._backlog or self._closed, deadline)
-            if self._closed or replica.ended.is_set():
+            await state.wait_until(lambda: self._backlog or self._closed, deadline)
+            if self._closed or state.ended.is_set():
                 return None
-            with replica.lock:
+            with state.lock:
                 change = self._backlog.take()
             if change is not None or deadline.passed():
                 return change
@@ -132,7 +132,7 @@ class AsyncChanges:
     async def close(self) -> None:
         """End the iteration, but not the mirror. This also wakes a reader that is waiting."""
         self._closed, self._backlog = True, Backlog()  # the replica holds the former one only weakly
-        self._replica.wake_readers()
+        self._state.wake_readers()
 
     def __aiter__(self) -> Self:
         return self

@@ -18,7 +18,7 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.aio.callbacks import Listener, OnState
 from pyetcd.client.aio.feed import Attempts, Feed
 from pyetcd.client.aio.key_space import PagedKeySpace
-from pyetcd.client.aio.mirror_state import Replica
+from pyetcd.client.aio.mirror_state import MirrorState
 from pyetcd.client.aio.watch import WAIT_SECONDS
 from pyetcd.client.arguments import to_span
 from pyetcd.client.results import KeyValue, RangeResult
@@ -33,8 +33,8 @@ PAGE_GROWTH = 4  # of a load that a compaction has overtaken
 class MirrorUpdater:
     """Loads a prefix into `replica`, and applies its changes."""
 
-    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
-        self.replica = replica
+    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, state: MirrorState) -> None:
+        self.state = state
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
         self._is_running = False
         self._listener: Listener | None = None
@@ -54,19 +54,19 @@ class MirrorUpdater:
 
     def report_to(self, on_connected: OnState) -> None:
         subject = f"on_connected of the mirror of {self._prefix!r}"
-        connection, ended = self._client._connection, self.replica.ended
+        connection, ended = self._client._connection, self.state.ended
         self._listener = Listener(connection, lambda: self.connected, on_connected, ended, subject)
         self._note_connection()
 
     async def start(self, timeout: float | None) -> None:
         """Open the watch, and load the keys for the first time."""
-        while not self.replica.revision:
+        while not self.state.revision:
             with suppress(errors.FutureRevision):  # a restore between two pages
                 await self._open(timeout)
 
     def stop(self) -> None:
-        self.replica.ended.set()
-        self.replica.wake_readers()
+        self.state.ended.set()
+        self.state.wake_readers()
         self.has_tried.set()
         self.close_feed()
 
@@ -78,12 +78,12 @@ class MirrorUpdater:
         try:
             if feed := self._feed:
                 feed.wake()
-            return await self.replica.wait_until(lambda: self._shows(revision), deadline)
+            return await self.state.wait_until(lambda: self._shows(revision), deadline)
         finally:
             self._awaited_revisions.remove(revision)
 
     def _shows(self, revision: int) -> bool:
-        return self.connected and self.replica.revision >= revision
+        return self.connected and self.state.revision >= revision
 
     def _note_connection(self) -> None:
         if self._listener is not None:
@@ -93,7 +93,7 @@ class MirrorUpdater:
         """Note that the replica belongs to the history that the watch follows on `link`."""
         self._checked_link = link
         self._note_connection()
-        self.replica.wake_readers()
+        self.state.wake_readers()
         self.has_tried.set()
 
     async def _open(self, timeout: float | None = None) -> Feed:
@@ -119,11 +119,11 @@ class MirrorUpdater:
 
     async def run(self) -> None:
         """Apply changes until the mirror is closed. A second call, after an interruption, does nothing."""
-        with self.replica.lock:
+        with self.state.lock:
             if self._is_running:
                 return
             self._is_running = True
-        ended = self.replica.ended
+        ended = self.state.ended
         attempts = Attempts(ended, f"the mirror of {self._prefix!r}")
         try:
             while not ended.is_set():
@@ -134,7 +134,7 @@ class MirrorUpdater:
     async def _follow(self) -> None:
         try:
             feed = self._feed or await self._open()
-            while not (feed.closed or self.replica.ended.is_set()):
+            while not (feed.closed or self.state.ended.is_set()):
                 await self._step(feed)
         except Exception:
             self.close_feed()
@@ -144,7 +144,7 @@ class MirrorUpdater:
         self.close_feed()
 
     async def _step(self, feed: Feed) -> None:
-        passed_revision = max(feed.revision, self.replica.revision)
+        passed_revision = max(feed.revision, self.state.revision)
         events = await feed.step(PROGRESS_SECONDS if self._awaited_revisions else WAIT_SECONDS)
         link = feed.link
         self._note_connection()
@@ -154,10 +154,10 @@ class MirrorUpdater:
             await self._compare(passed_revision)
             self._trust(link)
         for revision, transaction in groupby(events, lambda event: event.revision):
-            self.replica.apply(revision, list(transaction))
-        self.replica.apply(feed.revision, [])
+            self.state.apply(revision, list(transaction))
+        self.state.apply(feed.revision, [])
         if self._awaited_revisions:  # they may wait only for the connection
-            self.replica.wake_readers()
+            self.state.wake_readers()
         if events:
             self._silence = Deadline(SILENCE_SECONDS)
         else:
@@ -165,7 +165,7 @@ class MirrorUpdater:
 
     async def _pursue_awaited_revision(self, feed: Feed) -> None:
         """Get to a revision that no event may announce, because it has changed only other keys."""
-        ahead = [revision for revision in self._awaited_revisions.copy() if revision > self.replica.revision]
+        ahead = [revision for revision in self._awaited_revisions.copy() if revision > self.state.revision]
         if not (ahead and self._next_request.passed()):
             return
         self._next_request = Deadline(PROGRESS_SECONDS)
@@ -185,12 +185,12 @@ class MirrorUpdater:
             except errors.Compacted:
                 size *= PAGE_GROWTH
             else:
-                self.replica.replace(page.revision, items)
+                self.state.replace(page.revision, items)
                 return
 
     async def _compare(self, revision: int) -> None:
-        """Raise unless the store has the replica's state at `revision`."""
-        items = self.replica.items
+        """Raise unless the store has the mirror's state at `revision`."""
+        items = self.state.items
         stored = equal = 0
         async for page in self._pages(self._page_size, revision, None):
             stored += len(page.items)
@@ -203,6 +203,6 @@ class MirrorUpdater:
         async for page in self._client.pages(
             self._prefix, page_size=size, revision=revision, timeout=timeout
         ):
-            if self.replica.ended.is_set():
+            if self.state.ended.is_set():
                 raise errors.ClientClosed("the mirror is closed", CANCELED_CODE)
             yield page

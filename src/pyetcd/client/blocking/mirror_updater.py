@@ -20,7 +20,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.callbacks import Listener, OnState
 from pyetcd.client.blocking.feed import Attempts, Feed
 from pyetcd.client.blocking.key_space import PagedKeySpace
-from pyetcd.client.blocking.mirror_state import Replica
+from pyetcd.client.blocking.mirror_state import MirrorState
 from pyetcd.client.blocking.watch import WAIT_SECONDS
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.net.dialing import Deadline
@@ -34,8 +34,8 @@ PAGE_GROWTH = 4  # of a load that a compaction has overtaken
 class MirrorUpdater:
     """Loads a prefix into `replica`, and applies its changes."""
 
-    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, replica: Replica) -> None:
-        self.replica = replica
+    def __init__(self, client: PagedKeySpace, prefix: bytes, page_size: int, state: MirrorState) -> None:
+        self.state = state
         self.has_tried = runtime.Flag()  # it has loaded the keys, or found that it cannot yet
         self._is_running = False
         self._listener: Listener | None = None
@@ -55,19 +55,19 @@ class MirrorUpdater:
 
     def report_to(self, on_connected: OnState) -> None:
         subject = f"on_connected of the mirror of {self._prefix!r}"
-        connection, ended = self._client._connection, self.replica.ended
+        connection, ended = self._client._connection, self.state.ended
         self._listener = Listener(connection, lambda: self.connected, on_connected, ended, subject)
         self._note_connection()
 
     def start(self, timeout: float | None) -> None:
         """Open the watch, and load the keys for the first time."""
-        while not self.replica.revision:
+        while not self.state.revision:
             with suppress(errors.FutureRevision):  # a restore between two pages
                 self._open(timeout)
 
     def stop(self) -> None:
-        self.replica.ended.set()
-        self.replica.wake_readers()
+        self.state.ended.set()
+        self.state.wake_readers()
         self.has_tried.set()
         self.close_feed()
 
@@ -79,12 +79,12 @@ class MirrorUpdater:
         try:
             if feed := self._feed:
                 feed.wake()
-            return self.replica.wait_until(lambda: self._shows(revision), deadline)
+            return self.state.wait_until(lambda: self._shows(revision), deadline)
         finally:
             self._awaited_revisions.remove(revision)
 
     def _shows(self, revision: int) -> bool:
-        return self.connected and self.replica.revision >= revision
+        return self.connected and self.state.revision >= revision
 
     def _note_connection(self) -> None:
         if self._listener is not None:
@@ -94,7 +94,7 @@ class MirrorUpdater:
         """Note that the replica belongs to the history that the watch follows on `link`."""
         self._checked_link = link
         self._note_connection()
-        self.replica.wake_readers()
+        self.state.wake_readers()
         self.has_tried.set()
 
     def _open(self, timeout: float | None = None) -> Feed:
@@ -120,11 +120,11 @@ class MirrorUpdater:
 
     def run(self) -> None:
         """Apply changes until the mirror is closed. A second call, after an interruption, does nothing."""
-        with self.replica.lock:
+        with self.state.lock:
             if self._is_running:
                 return
             self._is_running = True
-        ended = self.replica.ended
+        ended = self.state.ended
         attempts = Attempts(ended, f"the mirror of {self._prefix!r}")
         try:
             while not ended.is_set():
@@ -135,7 +135,7 @@ class MirrorUpdater:
     def _follow(self) -> None:
         try:
             feed = self._feed or self._open()
-            while not (feed.closed or self.replica.ended.is_set()):
+            while not (feed.closed or self.state.ended.is_set()):
                 self._step(feed)
         except Exception:
             self.close_feed()
@@ -145,7 +145,7 @@ class MirrorUpdater:
         self.close_feed()
 
     def _step(self, feed: Feed) -> None:
-        passed_revision = max(feed.revision, self.replica.revision)
+        passed_revision = max(feed.revision, self.state.revision)
         events = feed.step(PROGRESS_SECONDS if self._awaited_revisions else WAIT_SECONDS)
         link = feed.link
         self._note_connection()
@@ -155,10 +155,10 @@ class MirrorUpdater:
             self._compare(passed_revision)
             self._trust(link)
         for revision, transaction in groupby(events, lambda event: event.revision):
-            self.replica.apply(revision, list(transaction))
-        self.replica.apply(feed.revision, [])
+            self.state.apply(revision, list(transaction))
+        self.state.apply(feed.revision, [])
         if self._awaited_revisions:  # they may wait only for the connection
-            self.replica.wake_readers()
+            self.state.wake_readers()
         if events:
             self._silence = Deadline(SILENCE_SECONDS)
         else:
@@ -166,7 +166,7 @@ class MirrorUpdater:
 
     def _pursue_awaited_revision(self, feed: Feed) -> None:
         """Get to a revision that no event may announce, because it has changed only other keys."""
-        ahead = [revision for revision in self._awaited_revisions.copy() if revision > self.replica.revision]
+        ahead = [revision for revision in self._awaited_revisions.copy() if revision > self.state.revision]
         if not (ahead and self._next_request.passed()):
             return
         self._next_request = Deadline(PROGRESS_SECONDS)
@@ -186,12 +186,12 @@ class MirrorUpdater:
             except errors.Compacted:
                 size *= PAGE_GROWTH
             else:
-                self.replica.replace(page.revision, items)
+                self.state.replace(page.revision, items)
                 return
 
     def _compare(self, revision: int) -> None:
-        """Raise unless the store has the replica's state at `revision`."""
-        items = self.replica.items
+        """Raise unless the store has the mirror's state at `revision`."""
+        items = self.state.items
         stored = equal = 0
         for page in self._pages(self._page_size, revision, None):
             stored += len(page.items)
@@ -202,6 +202,6 @@ class MirrorUpdater:
 
     def _pages(self, size: int, revision: int, timeout: float | None) -> Generator[RangeResult]:
         for page in self._client.pages(self._prefix, page_size=size, revision=revision, timeout=timeout):
-            if self.replica.ended.is_set():
+            if self.state.ended.is_set():
                 raise errors.ClientClosed("the mirror is closed", CANCELED_CODE)
             yield page

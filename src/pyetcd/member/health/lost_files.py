@@ -88,26 +88,26 @@ class FileWatch:
         return None
 
 
-async def await_restore(files: Files, place: DataDir, stop: asyncio.Event) -> None:
+async def await_restore(files: Files, data_dir: DataDir, stop: asyncio.Event) -> None:
     """Wait until a log and a database are back and at rest, `stop` is set, or `RESTORE_SECONDS` are over.
 
     A start without them could found an empty cluster, and would leave files that make a restore fail. Call
     this when the member has closed its ports, so that a person can start another at once.
     """
-    fields = {"data-dir": place.path, "timeout": logs.duration(RESTORE_SECONDS)}
+    fields = {"data-dir": data_dir.path, "timeout": logs.duration(RESTORE_SECONDS)}
     _log.warn("waiting for the files to be put back or restored", fields)
     for _ in range(round(RESTORE_SECONDS / POLL_SECONDS)):
-        before = _contents(files, place)
+        before = _contents(files, data_dir)
         with suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), POLL_SECONDS)
-        if stop.is_set() or (before is not None and before == _contents(files, place)):
+        if stop.is_set() or (before is not None and before == _contents(files, data_dir)):
             return
 
 
-def _contents(files: Files, place: DataDir) -> object:
+def _contents(files: Files, data_dir: DataDir) -> object:
     """Return the directory's `overview`, or None if it lacks a log or a database."""
     try:
-        is_whole = files.exists(place.database) and wal.exists(files, place.wal)
-        return overview(files, place) if is_whole else None
+        is_whole = files.exists(data_dir.database) and wal.exists(files, data_dir.wal)
+        return overview(files, data_dir) if is_whole else None
     except (wal.WalError, OSError):
         return None

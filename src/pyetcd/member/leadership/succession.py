@@ -2,12 +2,12 @@
 
 | occasion | module | candidates, in its own order |
 | --- | --- | --- |
-| the leader stops | `admin/transfer.py` | the voters that have been connected longest |
-| disks hold it up | `replication/slow_disks.py` | the active voters with the longest logs |
+| the leader stops | `transfer.py` | the voters that have been connected longest |
+| disks hold it up | `stalled_leader.py` | the active voters with the longest logs |
 | its disk is slow | `autopilot/leadership.py` | the voters that were most often much faster |
-| it is starved, or loses packets | `admin/_sick_leader.py` | those that reach a quorum soonest |
+| it is starved, or loses packets | `slow_leader.py` | those that reach a quorum soonest |
 | it cannot heal a member | `autopilot/replacing.py` | the follower that was asked, then others that can |
-| a voter has a higher priority | `admin/_leader_priority.py` | those that have been healthy for a while |
+| a voter has a higher priority | `priority.py` | those that have been healthy for a while |
 
 A voter is healthy while it is connected, answers heartbeats, and acknowledges entries within half an election
 timeout. It has a *setback* when it fails to take the leadership, or loses it to a member of no higher

@@ -60,9 +60,9 @@ class Calls(EtcdCalls):
             raise CallFailed(f"lease: unknown error({shown(response.body)})")
         return ttls
 
-    async def release_place(self, url: Url, place: Release, timeout_seconds: float) -> None:
-        """Ask the leader to release a place. Go etcd does nothing. Raises CallFailed or TIMEOUT."""
-        body = encode_release(place)
+    async def release_lock_key(self, url: Url, release: Release, timeout_seconds: float) -> None:
+        """Ask the leader to release a lock key. Go etcd does nothing. Raises CallFailed or TIMEOUT."""
+        body = encode_release(release)
         response = await self._ask(url, "POST", PLACE_RELEASE, (), body, timeout_seconds=timeout_seconds)
         if response.status == 503:
             raise errors.TIMEOUT

@@ -136,8 +136,8 @@ class Serving(Protocol):
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         """Look up a lease after a linearizable read. Raises LEASE_NOT_FOUND or NotPrimary."""
 
-    async def release_place(self, place: Release) -> None:
-        """As leader, release an abandoned place in a lock queue. Raises EtcdError."""
+    async def release_lock_key(self, release: Release) -> None:
+        """As leader, release an abandoned lock key. Raises EtcdError."""
 
     async def hash_kv(self, revision: int) -> PeerHash:
         """Hash the keys at `revision`, where 0 means the latest. Raises COMPACTED or FUTURE_REVISION."""
@@ -181,7 +181,7 @@ class PeerHandlers:
             LEASES: self.renew,
             LEASE_BATCH: self.renew_many,
             LEASES_INTERNAL: self.time_to_live,
-            PLACE_RELEASE: self.release_place,
+            PLACE_RELEASE: self.release_lock_key,
             DOWNGRADE_ENABLED: self.downgrade_enabled,
             DEFRAG_STATE: self.defrag_state,
             COMPACTION: self.compaction,
@@ -352,14 +352,14 @@ class PeerHandlers:
             answer.keys.extend(life.keys)
         return 200, (_PROTOBUF,), response.SerializeToString()
 
-    async def release_place(self, request: HttpRequest, meta: Meta) -> Response:
+    async def release_lock_key(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
             return _not_allowed("POST")
-        place = decode_release(request.body)
-        if place is None:
+        release = decode_release(request.body)
+        if release is None:
             return _error(400, "error unmarshalling request")
         try:
-            await self._serving.release_place(place)
+            await self._serving.release_lock_key(release)
         except EtcdError as error:
             return _error(503, error.message)
         return 200, (), b""

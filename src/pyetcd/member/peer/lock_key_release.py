@@ -1,7 +1,7 @@
-"""The peer request that releases an abandoned place in a lock queue. Go etcd lacks it, and responds with 404.
+"""The peer request that releases an abandoned lock key. Go etcd lacks it, and responds with 404.
 
 The request has the numbers of `Release`, big-endian in eight bytes each, and then the key. Status 503 asks
-the sender to look at the place again.
+the sender to look at the key again.
 """
 
 import struct

@@ -18,7 +18,7 @@ from pyetcd.member.peer import replies
 from pyetcd.member.peer.seams import PeerRefusal
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.peer.wire import RAFT_PATH, PeerWire
-from pyetcd.net.listen import Entrance
+from pyetcd.net.listen import Listener
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
@@ -57,11 +57,11 @@ class PeerPort:
         self._prefixes = sorted(prefixes.items(), key=lambda item: -len(item[0]))
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def listen(self, entrances: Sequence[Entrance]) -> None:
+    def listen(self, listeners: Sequence[Listener]) -> None:
         """Start accepting connections. Requests wait until the wire is started."""
-        for entrance in entrances:
-            entrance.open(self._wire.server)
-            _log.info("serving peer traffic", {"address": entrance.address})
+        for listener in listeners:
+            listener.open(self._wire.server)
+            _log.info("serving peer traffic", {"address": listener.address})
 
     async def close(self) -> None:
         """Cancel the running handlers."""

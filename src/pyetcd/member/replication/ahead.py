@@ -1,6 +1,6 @@
 """Lets a member apply committed entries that its own log has not synced yet, within a bound.
 
-docs/internals/safety.md has the argument why that is safe. It rests on the database waiting for the log, which
+docs/internals/safety.md says why that is safe. It rests on the database waiting for the log, which
 `Backend.watch_log` does. Beyond the bound, or while `StallGuard` has halted it, the member waits for its disk
 again, and sends no more receipts.
 """

@@ -106,12 +106,12 @@ class IncarnationGuard:
 
     def _write_identity(self) -> None:
         files = self._opened.files
-        place = self._opened.data_dir
+        data_dir = self._opened.data_dir
         identity = self.identity
         if self._is_assumed:
             identity = identity._replace(incarnation=UNKNOWN)
-        if read_identity(files, place) != identity:
-            write_identity(files, place, identity)
+        if read_identity(files, data_dir) != identity:
+            write_identity(files, data_dir, identity)
 
     def _set_incarnation(self, incarnation: Incarnation) -> None:
         self.identity = self.identity._replace(incarnation=incarnation)

@@ -49,9 +49,9 @@ _log = logs.get("member")
 class Incoming:
     """Stores received databases."""
 
-    def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
+    def __init__(self, files: Files, data_dir: DataDir, executor: Executor) -> None:
         self._files = files
-        self._data_dir = place
+        self._data_dir = data_dir
         self._operations = _Operations(executor)
         self._attempts = 0
         self.chunks = 0  # written so far

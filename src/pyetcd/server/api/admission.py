@@ -66,7 +66,7 @@ def _is_serializable(payload: bytes) -> bool:
         return True  # the handler reports the error
 
 
-class Leadership:
+class LeaderAdmission:
     """Admits streams, and ends those that want a leader when there is none."""
 
     def __init__(self, raft: RaftState, serves_as_learner: bool = False) -> None:

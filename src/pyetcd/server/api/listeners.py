@@ -18,7 +18,7 @@ from typing import NamedTuple
 from pyetcd._native import Tls
 from pyetcd.base import logs
 from pyetcd.config.server_config import ServerConfig, TlsConfig
-from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.listen import Listener, Sockets
 from pyetcd.net.urls import Url
 from pyetcd.server.port.tls.certificates import BadCertificate, Certificates, describe
 
@@ -35,20 +35,20 @@ class Unclaimed(Exception):
     """The service manager passed a socket that matches no URL. A client connecting to it would hang."""
 
 
-class Entrances(NamedTuple):
+class Listeners(NamedTuple):
     """All listening sockets of one member."""
 
-    peers: Sequence[Entrance]
-    clients: Sequence[Entrance]
-    metrics: Sequence[Entrance]
+    peers: Sequence[Listener]
+    clients: Sequence[Listener]
+    metrics: Sequence[Listener]
 
     def close(self) -> None:
         """Close the sockets that were not handed to the wire."""
-        for entrance in (*self.peers, *self.clients, *self.metrics):
-            entrance.close()
+        for listener in (*self.peers, *self.clients, *self.metrics):
+            listener.close()
 
 
-def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets) -> Entrances:
+def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets) -> Listeners:
     """Bind all sockets. Raises OSError if binding fails, BadCertificate, ListenerFailed or Unclaimed."""
     _warn_of_plain_peers(config)
     peer_tls = _peer_tls(config, certificates)
@@ -58,10 +58,10 @@ def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets)
 
         def bind(
             urls: Sequence[Url], tls: Tls | None, *, grpc: bool = True, http: bool = True
-        ) -> list[Entrance]:
+        ) -> list[Listener]:
             bound = sockets.bind(urls, tls, grpc=grpc, http=http)
-            for entrance in bound:
-                undo.callback(entrance.close)
+            for listener in bound:
+                undo.callback(listener.close)
             return bound
 
         peers = bind(urls, peer_tls, grpc=False)
@@ -78,12 +78,12 @@ def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets)
         if sockets.unclaimed:
             raise Unclaimed(f"no listen URL matches these passed sockets: {', '.join(sockets.unclaimed)}")
         undo.pop_all()
-    return Entrances(peers, clients, metrics)
+    return Listeners(peers, clients, metrics)
 
 
-def log_serving(entrances: Sequence[Entrance]) -> None:
+def log_serving(listeners: Sequence[Listener]) -> None:
     """Log one line for each socket and scheme, as etcd does."""
-    for each in entrances:
+    for each in listeners:
         fields = {"traffic": _traffic(each), "address": each.url.host}
         if each.plain:
             _log.info("serving client traffic insecurely; this is strongly discouraged!", fields)
@@ -91,8 +91,8 @@ def log_serving(entrances: Sequence[Entrance]) -> None:
             _log.info("serving client traffic securely", fields)
 
 
-def _traffic(entrance: Entrance) -> str:
-    return "+".join(kind for kind, on in (("grpc", entrance.grpc), ("http", entrance.http)) if on)
+def _traffic(listener: Listener) -> str:
+    return "+".join(kind for kind, on in (("grpc", listener.grpc), ("http", listener.http)) if on)
 
 
 def _any_secure(urls: Iterable[Url]) -> bool:

@@ -91,7 +91,7 @@ class LocalClient:
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self.meta))
 
     async def release(self, key: bytes, created: int, written: int) -> None:
-        """Release a lock key for which no applied entry shows a retry. See `abandoned_places`."""
+        """Release a lock key for which no applied entry shows a retry. See `abandoned_lock_keys`."""
         member = self._member
         await abandoned_lock_keys.release(member, Release(key, created, written, member.applied_index))
 

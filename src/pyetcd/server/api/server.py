@@ -21,15 +21,15 @@ from pyetcd.member.flow.response_budget import STALLED_SECONDS
 from pyetcd.member.member import Member
 from pyetcd.member.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.net.listen import Entrance
-from pyetcd.server.api.admission import Leadership
+from pyetcd.net.listen import Listener
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.gateway.exchanges import ExchangeParts
 from pyetcd.server.api.gateway.gateway import Gateway
 from pyetcd.server.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.server.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.server.api.interceptors.leader_waits import LeaderWaits
 from pyetcd.server.api.interceptors.permissions import PermissionInterceptor
-from pyetcd.server.api.listeners import Entrances, log_serving
+from pyetcd.server.api.listeners import Listeners, log_serving
 from pyetcd.server.api.local_client import LocalClient
 from pyetcd.server.api.locks.election import Election
 from pyetcd.server.api.locks.lock import Lock
@@ -126,7 +126,7 @@ class ClientServer:
             self._server, loop, observers.slow_seconds, observers.unary_ended, observers.stream_ended
         )
         self._health = Health(outbox)
-        self._leadership = Leadership(member, serves_as_learner=config.replica)
+        self._admission = LeaderAdmission(member, serves_as_learner=config.replica)
         self._leader_waits = LeaderWaits(member)
         self._leaderless_ticks = 0
         self.hub = WatchHub(
@@ -156,7 +156,7 @@ class ClientServer:
         )
         queued, jobs = member.consensus.waiting_by_connection, member.jobs.by_connection
         self._connections = ConnectionMetrics(registry, self._server, queued, jobs, member.samples, loop)
-        self._entrances: Sequence[Entrance] = ()
+        self._listeners: Sequence[Listener] = ()
         self._serving = False
 
     def connect(self) -> None:
@@ -178,7 +178,7 @@ class ClientServer:
 
     def _services(self, unix: Callable[[], float], hashing: Executor) -> list[object]:
         """Make the gRPC services. Each maps paths to handlers in `unary`, `coroutines` or `streams`."""
-        member, outbox, leadership, loop = self._member, self._outbox, self._leadership, self._loop
+        member, outbox, admission, loop = self._member, self._outbox, self._admission, self._loop
         audit = self._observers.audit
         may_watch = self._check_watch if audit is None else audit.watches(self._check_watch)
         refused = partial(member.flow_reasons.refusals.note, "too many pending password checks", None)
@@ -194,7 +194,7 @@ class ClientServer:
         readers = SlowReaders(member, outbox)
         self._watches = watches = Watch(
             self.hub,
-            leadership,
+            admission,
             outbox.finish,
             may_watch,
             holder_of,
@@ -202,7 +202,7 @@ class ClientServer:
             member.jobs.waits_for_room,
             readers,
         )
-        self._leases = leases = Leases(member, outbox, leadership, loop)
+        self._leases = leases = Leases(member, outbox, admission, loop)
         self._open_calls = OpenCalls(member, self._server, watches, leases, lock_keys.connections)
         self._new_calls = NewCalls(member, outbox, self._open_calls)
         return [
@@ -213,7 +213,7 @@ class ClientServer:
             Maintenance(member, outbox, self._health),
             Auth(member, passwords, remembered),
             Lock(client, lock_keys),
-            Election(client, lock_keys, outbox, leadership),
+            Election(client, lock_keys, outbox, admission),
             self._health,
         ]
 
@@ -246,7 +246,7 @@ class ClientServer:
             self._new_calls.streams,
             limits and limits.streams,
             audit and audit.inside,
-            LeaderInterceptor(self._leadership, outbox).guarded,
+            LeaderInterceptor(self._admission, outbox).guarded,
             permissions.streams,
             audit and audit.outside,
             spans and spans.traced,
@@ -254,7 +254,7 @@ class ClientServer:
         ):
             if intercept:
                 streams = intercept(streams)
-        admission = self._leadership.admission
+        admission = self._admission.admission
         for interceptor in (limits, authorities):  # of unary calls, innermost first
             if interceptor is not None:
                 admission = interceptor.admission(admission)
@@ -340,18 +340,18 @@ class ClientServer:
         """Return the common names of the connected clients, each with the end of its earliest certificate."""
         return self._server.certificates()
 
-    def listen(self, entrances: Entrances) -> None:
+    def listen(self, listeners: Listeners) -> None:
         """Open the metrics port. Clients wait in the kernel's backlog until `serve`, as in etcd, because
         Go's client sends calls to every member that completes a handshake."""
-        self._entrances = entrances.clients
+        self._listeners = listeners.clients
         if self._metrics_port is not None:
-            self._metrics_port.listen(entrances.metrics)
+            self._metrics_port.listen(listeners.metrics)
         self._loop.add_reader(self._wake.fileno(), self._on_wake)
 
     def serve(self) -> None:
         """Start handling client requests."""
-        for entrance in self._entrances:
-            entrance.open(self._server)
+        for listener in self._listeners:
+            listener.open(self._server)
         self._serving = True
         self._health.set_serving(True)
         self._on_wake()
@@ -359,7 +359,7 @@ class ClientServer:
             config = self._member.config
             fields = {"tls-info": describe(config.client_tls), "cipher-suites": list(config.cipher_suites)}
             _log.info("starting with client TLS", fields)
-        log_serving(self._entrances)
+        log_serving(self._listeners)
 
     def _tick(self) -> None:
         """Act on whether the member can serve. It calls this at each tick, and when it finds a leader."""
@@ -376,7 +376,7 @@ class ClientServer:
         etcd, and streams must not end sooner for that."""
         self._leaderless_ticks = 0 if self._member.leader else self._leaderless_ticks + 1
         if self._leaderless_ticks % self._member.config.election_ticks == 0:
-            self._leadership.check()
+            self._admission.check()
 
     def _on_wake(self) -> None:
         """Run a turn, because the wire has client events or the log thread has finished an fsync."""

@@ -19,12 +19,12 @@ from pyetcd.server.archive.layout import Origin, Timeline, time_in
 
 
 def retired_by(
-    heir: Catalog, timelines: Sequence[Timeline], catalog_of: Callable[[Timeline], Catalog] = Catalog
+    successor: Catalog, timelines: Sequence[Timeline], catalog_of: Callable[[Timeline], Catalog] = Catalog
 ) -> list[Catalog]:
-    """Return the timelines that `heir` has retired, also through others. Unrelated ones are not read."""
-    ancestry = [heir]
+    """Return the timelines that `successor` has retired, also through others. Unrelated ones are not read."""
+    ancestry = [successor]
     read = cache(catalog_of)
-    others = [each for each in timelines if each.name != heir.timeline.name]
+    others = [each for each in timelines if each.name != successor.timeline.name]
     for later in ancestry:  # the list grows as predecessors are found
         origin = later.origin()
         earlier = [read(each) for each in others if _continues(later.timeline, origin, each)]

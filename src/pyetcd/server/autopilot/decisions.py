@@ -287,7 +287,7 @@ def next_step(applicant: Applicant, wait: Wait) -> Step:
 def stranger(applicant: Applicant, cluster_id: int, token: str) -> str:
     """Return why a leader with this cluster and token does not know the applicant, or an empty string."""
     if applicant.cluster_id != cluster_id:
-        return "its plea does not name this cluster; upgrade that member, or run etcdctl member replace"
+        return "its request does not name this cluster; upgrade that member, or run etcdctl member replace"
     if applicant.lost_id or applicant.token == token:
         return ""
     return "the leader has another --initial-cluster-token"

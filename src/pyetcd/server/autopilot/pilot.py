@@ -115,7 +115,7 @@ class Autopilot:
             id_request = IdRequest.decoded(request.body)
             if id_request is not None:
                 return await self._replacing.answer(id_request)
-        return id_requests.text(400, "the body is not a valid plea")
+        return id_requests.text(400, "the body is not a valid request")
 
     async def _renew_for_ever(self, renew: Renew) -> None:
         while True:

@@ -2,7 +2,7 @@
 
 The process may be killed at any step, because each leaves something from which the next start goes on:
 
-1. The member requests a new ID (`pleas`). Its data is untouched, and stays so while the others
+1. The member requests a new ID (`id_requests`). Its data is untouched, and stays so while the others
    have no quorum, or while a second copy would not fit beside it.
 2. Before it confirms the request, it tries its disk and records its claim (`store.cluster.claim`). From then
    on it never runs under its old ID, and knows that the removal of that ID is no operator's decision.
@@ -36,7 +36,7 @@ from pyetcd.member.peer.calls import Calls
 from pyetcd.member.peer.port import PeerPort, Response
 from pyetcd.member.peer.protocol import AUTOPILOT
 from pyetcd.member.peer.wire import PeerWire
-from pyetcd.net.listen import Entrance
+from pyetcd.net.listen import Listener
 from pyetcd.proto.errors import AWAITS_HEALING
 from pyetcd.server.autopilot import decisions, id_requests
 from pyetcd.server.autopilot.decisions import Start, Step, Wait
@@ -142,7 +142,7 @@ class Rejoining:
     async def find_cluster(
         self,
         wire: PeerWire,
-        entrances: Sequence[Entrance],
+        listeners: Sequence[Listener],
         executor: Executor,
         open_registry: OpenRegistry,
         initial: Initial | None,
@@ -159,7 +159,7 @@ class Rejoining:
         if self._beginning is None and self._knows_peers() and self._lacks_usable_data():
             initial = initial or await find_initial(self._config, executor)
             if self._peer_urls(initial):
-                await self._wait_for_healing(entrances, initial)
+                await self._wait_for_healing(listeners, initial)
         beginning = self._beginning
         self._beginning = None
         if beginning is not None:
@@ -192,7 +192,7 @@ class Rejoining:
             self._has_had_data = False
         return True
 
-    async def _wait_for_healing(self, entrances: Sequence[Entrance], initial: Initial) -> None:
+    async def _wait_for_healing(self, listeners: Sequence[Listener], initial: Initial) -> None:
         """Return if the member can begin at once. Otherwise ask for a new ID, and raise Interrupted."""
         error = self._data_error
         data = None
@@ -207,7 +207,7 @@ class Rejoining:
             self._wire, None, {id_requests.CONFIRM: self.confirm}, {"/": self._answer_while_waiting}
         )
         self._wire.on_request = port.handle
-        port.listen(entrances)
+        port.listen(listeners)
         await self._request_until_restart(initial, data, error)
         self._data_error = None
         self._should_restart = True
@@ -432,11 +432,11 @@ class Rejoining:
         return id_requests.text(status, AWAITS_HEALING)
 
     async def confirm(self, request: HttpRequest, meta: Meta) -> Response:
-        """Answer `pleas.CONFIRM`: if the request is this member's and still stands, record the claim."""
+        """Answer `CONFIRM`: if the request is this member's and still stands, record the claim."""
         is_its_own = request.method == "POST" and hmac.compare_digest(request.body, self._secret.encode())
         try:
             if self._pending_claim is None or not is_its_own or not self._is_directory_unchanged():
-                return id_requests.text(412, "this member has no such plea")
+                return id_requests.text(412, "this member has no such request")
             await self._commit(self._pending_claim)
         except (OSError, DataDirError) as error:
             self._wait_for_disk(error)

@@ -1,4 +1,4 @@
-"""Runs the compactor, the defragmentation and the disarming of `member/admin` so that they work together.
+"""Runs the compactor, the defragmentation and the disarming of `member/upkeep` so that they work together.
 
 An operator's flag for one of them overrides this module, and so does the leader's retention.
 """

@@ -15,7 +15,7 @@ from typing import Final
 from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.base import logs
 from pyetcd.base.metrics import Registry
-from pyetcd.net.listen import Entrance
+from pyetcd.net.listen import Listener
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import MemberListRequest, MemberListResponse, RangeRequest, RangeResponse
 from pyetcd.server.port.dispatch import Outbox
@@ -140,14 +140,14 @@ class GrpcProxy:
         """Start handling the cluster's responses."""
         self._loop.add_reader(self._wake.fileno(), self._turn)
 
-    def open(self, entrances: Sequence[Entrance], metrics: Sequence[Entrance]) -> None:
+    def open(self, listeners: Sequence[Listener], metrics: Sequence[Listener]) -> None:
         """Start serving clients and metrics."""
-        for entrance in entrances:
-            entrance.open(self._server)
+        for listener in listeners:
+            listener.open(self._server)
         if metrics:
             self._metrics_server = metrics_server(self._metrics_wake)
-            for entrance in metrics:
-                entrance.open(self._metrics_server)
+            for listener in metrics:
+                listener.open(self._metrics_server)
             self._loop.add_reader(self._metrics_wake.fileno(), self._metrics_turn)
 
     def renew(self, tls: ClientTls) -> None:

@@ -3,5 +3,5 @@
 Most modules are pure or write only to the backend's buckets, and callers pass in time and randomness. Four
 work on files: `datadir`, `side_files`, `identity` and `claim`.
 
-Start at `membership`. `_standing.table` says whether a member may start, vote and be healed.
+Start at `membership`. `standing.table` says whether a member may start, vote and be healed.
 """

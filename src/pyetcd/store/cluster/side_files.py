@@ -1,4 +1,4 @@
-"""Reads and writes the marker files in `member`, and tells the state that each shows (`_standing.table`).
+"""Reads and writes the marker files in `member`, and tells the state that each shows (`standing.table`).
 
 Our files yield to etcd's log and database, because a restore may replace `snap` and `wal`, and leave the rest
 of `member`. So:

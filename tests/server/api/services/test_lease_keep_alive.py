@@ -30,7 +30,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proto.splice import ResponseHeaders
 from pyetcd.raft import Compacted, Entry
-from pyetcd.server.api.admission import Leadership
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.services.keep_alive import BACKLOG_BYTES, OVERRUN, SLICE, KeepAlive, KeepAlives
 from pyetcd.server.api.services.watch import MALFORMED
 from pyetcd.store.lease.lessor import Lessor
@@ -118,13 +118,13 @@ class Line:
         )
         self.member = member
         member.renewals = Renewals(self.leases, member, lambda *callbacks: member.when_current(*callbacks))
-        self.leadership = Leadership(member)
+        self.admission = LeaderAdmission(member)
         self.shared = KeepAlives(self, self.loop, self.loop.time, self.loop.call_later)
         self.stream = self.open(CALL, self)
 
     def open(self, call: int, outbox: Any, headers: Sequence[tuple[str, str]] = ()) -> KeepAlive:
         meta = Meta(peer="", authority="", headers=headers)
-        self.shared.open[call] = KeepAlive(self.member, outbox, self.shared, self.leadership, call, meta)
+        self.shared.open[call] = KeepAlive(self.member, outbox, self.shared, self.admission, call, meta)
         return self.shared.open[call]
 
     def renew(self, lease_id: int, again: Any, answered: Any, fail: Any) -> None:
@@ -690,11 +690,11 @@ def test_a_cancelled_stream_is_forgotten_whatever_it_waited_for() -> None:
 def test_a_stream_that_wants_a_leader_ends_without_one() -> None:
     line = primary()
     meta = Meta(peer="", authority="", headers=[("hasleader", "true")])
-    line.leadership.admit(CALL, meta, line.stream.end)
-    raft = cast(Any, line.leadership)._raft
+    line.admission.admit(CALL, meta, line.stream.end)
+    raft = cast(Any, line.admission)._raft
     raft.leader = 0
     for _ in range(3):
-        line.leadership.check()
+        line.admission.check()
     assert line.end == (UNAVAILABLE, "etcdserver: no leader")
     with pytest.raises(EtcdError, match="no leader"):
-        line.leadership.admit(CALL, meta, line.stream.end)
+        line.admission.admit(CALL, meta, line.stream.end)

@@ -79,7 +79,7 @@ class _Replacement:
         self._client = client
         self._call = call
         self._name = unmarked(call.args[0])
-        self._place = DataDir(call.text("data-dir"), call.text("wal-dir"))
+        self._data_dir = DataDir(call.text("data-dir"), call.text("wal-dir"))
         self._urls: list[str] = []
         self._was_replica = False
 
@@ -111,8 +111,8 @@ class _Replacement:
         must_add, heals_itself = old is not None or self._new_member(members) is None, self._awaits_healing()
         if must_add:
             self._check_addition(observed, old)
-            if self._place.path:
-                _check_directory(self._place, cluster_id, [each for each in members if each != old])
+            if self._data_dir.path:
+                _check_directory(self._data_dir, cluster_id, [each for each in members if each != old])
         if self._call.on("dry-run"):
             self._print_steps(old, must_add, heals_itself, stays_learner)
             return
@@ -218,7 +218,8 @@ class _Replacement:
     ) -> None:
         _say("All checks have passed, and nothing was changed. These steps remain:")
         if must_add and not heals_itself:
-            _say(f"1/5 Move the data aside{f' in {self._place.path}' if self._place.path else ' yourself'}.")
+            where = f"in {self._data_dir.path}" if self._data_dir.path else "yourself"
+            _say(f"1/5 Move the data aside {where}.")
         if old is not None:
             _say(f"2/5 Remove the old ID {old.id:x}.")
         if must_add:
@@ -229,20 +230,21 @@ class _Replacement:
     # The five steps
 
     def _move_data_aside(self) -> None:
-        files, place = OsFiles(), self._place
-        if not place.path:
+        files, data_dir = OsFiles(), self._data_dir
+        if not data_dir.path:
             _say(f"1/5 {self._name} is stopped. Move its data aside, unless it runs with --autopilot.")
             return
         try:
-            has_own_log = bool(place.wal_dir) and wal.exists(files, place.wal)
-            aside = move_aside(files, place, int(time.time()))
+            has_own_log = bool(data_dir.wal_dir) and wal.exists(files, data_dir.wal)
+            aside = move_aside(files, data_dir, int(time.time()))
         except OSError as error:
-            raise Refused(f"cannot move the data in {place.path} aside: {error}") from None
-        where = f"Its old data is now in {aside}" if aside else f"{place.path} holds no data"
+            raise Refused(f"cannot move the data in {data_dir.path} aside: {error}") from None
+        where = f"Its old data is now in {aside}" if aside else f"{data_dir.path} holds no data"
         _say(f"1/5 {self._name} is stopped. {where}.")
         if has_own_log:
             _say(
-                f"    Its old log is now {place.wal}/*{ASIDE}*. Go etcd would delete that at its first start."
+                f"    Its old log is now {data_dir.wal}/*{ASIDE}*. "
+                "Go etcd would delete that at its first start."
             )
 
     def _remove(self, old: Member) -> None:
@@ -309,22 +311,22 @@ def _unchanged(why: str) -> Refused:
     return Refused(f"nothing was changed, because {why}")
 
 
-def _check_directory(place: DataDir, cluster_id: int, others: list[Member]) -> None:
+def _check_directory(data_dir: DataDir, cluster_id: int, others: list[Member]) -> None:
     """Raise Refused if the data or the log is in use or another member's. Damage may hide whose it is."""
     files, strangers = OsFiles(), {each.id: key_text(each.name.encode()) for each in others}
     try:
-        _check_path("--data-dir", place.path, "member*")
-        if place.wal_dir:
-            _check_path("--wal-dir", place.wal_dir, "*.wal*", "[01].tmp*")
-        _check_unused(files, place)
-        for part in DataDir(place.path), DataDir(place.wal, place.wal):
+        _check_path("--data-dir", data_dir.path, "member*")
+        if data_dir.wal_dir:
+            _check_path("--wal-dir", data_dir.wal_dir, "*.wal*", "[01].tmp*")
+        _check_unused(files, data_dir)
+        for part in DataDir(data_dir.path), DataDir(data_dir.wal, data_dir.wal):
             owner = salvage_identity(files, part)
             if owner.cluster_id not in (0, cluster_id):
                 raise _unchanged(f"{part.path} belongs to the cluster {owner.cluster_id:x}")
             if owner.member_id in strangers:
                 raise _unchanged(f"{part.path} belongs to the member {strangers[owner.member_id]}")
     except OSError as error:
-        raise _unchanged(f"{place.path} cannot be opened: {error}") from None
+        raise _unchanged(f"{data_dir.path} cannot be opened: {error}") from None
 
 
 def _check_path(flag: str, path: str, *patterns: str) -> None:
@@ -338,13 +340,13 @@ def _check_path(flag: str, path: str, *patterns: str) -> None:
         raise _unchanged(f"{path} holds other files than a member's. {remedy}")
 
 
-def _check_unused(files: OsFiles, place: DataDir) -> None:
+def _check_unused(files: OsFiles, data_dir: DataDir) -> None:
     """Raise Refused if a member holds the lock of the database or of the log. Either may be another's."""
     locks: list[tuple[str, str, Callable[[int], bool]]] = []
-    if files.exists(place.database):
-        locks.append((place.path, place.database, files.flock))
-    if wal.exists(files, place.wal):
-        locks.append((place.wal, list_segments(files, place.wal)[-1].path, files.lock))
+    if files.exists(data_dir.database):
+        locks.append((data_dir.path, data_dir.database, files.flock))
+    if wal.exists(files, data_dir.wal):
+        locks.append((data_dir.wal, list_segments(files, data_dir.wal)[-1].path, files.lock))
     for directory, path, lock in locks:
         fd = files.open(path, write=True)
         try:

@@ -15,7 +15,7 @@ from typing import Final
 
 from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
-from pyetcd.cli.etcdutl.places import said
+from pyetcd.cli.etcdutl.paths import said
 from pyetcd.store.storage.bolt import Database, DatabaseError, Pin
 from pyetcd.store.storage.bolt.database import PAGE_SIZE
 from pyetcd.store.storage.files import OsFiles

@@ -8,7 +8,7 @@ from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import size_of_source, whole
 from pyetcd.cli.etcdutl.bbolt.texts import line
-from pyetcd.cli.etcdutl.places import said
+from pyetcd.cli.etcdutl.paths import said
 from pyetcd.store.storage.files import OsFiles
 from pyetcd.store.storage.packing import BucketsTooDeep, pack
 

@@ -9,7 +9,7 @@ from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import ADVICE
-from pyetcd.cli.etcdutl.places import patiently, reason, said
+from pyetcd.cli.etcdutl.paths import patiently, reason, said
 from pyetcd.store.storage.bolt import DatabaseError, NotADatabase
 from pyetcd.store.storage.files import OsFiles
 from pyetcd.store.storage.inspection import BadPage, Inspection

@@ -13,7 +13,7 @@ from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import by_pages, size_of_source
 from pyetcd.cli.etcdutl.bbolt.texts import line
-from pyetcd.cli.etcdutl.places import reason, said
+from pyetcd.cli.etcdutl.paths import reason, said
 from pyetcd.store.storage import surgery
 from pyetcd.store.storage.bolt import DatabaseError
 from pyetcd.store.storage.bolt.meta import NO_FREELIST

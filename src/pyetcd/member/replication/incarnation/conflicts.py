@@ -54,12 +54,12 @@ class Conflicts:
     """Remembers what each peer has last said, and ends this member through `on_failure` if it must yield."""
 
     def __init__(
-        self, cluster: Membership, place: DataDir, now: float, on_failure: Callable[[BaseException], None]
+        self, cluster: Membership, data_dir: DataDir, now: float, on_failure: Callable[[BaseException], None]
     ) -> None:
         self.latest: dict[int, PeerState] = {}  # by member
         self.disproved_hashes: set[int] = set()  # by this member's log
         self._cluster = cluster
-        self._place = place
+        self._data_dir = data_dir
         self._warned_at = now - WARN_SECONDS
         self._on_failure = on_failure
 
@@ -90,11 +90,11 @@ class Conflicts:
             case Verdict.REMOVE_OTHER:
                 return _REMOVED
             case Verdict.GIVE_WAY if stake is Stake.UNANSWERED:
-                self._on_failure(FalseFounding(f"theirs was {peer.incarnation.description}", self._place))
+                self._on_failure(FalseFounding(f"theirs was {peer.incarnation.description}", self._data_dir))
             case Verdict.GIVE_WAY:
-                self._on_failure(GaveWay(conflict, self._place))
+                self._on_failure(GaveWay(conflict, self._data_dir))
             case Verdict.EXIT:
-                self._on_failure(OtherIncarnation(conflict, self._place))
+                self._on_failure(OtherIncarnation(conflict, self._data_dir))
             case Verdict.STAY if peer.at - self._warned_at >= WARN_SECONDS:
                 self._warned_at = peer.at
                 fields = {"error": conflict}

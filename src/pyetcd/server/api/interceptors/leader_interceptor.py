@@ -1,4 +1,4 @@
-"""Refuses RangeStream, Snapshot and health streams unless `leadership` admits them.
+"""Refuses RangeStream, Snapshot and health streams unless `admission` admits them.
 
 etcd checks every stream in this way. The services of our other streams call `Leadership.admit` themselves.
 
@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.proto.errors import CANCELED_CODE, EtcdError
-from pyetcd.server.api.admission import SNAPSHOT, Leadership, requires_leader
+from pyetcd.server.api.admission import SNAPSHOT, LeaderAdmission, requires_leader
 from pyetcd.server.port.dispatch import OpenStream, Outbox, Stream
 
 HEALTH: Final = "/grpc.health.v1.Health/Watch"
@@ -24,8 +24,8 @@ HEALTH_ENDS: Final = "Stream has ended."
 class LeaderInterceptor:
     """Wraps stream openers in the leadership checks."""
 
-    def __init__(self, leadership: Leadership, outbox: Outbox) -> None:
-        self._leadership = leadership
+    def __init__(self, admission: LeaderAdmission, outbox: Outbox) -> None:
+        self._admission = admission
         self._outbox = outbox
         self._wanting: dict[int, Stream] = {}  # streams that require a leader; swept when one opens
 
@@ -37,12 +37,12 @@ class LeaderInterceptor:
 
     def _guarded(self, name: str, opener: OpenStream) -> OpenStream:
         def open_stream(call: int, meta: Meta) -> Stream:
-            self._leadership.check_stream(name, meta)
+            self._admission.check_stream(name, meta)
             stream = opener(call, meta)
             if name != SNAPSHOT and requires_leader(meta):
                 self._sweep()
                 self._wanting[call] = stream
-                self._leadership.keep(call, lambda error: self._end(name, call, error), meta)
+                self._admission.keep(call, lambda error: self._end(name, call, error), meta)
             return stream
 
         return open_stream
@@ -52,7 +52,7 @@ class LeaderInterceptor:
         for call, stream in list(self._wanting.items()):
             if self._outbox.streams.get(call) is not stream:
                 del self._wanting[call]
-                self._leadership.forget(call)
+                self._admission.forget(call)
 
     def _end(self, name: str, call: int, error: EtcdError) -> None:
         stream = self._wanting.pop(call)

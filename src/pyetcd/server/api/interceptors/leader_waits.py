@@ -1,7 +1,7 @@
 """Holds the calls that require a leader during an election, instead of refusing them.
 
 No handler sees a held call. When a leader is known, or none is expected any more, the calls go on in their
-order, and `leadership` admits or refuses them as usual. The wire cancels one whose deadline passes.
+order, and `admission` admits or refuses them as usual. The wire cancels one whose deadline passes.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from pyetcd.proto.election_pb2 import (
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp
-from pyetcd.server.api.admission import Leadership
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.local_client import LocalClient
 from pyetcd.server.api.locks import lock_queue
 from pyetcd.server.api.locks.lock_keys import LockKeys
@@ -36,12 +36,12 @@ class Election:
     """v3electionpb.Election."""
 
     def __init__(
-        self, client: LocalClient, lock_keys: LockKeys, outbox: Outbox, leadership: Leadership
+        self, client: LocalClient, lock_keys: LockKeys, outbox: Outbox, admission: LeaderAdmission
     ) -> None:
         self._client = client
         self._lock_keys = lock_keys
         self._outbox = outbox
-        self._leadership = leadership
+        self._admission = admission
         self.coroutines: Mapping[str, AsyncUnary] = {
             "/v3electionpb.Election/Campaign": self.campaign,
             "/v3electionpb.Election/Proclaim": self.proclaim,
@@ -97,8 +97,8 @@ class Election:
             raise lock_queue.as_told(error) from None
 
     def observe(self, call: int, meta: Meta) -> Observer:
-        observer = Observer(self._client.on_behalf_of(meta), self._outbox, self._leadership, call)
-        self._leadership.admit(call, meta, observer.end)
+        observer = Observer(self._client.on_behalf_of(meta), self._outbox, self._admission, call)
+        self._admission.admit(call, meta, observer.end)
         return observer
 
     async def _proclaim(self, client: LocalClient, leader: LeaderKey, lease: int, value: bytes) -> int:
@@ -119,10 +119,10 @@ class Election:
 class Observer(OneRequest[LeaderRequest]):
     """An Observe stream: reports each leader and the values it proclaims."""
 
-    def __init__(self, client: LocalClient, outbox: Outbox, leadership: Leadership, call: int) -> None:
+    def __init__(self, client: LocalClient, outbox: Outbox, admission: LeaderAdmission, call: int) -> None:
         self._client = client
         self._outbox = outbox
-        self._leadership = leadership
+        self._admission = admission
         self._call = call
         self._task: asyncio.Task[None] | None = None
         self._writable = asyncio.Event()
@@ -139,7 +139,7 @@ class Observer(OneRequest[LeaderRequest]):
         self._outbox.fail(self._call, error)
 
     def on_cancel(self) -> None:
-        self._leadership.forget(self._call)
+        self._admission.forget(self._call)
         if self._task is not None:
             self._task.cancel()
             self._task = None  # its traceback will hold this stream
@@ -152,7 +152,7 @@ class Observer(OneRequest[LeaderRequest]):
             while True:
                 await self._tell_of_one(prefix)
         except EtcdError:  # etcd ends the stream with OK in this case
-            self._leadership.forget(self._call)
+            self._admission.forget(self._call)
             self._outbox.finish(self._call, errors.OK, "")
         except FAILURES as error:
             self.end(error)

@@ -11,7 +11,7 @@ ends. So these rules hold:
 * A member releases a key that it has created when its last call there has left, unless the key has been
   written since this member wrote it, or the log shows that somebody else has asked for it. etcd's Campaign,
   and the Mutex of older clients, do not look at their key again after waiting. The member's `inquiries`
-  cover the applied entries, and its `abandoned_places` the rest.
+  cover the applied entries, and its `abandoned_lock_keys` the rest.
 * A call that must wait at a key that another may release rewrites it, which voids that release.
 * A call succeeds only if its key has survived the wait.
 """

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from pyetcd._native import Wake
 from pyetcd.base import logs
-from pyetcd.net.listen import Entrance
+from pyetcd.net.listen import Listener
 from pyetcd.server.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.server.api.plain_http.paths import HttpRoutes
 from pyetcd.server.port.failures import Failures
@@ -38,11 +38,11 @@ class MetricsPort:
         self._server = metrics_server(self._wake)
         self._http = HttpRoutes(self._server, member, checks, scrapes, failures, client=None)
 
-    def listen(self, entrances: Sequence[Entrance]) -> None:
+    def listen(self, listeners: Sequence[Listener]) -> None:
         """Start serving."""
-        for entrance in entrances:
-            entrance.open(self._server)
-            _log.info("serving metrics", {"address": entrance.url.text})
+        for listener in listeners:
+            listener.open(self._server)
+            _log.info("serving metrics", {"address": listener.url.text})
         self._loop.add_reader(self._wake.fileno(), self._turn)
 
     def _turn(self) -> None:

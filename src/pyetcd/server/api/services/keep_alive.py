@@ -33,7 +33,7 @@ from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 from pyetcd.proto.splice import field_varint
-from pyetcd.server.api.admission import Leadership
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.services.watch import MALFORMED
 from pyetcd.server.port.dispatch import Outbox
 
@@ -147,12 +147,12 @@ class KeepAlive:
     """One open stream."""
 
     __slots__ = (
+        "_admission",
         "_end",
         "_held_until",
         "_is_going",
         "_is_open",
         "_is_watching",
-        "_leadership",
         "_outbox",
         "_renewals",
         "_shared",
@@ -170,7 +170,7 @@ class KeepAlive:
         member: Member | Any,
         outbox: Outbox | Finisher,
         shared: KeepAlives,
-        leadership: Leadership,
+        admission: LeaderAdmission,
         call: int,
         meta: Meta,
     ) -> None:
@@ -181,7 +181,7 @@ class KeepAlive:
         self._renewals: Renewals = member.renewals
         self._outbox = outbox
         self._shared = shared
-        self._leadership = leadership
+        self._admission = admission
         self._unanswered: deque[_Renewal] = deque()  # in the order of the requests
         self._unbegun: deque[_Renewal] = (
             deque()
@@ -224,7 +224,7 @@ class KeepAlive:
         self._shared.open.pop(self.call, None)
         self._unanswered.clear()
         self._unbegun.clear()
-        self._leadership.forget(self.call)
+        self._admission.forget(self.call)
 
     def on_writable(self) -> None:
         self.is_full = False

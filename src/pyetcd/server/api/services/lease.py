@@ -23,7 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
-from pyetcd.server.api.admission import Leadership
+from pyetcd.server.api.admission import LeaderAdmission
 from pyetcd.server.api.services.keep_alive import KeepAlive, KeepAlives
 from pyetcd.server.api.services.lease_lists import LeaseList
 from pyetcd.server.port.dispatch import Body, OpenStream, Outbox, Unary
@@ -118,13 +118,13 @@ class Leases:
     """etcdserverpb.Lease."""
 
     def __init__(
-        self, member: Member, outbox: Outbox, leadership: Leadership, loop: asyncio.AbstractEventLoop
+        self, member: Member, outbox: Outbox, admission: LeaderAdmission, loop: asyncio.AbstractEventLoop
     ) -> None:
         self._member = member
         self._leases = member.leases
         self._outbox = outbox
         self.keep_alives = KeepAlives(outbox.server, outbox, loop.time, loop.call_later)
-        self._leadership = leadership
+        self._admission = admission
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.Lease/LeaseGrant": self.grant,
@@ -176,8 +176,8 @@ class Leases:
     # Streams
 
     def keep_alive(self, call: int, meta: Meta) -> KeepAlive:
-        stream = KeepAlive(self._member, self._outbox, self.keep_alives, self._leadership, call, meta)
-        self._leadership.admit(call, meta, stream.end)
+        stream = KeepAlive(self._member, self._outbox, self.keep_alives, self._admission, call, meta)
+        self._admission.admit(call, meta, stream.end)
         self.keep_alives.open[call] = stream
         return stream
 

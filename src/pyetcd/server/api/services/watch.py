@@ -57,7 +57,7 @@ _TOLD_AS_THEY_ARE = (
 _log = logs.get("api")
 
 
-class Leadership(Protocol):
+class LeaderAdmission(Protocol):
     """The part of `leadership.Leadership` that admits streams and ends them."""
 
     def admit(self, call: int, meta: Meta, end: Callable[[EtcdError], None], /) -> None: ...
@@ -70,7 +70,7 @@ class Watch:
     def __init__(
         self,
         hub: WatchHub,
-        leadership: Leadership,
+        admission: LeaderAdmission,
         finish: Finish,
         permit: Permit,
         holder_of: Callable[[Meta], Holder],
@@ -80,7 +80,7 @@ class Watch:
     ) -> None:
         self._waits_for_room = waits_for_room
         self._hub = hub
-        self._leadership = leadership
+        self._admission = admission
         self._finish = finish
         self._permit = permit
         self._holder_of = holder_of
@@ -90,7 +90,7 @@ class Watch:
         hub.set_clients(_Clients(self._open, slow_readers, self.end))
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
-        self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
+        self._admission.admit(call, meta, lambda error: self.end(call, error.code, error.message))
         stream = WatchCall(self, self._hub, self._permit, self._holder_of(meta), call, meta)
         self._open[call] = self.reviews.open[call] = stream
         return stream
@@ -113,7 +113,7 @@ class Watch:
         stream = self._open.pop(call, None)
         if stream is not None:
             del self.reviews.open[call]
-            self._leadership.forget(call)
+            self._admission.forget(call)
             self._hub.close(stream.watchers)
 
     def must_wait(self, call: int) -> bool:

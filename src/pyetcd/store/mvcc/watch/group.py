@@ -74,7 +74,7 @@ class WatchStream:
 
 
 class Watcher:
-    """One watcher. `state` is one of `watch.places`.
+    """One watcher. `state` is one of `watch.states`.
 
     The watcher has been sent all its events before `next_revision`. That field does not advance while the
     watcher is LIVE or CATCHING_UP, because its group tracks the position.
@@ -114,7 +114,7 @@ class Watcher:
         self.waits_since = 0  # the flush that first stalled it at `next_revision`
 
     def move(self, state: WatcherState) -> None:
-        """Record a move of `watch.places.MOVES`. The caller updates the containers that hold the watcher."""
+        """Record a move of `watch.states.MOVES`. The caller updates the containers that hold the watcher."""
         assert state in MOVES[self.state], f"a watcher cannot move from {self.state} to {state}"
         if _log.enabled(logs.DEBUG):
             self._log_move(state)

@@ -2,7 +2,7 @@
 
 Changes arrive through `on_change`, in revision order. The hub buffers them until `flush` at the end of the
 turn, so one message can carry many events. A watcher that is behind reads from the backend instead (see
-`watch.catchup`). `watch.places` lists a watcher's states and why it moves.
+`watch.catchup`). `watch.states` lists a watcher's states and why it moves.
 
 Rules that hold here:
 
@@ -403,7 +403,7 @@ class WatchHub:
         self._flush_scheduled = False
         self.flush()
 
-    # Moves between states (see `watch.places`)
+    # Moves between states (see `watch.states`)
 
     def _place(self, watcher: Watcher) -> None:
         """Put a watcher where its next revision belongs."""
