@@ -40,6 +40,13 @@ KNOWN = (
         ("e2e/TestEtcdPeerLocalAddr",),
     ),
     Known(
+        "HANG",
+        "They wait for a log line which says that --v2-deprecation is ignored. etcd drops v2 keys whatever"
+        " that flag says, and pyetcd only if it allows so (docs/compatibility.md).",
+        "--v2-deprecation is deprecated and scheduled for removal in v3.8.",
+        ("e2e/TestEtcdDeprecatedFlags", "e2e/TestV2DeprecationEnforceDefaultValue"),
+    ),
+    Known(
         "SKIP",
         "They need gofail's failpoints, which exist only in a special build of Go etcd.",
         "make gofail-enable",
