@@ -20,6 +20,6 @@ def test_only_these_states_start_vote_and_are_healed() -> None:
 
 
 def test_only_one_module_passes_a_markers_path_to_a_function() -> None:
-    use = re.compile(r"[(,] ?[\w.]*(place|_data_dir)\.(unanswered|doubted|forgotten)\b")
+    use = re.compile(r"[(,] ?[\w.]*data_dir\.(unanswered|doubted|forgotten)\b")
     users = [path.name for path in (ROOT / "src/pyetcd").rglob("*.py") if use.search(path.read_text())]
     assert users == ["side_files.py"]
