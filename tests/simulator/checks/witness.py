@@ -13,8 +13,8 @@ from contextlib import suppress
 from google.protobuf.message import DecodeError
 
 from pyetcd.member.member import Member
-from pyetcd.member.peer.calls import LEASES
 from pyetcd.member.peer.lease_batch import LEASE_BATCH, MAY_WAIT, decode_numbers
+from pyetcd.member.peer.protocol import LEASES
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, PutRequest, TxnRequest
 from pyetcd.raft import Entry, Message, MessageType
