@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -11,7 +10,11 @@ _PASSWORD: Final = r"(?<=://)[^/?#,:]*:[^,]*@"  # with its user
 
 def without_passwords(text: str) -> str:
     """Replace the user and the password of each URL in a text by stars."""
-    return re.sub(_PASSWORD, "***@", text) if "@" in text else text
+    if "@" not in text:
+        return text
+    import re  # importing it slows the start of etcdctl
+
+    return re.sub(_PASSWORD, "***@", text)
 
 
 def password_refusal(name: str, urls: Iterable[str]) -> str:
