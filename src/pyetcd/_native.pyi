@@ -280,7 +280,7 @@ class Server:
         `held_bytes`, and the number of its requests that may not be sent yet.
         """
     def certificates(self) -> list[tuple[str, int]]:
-        """Return the common names of the open connections, each with its earliest `certificate_expires`."""
+        """Return the common names of the open connections, each with its certificates' earliest expiry."""
     def listen(
         self,
         descriptor: int,
@@ -474,7 +474,7 @@ def sorted_bytes(items: list[bytes]) -> list[bytes]:
     """`sorted(items)`, with fewer cache misses."""
 
 def split_numbers(numbers: list[int], shift: int, separator: int) -> list[bytes] | None:
-    """Encode each number as a key of the form in `mvcc.revision`. Return None if one exceeds 64 bits."""
+    """Encode each number as a key, as in `store.mvcc.revision`. Return None if one exceeds 64 bits."""
 
 def joined_numbers(keys: list[bytes], shift: int, separator: int) -> list[int]:
     """Undo `split_numbers`. A key that it cannot have made yields 0."""

@@ -1,4 +1,4 @@
-"""The interface through which a member drives the `archive` package, which it may not import."""
+"""The interface through which a member drives `server.archive`, which it may not import."""
 
 from typing import Protocol
 

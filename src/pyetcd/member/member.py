@@ -1,8 +1,8 @@
 """A member as other packages see it: its status, its reads, and its start and stop.
 
-The `api` package reaches the parts through this class: `writes` to propose, `store`, `auth`, `cluster` and
+`server.api` reaches the parts through this class: `writes` to propose, `store`, `auth`, `cluster` and
 `alarms` to read, `leases` and `renewals`, `upkeep`, `reconfiguration`, `transfer` and `versions`. Only the
-event loop calls them. `_assembly/` builds them, and `turn.py` gives the order in which they work.
+event loop calls them. `assembly/` builds them, and `turn.py` gives the order in which they work.
 """
 
 from __future__ import annotations
@@ -222,8 +222,8 @@ class Member(ReactingParts):
     async def publish(self) -> None:
         """Publish this member's name and client URLs, retrying until that is applied.
 
-        A published member without a log counts as having lost it (see `amnesia`). So this first waits until
-        an entry has been applied, which proves that part of the log is on disk.
+        A published member without a log counts as having lost it (see `bootstrap.amnesia`). So this first
+        waits until an entry has been applied, which proves that part of the log is on disk.
         """
         await self._has_applied.wait()
         await self.versions.until_understood()

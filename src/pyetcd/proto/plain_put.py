@@ -1,7 +1,7 @@
 """Parses frequent requests without protobuf: puts, gets, simple transactions and new watches.
 
-With the matching paths in `mvcc`, this saves 11% of a member's CPU for puts, 20% for gets, 22% for guarded
-updates, 37% for transactions of 128 puts, and 15% for creating watchers.
+With the matching paths in `store.mvcc`, this saves 11% of a member's CPU for puts, 20% for gets, 22% for
+guarded updates, 37% for transactions of 128 puts, and 15% for creating watchers.
 
 A function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
 negative numbers and malformed bytes. The caller then uses protobuf. A write is accepted only in its canonical

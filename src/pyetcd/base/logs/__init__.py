@@ -15,7 +15,7 @@ Rules:
 * Values are rendered as in Go: a `timedelta` as `1m30s`, bytes as text, an exception as its message.
 * Callers must not pass secrets, because nothing here can detect them.
 
-The implementation is in `lines`, which is imported on first use, because etcdctl needs only `gotext`.
+The implementation is in `lines`, which is imported on first use, because etcdctl needs only `base.gotext`.
 """
 
 from typing import TYPE_CHECKING

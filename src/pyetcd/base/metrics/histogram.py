@@ -1,4 +1,4 @@
-"""The histogram cell of `metrics`. It has a module of its own to be compiled, because every turn uses it."""
+"""The histogram cell. It has a module of its own to be compiled, because every turn uses it."""
 
 from __future__ import annotations
 

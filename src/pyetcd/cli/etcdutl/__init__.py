@@ -10,8 +10,8 @@
 | `bbolt` | shows pages, buckets and keys of a database file, and makes repaired copies | new files |
 | `migrate` | changes the storage version of a stopped member's database | the database |
 
-The commands use the server's own packages: `storage`, `mvcc`, `cluster`. Log lines go to stderr in zap's
-console form, as etcdutl's do; `hashkv` writes none.
+The commands use the server's own code in `pyetcd.store`. Log lines go to stderr in zap's console form,
+as etcdutl's do; `hashkv` writes none.
 
 Start at `tree`, which lists the commands.
 """

@@ -1,7 +1,7 @@
 """Works out which members a cluster has after some entries, without applying them to a database.
 
 A start needs that to force a new cluster (`forcing`) and to correct the membership of an old directory
-(`old_members`). A change counts here only if `state.py` would accept it.
+(`old_members`). A change counts here only if `member/applying/state.py` would accept it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The way of a write into the log: admit it, register its waiter, queue it, and withdraw it if its client
 leaves or its time runs out.
 
-The queue goes to raft at the end of the turn (`turn.py`). The answer comes from `apply.py`.
+The queue goes to raft at the end of the turn (`member.turn`). The answer comes from `member.applying.apply`.
 
 The wire makes heavy connections wait, so the queue rarely fills. If it does, senders with a backlog are
 refused. A write does not time out in a queue that moves.

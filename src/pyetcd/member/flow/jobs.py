@@ -1,6 +1,6 @@
 """Runs long work on the loop, one slice at a time.
 
-A `Job` (see `mvcc`) is a generator that yields about every 2 ms or sooner. Each running job gets at most one
+A `Job` is a generator that yields about every 2 ms or sooner. Each running job gets at most one
 slice per turn of the loop, so requests are still served however many jobs there are. Rules that hold here:
 
 * A job that the log or the cluster waits for gets a slice in every turn. The others share `TURN_SECONDS`.

@@ -1,7 +1,7 @@
 """`--shadow`: a learner compares its data with the voters', and keeps the score for `etcdctl doctor`.
 
-A shadow cannot raise an alarm. It proposes none (`writes.py`), and it withholds its hashes
-(`peer_service.py`), because a Go leader raises CORRUPT for a learner whose hash differs.
+A shadow cannot raise an alarm. It proposes none (`member.client_requests.writes`), and it withholds its
+hashes (`member.peer_service`), because a Go leader raises CORRUPT for a learner whose hash differs.
 
 Each comparison asks one voter, and a long rest follows it. A pyetcd voter hashes its whole history. That
 would stall a Go voter, so it is compared in two other ways:

@@ -4,9 +4,9 @@
 | --- | --- | --- |
 | the leader stops | `transfer.py` | the voters that have been connected longest |
 | disks hold it up | `stalled_leader.py` | the active voters with the longest logs |
-| its disk is slow | `autopilot/leadership.py` | the voters that were most often much faster |
+| its disk is slow | `server/autopilot/leadership.py` | the voters that were most often much faster |
 | it is starved, or loses packets | `slow_leader.py` | those that reach a quorum soonest |
-| it cannot heal a member | `autopilot/replacing.py` | the follower that was asked, then others that can |
+| it cannot heal a member | `server/autopilot/replacing.py` | the follower asked, then others that can |
 | a voter has a higher priority | `priority.py` | those that have been healthy for a while |
 
 A voter is healthy while it is connected, answers heartbeats, and acknowledges entries within half an election

@@ -1,10 +1,10 @@
-"""Keeps this member apart from the members of another incarnation of its cluster (`cluster.incarnation`).
+"""Keeps this member apart from those of another incarnation of its cluster (`store.cluster.incarnation`).
 
 Without it, a member that missed a restore would return with the higher term, and replicate its old data over
 the restored data. Rules that hold here:
 
 * Each request to a peer names this member's incarnation, and says if it is empty. A request that names a
-  conflicting incarnation is refused, and `_incarnation.conflicts` decides what else happens.
+  conflicting incarnation is refused, and `incarnation.conflicts` decides what else happens.
 * A member that does not know its founding hash yet cannot tell a conflict from its own lag. It compares the
   hash that a peer names with its log (`admits`), and refuses a peer that the log disproves.
 * A request of a peer that was restored alike, and has not served, tells a restored member that its ID is new.

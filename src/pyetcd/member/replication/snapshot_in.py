@@ -1,6 +1,6 @@
 """Receives a leader's snapshot next to the database, makes it durable, and then installs it.
 
-    <snap>/<index>.snap.db       the database, verified (`storage.received`) before raft gets the message
+    <snap>/<index>.snap.db       the database, verified (`store.storage.received`) before raft hears of it
     <snap>/<term>-<index>.snap   the message's membership, as etcd writes it
     the log's marker             from here on, a start uses the received database (`store.cluster.datadir`)
     <snap>/db                    the database is renamed to this and opened, and all state is reloaded

@@ -103,7 +103,7 @@ class _Size:
 
 
 class Window:
-    """Bounds the cost of the proposals in raft's pipeline. `fair_queue.cost_of` defines a cost.
+    """Bounds the cost of the proposals in raft's pipeline. `proposal_queue.cost_of` defines a cost.
 
     It grows up to `widest_bytes`.
     """

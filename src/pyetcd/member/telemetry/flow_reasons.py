@@ -1,4 +1,4 @@
-"""Counts why calls have waited or were refused. `api/telemetry/refusals.py` exports and logs the counts."""
+"""Counts why calls have waited or were refused. `server.api.telemetry.refusals` exports and logs that."""
 
 from __future__ import annotations
 

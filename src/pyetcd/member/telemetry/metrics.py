@@ -2,8 +2,8 @@
 
 Counts that the packages keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
-that dashboards find every name. Other families are in `request_times`, `process_metrics`, `peer_metrics` and
-`server.port.grpc_metrics`.
+that dashboards find every name. Other families are in `request_times`, `peer_metrics`,
+`server.port.process_metrics` and `server.port.grpc_metrics`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Moves the leadership away from a slow disk. (`leadership/stalled_leader.py` deals with one that hangs.)
+"""Moves the leadership away from a slow disk. (`member.leadership.stalled_leader` deals with one that hangs.)
 
 The leader times single entries from their append until its own log and each voter acknowledge them. So Go
 members are measured too. A voter's time includes the network, which errs on the side of staying.

@@ -1,4 +1,4 @@
-"""Routes calls made inside this process: those of the JSON gateway, and the watches of `local_client`.
+"""Routes calls made inside this process: the JSON gateway's, and the watches of `server.api.local_client`.
 
 A handler treats a local call like any other: it responds through the `Outbox` and sends stream messages to
 the wire. A local call has a negative ID, and its `LocalReceiver` gets the output. `CallRouter` wraps the

@@ -21,7 +21,7 @@ Rules that hold here:
   `keys`. Settle a key before looking it up in `live`, unless it came from `keys`.
 * A key's state at a bound never changes until that bound is compacted. A reader can therefore pause between
   two keys and continue after other writes.
-* No step costs more than a few microseconds per thousand keys in the index (see `containers`).
+* No step costs more than a few microseconds per thousand keys in the index (see `base.containers`).
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ class Watchers(Protocol):
 
 
 class LeaseBook(Protocol):
-    """Tracks the lease of each key. `lease.Lessor` implements it. Lease 0 means no lease."""
+    """Tracks the lease of each key. `store.lease.lessor.Lessor` implements it. Lease 0 means no lease."""
 
     def exists(self, lease: int) -> bool: ...
     def lease_of(self, key: bytes) -> int: ...

@@ -3,7 +3,8 @@
 `observe` gathers facts through a blocking client, and bounds the load that this causes. `judge` turns them
 into a report, and is a pure function. `etcdctl doctor` and the Cluster view of `etcdctl ui` show the report.
 
-Start at `judging`, which lists the checks.
+Start at `judging`, which lists the checks. `pyetcd.explore.observing` defines the facts and samples the cheap
+ones, and this package's `observing` adds the costly ones.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The JSON gateway: serves etcd's v3 API as HTTP and JSON, on the client port under `/v3/`.
 
 A request's JSON is converted to protobuf bytes (`decode`) and passed to the handler that serves gRPC
-(`local_calls`). The response is converted back to JSON (`encode`). No RPC is implemented twice: a new one
-only needs its JSON paths in `server/api/routes.py`.
+(`server.port.local_calls`). The response is converted back to JSON (`encode`). No RPC is implemented twice: a
+new one only needs its JSON paths in `server/api/routes.py`.
 
 Paths, texts and formats follow etcd 3.7.5, which uses grpc-gateway 2.29 and Go's protojson. protobuf's own
 `json_format` is unsuitable: its error texts differ, it refuses input that Go accepts (other number forms,

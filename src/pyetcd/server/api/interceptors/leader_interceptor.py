@@ -1,6 +1,6 @@
 """Refuses RangeStream, Snapshot and health streams unless `admission` admits them.
 
-etcd checks every stream in this way. The services of our other streams call `Leadership.admit` themselves.
+etcd checks every stream in this way. Our other streams' services call `LeaderAdmission.admit` themselves.
 
 A stream that requires a leader is ended after a long time without one. Snapshot streams are exempt, because
 they already have all the data that they will send.
@@ -17,7 +17,7 @@ from pyetcd.server.api.admission import SNAPSHOT, LeaderAdmission, requires_lead
 from pyetcd.server.port.dispatch import OpenStream, Outbox, Stream
 
 HEALTH: Final = "/grpc.health.v1.Health/Watch"
-GUARDED: Final = ("/etcdserverpb.KV/RangeStream", SNAPSHOT, HEALTH)  # the others call `Leadership.admit`
+GUARDED: Final = ("/etcdserverpb.KV/RangeStream", SNAPSHOT, HEALTH)  # the others call `admit` themselves
 HEALTH_ENDS: Final = "Stream has ended."
 
 

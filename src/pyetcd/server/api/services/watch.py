@@ -58,7 +58,7 @@ _log = logs.get("api")
 
 
 class LeaderAdmission(Protocol):
-    """The part of `leadership.Leadership` that admits streams and ends them."""
+    """The part of `server.api.admission.LeaderAdmission` that admits streams and ends them."""
 
     def admit(self, call: int, meta: Meta, end: Callable[[EtcdError], None], /) -> None: ...
     def forget(self, call: int, /) -> None: ...

@@ -76,7 +76,7 @@ class OpenCalls:
         return self.action_for(classify(meta, call), Call.REQUEST, meta) is not Action.HOLD
 
     def _move_watches(self, now: float, stranded_seconds: float) -> None:
-        """End the streams that move. `Leadership` ends a watch that is refused, when etcd would."""
+        """End the streams that move. `LeaderAdmission` ends a watch that is refused, when etcd would."""
         self._moved_at = now
         self._interval_seconds = max(INTERVAL_SECONDS_MIN, INTERVAL_SHARE * stranded_seconds)
         actions = {watch: self._prepare(watch) for watch in self.watches.open_streams()}

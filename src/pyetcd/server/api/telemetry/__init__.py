@@ -1,4 +1,5 @@
-"""Observes calls: metrics, log lines, the audit log, traces and profiles.
+"""Observes calls: metrics, log lines, the audit log and traces.
 
 Start at `call_observers`, which lists the parts that see each finished call.
+`pyetcd.member.telemetry` observes the steps inside the member.
 """
