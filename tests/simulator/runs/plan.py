@@ -103,7 +103,7 @@ def draw(seed: int, seconds: float) -> Plan:
         settings |= {"snapshot_catchup_entries": choice.choice((1, 5))}
         lowered |= SHORT_LOG
     if choice.random() < 0.3:  # one lease fills it
-        lowered["lease.revoker.COMMIT_WINDOW"] = 1
+        lowered["store.lease.revoker.COMMIT_WINDOW"] = 1
     value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
     has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
     plan = Plan(
@@ -252,10 +252,10 @@ def _throttled(plan: Plan, choice: random.Random, seconds: float) -> Plan:
 def _with_late_watchers(plan: Plan) -> Plan:
     """The same world, in which compactions meet watchers that catch up slowly, and whose streams fill."""
     slow = limits.tiny(
-        "api.server.STREAM_BACKLOG_BYTES",
-        "member.memory_shares.RESPONSE_SHARE",  # or the hub would send ahead all that they need
-        "mvcc.watch.catchup.SLICE_CHANGES",
-        "mvcc.watch.catchup.ADMIT_PER_TURN",
+        "server.api.server.STREAM_BACKLOG_BYTES",
+        "member.flow.memory_shares.RESPONSE_SHARE",  # or the hub would send ahead all that they need
+        "store.mvcc.watch.catchup.SLICE_CHANGES",
+        "store.mvcc.watch.catchup.ADMIT_PER_TURN",
     )
     return replace(
         plan,

@@ -55,7 +55,7 @@ async def a_put_without_a_lease_frees_its_key(stage: Stage) -> None:
 async def a_lost_revocation_is_repeated_in_an_idle_cluster(stage: Stage) -> None:
     """It is dropped during a transfer that fails. It has filled the revoker's window, which no commit of the
     database empties any more."""
-    limits.apply(limits.tiny("lease.revoker.COMMIT_WINDOW"))
+    limits.apply(limits.tiny("store.lease.revoker.COMMIT_WINDOW"))
     leader = await stage.leader()
     absent, _ = stage.others(leader)
     await leased_key(stage, leader, TTL)

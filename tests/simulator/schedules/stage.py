@@ -53,12 +53,12 @@ ELECTION_SECONDS = 5.0
 KV = "/etcdserverpb.KV/"
 MEMBERS = "/etcdserverpb.Cluster/Member"
 SLICED = (
-    "containers.key_list.",
-    "lease.lease.",
+    "base.containers.key_list.",
+    "store.lease.lease.",
     "member.bootstrap.joining.",
-    "mvcc.",
-    "storage.bolt.",
-    "storage.defrag.",
+    "store.mvcc.",
+    "store.storage.bolt.",
+    "store.storage.defrag.",
 )
 LIMITS = {name: tiny for group in limits.TINY for name, tiny in group.items() if name.startswith(SLICED)}
 MANY, MANY_END = b"many/", b"many0"

@@ -416,7 +416,7 @@ async def a_hung_database_with_a_full_buffer_takes_no_more_entries(stage: Stage)
         await stage.put_many(leader, range(100))
     await asyncio.sleep(0.2)
     assert not follower.member.consensus.node.are_appends_paused, "so few rows take little memory"
-    limits.apply(LIMITS | limits.tiny("storage.backend.FULL_BYTES"))
+    limits.apply(LIMITS | limits.tiny("store.storage.backend.FULL_BYTES"))
     await asyncio.sleep(0.2)
     last_index = follower.member.consensus.node.last_index
     assert await failure_of(stage.put(follower, KEY, seconds=2.0)) == TURNED_AWAY

@@ -121,7 +121,9 @@ SHORT_PROBATION = _of("member.leadership.succession", PROBATION_SECONDS=1.0)
 def tiny(*names: str) -> Limits:
     """Return the tiny values of these limits, and of the others in their groups."""
     groups = [group for group in TINY if group.keys() & set(names)]
-    return {name: value for group in groups for name, value in group.items()}
+    found = {name: value for group in groups for name, value in group.items()}
+    assert found.keys() >= set(names), f"no such limits: {set(names) - found.keys()}"
+    return found
 
 
 def of_small_disks(segment_bytes: int) -> Limits:
