@@ -20,7 +20,7 @@ from pyetcd.explore.observing.observer import _status_in
 from pyetcd.proto.errors import DAMAGED
 from pyetcd.server.archive.layout import Timeline, timeline_name, timelines
 from pyetcd.server.archive.objects import open_objects
-from pyetcd.tools.doctor import Effort, examine, observing
+from pyetcd.tools.doctor import Effort, costly_facts, examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conditions import PRECIOUS, damage_page, hang_disk, metrics_of, preload
 from tests.clusters.conftest import Start
@@ -121,7 +121,7 @@ def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pyt
     assert hashes.summary == "The data of m2 differs from the majority's."
     assert " etcdctl member replace m2 " in hashes.cure[-1]
 
-    monkeypatch.setattr(observing, "HASH_BYTES_MAX", 1000)
+    monkeypatch.setattr(costly_facts, "HASH_BYTES_MAX", 1000)
     bounded = report_on(cluster)
     assert (bounded.state, bounded.verdict) == ("warning", "1 problem found. The hashes were not compared.")
     assert "--full" in bounded.unchecked[0]

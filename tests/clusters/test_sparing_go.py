@@ -9,7 +9,7 @@ import pytest
 
 import pyetcd
 from pyetcd.explore.observing.observer import Observer
-from pyetcd.tools.doctor import Effort, examine, observing
+from pyetcd.tools.doctor import Effort, costly_facts, examine
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.examining import report_on
@@ -143,7 +143,7 @@ def test_the_doctor_has_go_members_hash_only_with_full(start: Start, monkeypatch
     cluster = start([GO, OURS, GO], 3, unsafe_no_fsync=True)
     go, ours, _ = cluster.members
     cluster.wait_revision(go.client.put(b"k", b"v"))
-    monkeypatch.setattr(observing, "_PAGED_BYTES_MAX", 1000)
+    monkeypatch.setattr(costly_facts, "_PAGED_BYTES_MAX", 1000)
     report = report_on(cluster)
     assert (report.state, report.verdict) == ("healthy", "No problem found. The hashes were not compared.")
 

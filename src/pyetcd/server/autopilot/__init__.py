@@ -5,7 +5,7 @@ Start at `decisions`, whose pure functions say what to do. The other modules obs
 * `pilot` assembles them, and survives restarts of its member. `logbook` records every action.
 * `space` compacts, defragments and disarms. `gate` refuses the writes that would fill the database.
 * `rejoining` runs on a member that needs healing, and `replacing` on the leader. `id_requests` joins them.
-* `alarms` clears alarms whose cause is gone. `leadership` moves the leader away from a slow disk.
+* `alarms` clears alarms whose cause is gone. `slow_disk` moves the leader away from a slow disk.
 
 The autopilot proposes only entries that an operator could, so Go members apply them too.
 """

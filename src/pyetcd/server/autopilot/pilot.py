@@ -17,10 +17,10 @@ from pyetcd.server.autopilot import id_requests
 from pyetcd.server.autopilot.alarms import clear_alarms
 from pyetcd.server.autopilot.gate import Gate
 from pyetcd.server.autopilot.id_requests import IdRequest
-from pyetcd.server.autopilot.leadership import leave_slow_disks
 from pyetcd.server.autopilot.logbook import Action, Logbook
 from pyetcd.server.autopilot.rejoining import Rejoining
 from pyetcd.server.autopilot.replacing import Replacing
+from pyetcd.server.autopilot.slow_disk import leave_slow_disks
 from pyetcd.server.autopilot.space import Space
 from pyetcd.store.storage.files import Files
 

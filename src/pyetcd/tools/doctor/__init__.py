@@ -4,16 +4,16 @@
 into a report, and is a pure function. `etcdctl doctor` and the Cluster view of `etcdctl ui` show the report.
 
 Start at `judging`, which lists the checks. `pyetcd.explore.observing` defines the facts and samples the cheap
-ones, and this package's `observing` adds the costly ones.
+ones, and this package's `costly_facts` adds the costly ones.
 """
 
 from __future__ import annotations
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.explore.observing.facts import Observed
+from pyetcd.tools.doctor.costly_facts import WATCH_SECONDS, Effort, observe
 from pyetcd.tools.doctor.findings import Finding, Report, Severity
 from pyetcd.tools.doctor.judging import judge
-from pyetcd.tools.doctor.observing import WATCH_SECONDS, Effort, observe
 
 __all__ = ["Effort", "Finding", "Observed", "Report", "Severity", "examine", "judge", "observe"]
 

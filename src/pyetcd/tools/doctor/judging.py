@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from pyetcd.explore.observing.facts import Observed
-from pyetcd.tools.doctor.checks import data, members, moving, replicas, roles, serving, surroundings
+from pyetcd.tools.doctor.checks import data, members, moving, permissions, replicas, serving, surroundings
 from pyetcd.tools.doctor.checks.wording import UNSEEN, names
 from pyetcd.tools.doctor.findings import Finding, Report
 
@@ -35,7 +35,7 @@ CHECKS = (
     surroundings.network,
     surroundings.lookups,
     surroundings.certificates,
-    roles.permissions,
+    permissions.permissions,
     moving.trial,
     moving.migration,
 )

@@ -18,7 +18,7 @@ from pyetcd.explore.observing.overview import overview_of
 from pyetcd.tools import doctor
 from pyetcd.tools.doctor.checks.data import size
 from pyetcd.tools.doctor.checks.members import outage_of
-from pyetcd.tools.doctor.observing import unhashed
+from pyetcd.tools.doctor.costly_facts import unhashed
 from pyetcd.tools.ui.context import Context
 from pyetcd.tools.ui.messages import Id, Steps, fields, id_text, paced
 from pyetcd.tools.ui.outages import cause_of

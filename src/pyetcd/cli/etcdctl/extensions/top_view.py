@@ -17,8 +17,8 @@ from pyetcd.explore.observing.facts import Observed, Seen
 from pyetcd.explore.observing.overview import overview_of
 from pyetcd.tools.doctor.checks.surroundings import expiry_severity
 from pyetcd.tools.doctor.checks.wording import DAY, expiring
+from pyetcd.tools.doctor.costly_facts import unhashed
 from pyetcd.tools.doctor.judging import judge
-from pyetcd.tools.doctor.observing import unhashed
 
 Cells = dict[str, str]  # by the title of their column
 Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total
