@@ -251,6 +251,45 @@ def test_an_answer_that_is_late_to_overtake_has_a_whole_ttl() -> None:
     assert lessor.remaining_seconds(lessor.lookup(2)) >= TTL - 0.75
 
 
+def go_client_at_a_follower() -> tuple[Line, list[Callable[[int], None]]]:
+    """Return a line, and for each renewal that it forwards the callback that takes the leader's TTL."""
+    line, forwarded = Line(), []
+    line.member.leader_leases = SimpleNamespace(
+        capacity=line.capacity, renew=lambda lease, again, answered, fail: forwarded.append(answered)
+    )
+    line.stream = line.open(CALL, line, GO_CLIENT)
+    return line, forwarded
+
+
+def test_the_end_of_a_lease_does_not_pass_an_earlier_renewal_of_that_lease() -> None:
+    line, forwarded = go_client_at_a_follower()
+    line.ask(1, 1, 2)
+    forwarded[1](0)
+    forwarded[2](0)
+    line.loop.advance(1)
+    assert line.answers == [(2, 0)]
+    forwarded[0](TTL)  # from before the revocation
+    assert line.answers == [(2, 0), (1, TTL), (1, 0)]
+
+
+def test_a_confirmation_passes_an_earlier_renewal_of_its_lease() -> None:
+    line, forwarded = go_client_at_a_follower()
+    line.ask(1, 1)
+    forwarded[1](TTL)
+    line.loop.advance(0.5)
+    assert line.answers == [(1, TTL)]
+
+
+def test_an_answer_passes_waiting_renewals_that_end_one_by_one() -> None:
+    line, forwarded = go_client_at_a_follower()
+    line.ask(*range(100, 130), 1)
+    forwarded[-1](TTL)
+    for answered in forwarded[:5]:
+        answered(0)
+        line.loop.advance(0.1)
+    assert (1, TTL) in line.answers
+
+
 def test_an_unknown_lease_has_a_ttl_of_0() -> None:
     line = primary()
     line.ask(7, 0)

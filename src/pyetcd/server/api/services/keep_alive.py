@@ -6,7 +6,7 @@
   a stream at a follower renews only one lease in each round trip.
 * The answers keep the order of the requests, and so does an error, which ends the stream.
 * Some clients match answers by ID, and give a lease up that gets none for a whole TTL. For them alone,
-  a renewal that waits long holds up no other answer.
+  a renewal that waits long holds up no answer, except a later TTL of 0 for its own lease.
 * A client counts a TTL from its answer. So a renewal whose answer was held up is repeated first.
 * When the client closes its side, the stream answers all its requests and then ends.
 * A stream whose client does not read renews nothing.
@@ -41,7 +41,7 @@ BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing m
 # Go's client repeats each unanswered renewal twice a second. This lets 20,000 leases wait for 6 s, in 32 MiB.
 UNANSWERED_MAX = 1 << 18
 SLICE = 1024  # renewals that a stream begins and answers in one step: a few milliseconds
-OVERTAKE_SECONDS: Final = STALE_SECONDS / 2  # between two looks at whether the oldest renewal still waits
+OVERTAKE_SECONDS: Final = STALE_SECONDS / 2  # between two looks at whether answers are held up
 OVERRUN = "etcdserver: too many unanswered requests on a keep-alive stream"
 
 _UNDECIDED: Final = -1  # in place of a TTL
@@ -190,7 +190,7 @@ class KeepAlive:
         self._held_until = 0.0  # the loop time before which the next answer could not have left
         self._is_going = False
         self._is_open = True
-        self._is_watching = False  # for an oldest renewal that holds up others
+        self._is_watching = False  # for answers that are held up
         self._end: EtcdError | None = None  # the final status, sent once all renewals are answered
 
     @property
@@ -309,7 +309,7 @@ class KeepAlive:
             self.end(self._end)
         elif len(self._unanswered) > 1 and not self._is_watching and not self.is_full:
             self._is_watching = True
-            self._shared.call_later(OVERTAKE_SECONDS, partial(self._overtake, self._unanswered[0]))
+            self._shared.call_later(OVERTAKE_SECONDS, partial(self._overtake, self._unanswered[-1]))
 
     def _next_slice(self) -> None:
         self._is_going = False
@@ -346,25 +346,31 @@ class KeepAlive:
             self._answer(renewal.lease_id, renewal.ttl_seconds)
         return True
 
-    def _overtake(self, oldest: _Renewal) -> None:
-        """Send the answers behind `oldest` if that still waits, and the client can take them."""
+    def _overtake(self, watched: _Renewal) -> None:
+        """Send the answers out of order if `watched` is still unanswered, and the client can take them."""
         if classify(self.meta, self.call) not in MATCHING_LEASES:
             return  # it still counts as watching, so that no further timer is set
         self._is_watching = False
-        if self._unanswered and self._unanswered[0] is oldest and not self.is_full:
+        if not self.is_full and watched in self._unanswered:
             self._answer_decided()
         self.go_on()
 
     def _answer_decided(self) -> None:
-        """Answer the renewals that have a TTL, or repeat them if that is too old. Errors stay in order."""
+        """Answer the renewals that have a TTL, or repeat them if that is too old. Errors stay in order.
+
+        So does a lease's end among its renewals, because a confirmation behind it would seem to revive it.
+        """
         now = self._shared.clock()
         waiting: deque[_Renewal] = deque()
+        waiting_ids: set[int] = set()
         for renewal in self._unanswered:
             if renewal.ttl_seconds > 0 and renewal.decided_at + STALE_SECONDS < now:
                 renewal.ttl_seconds = _UNDECIDED
                 self._unbegun.append(renewal)
-            if renewal.ttl_seconds == _UNDECIDED or renewal.error is not None:
+            ends_too_soon = renewal.ttl_seconds == 0 and renewal.lease_id in waiting_ids
+            if renewal.ttl_seconds == _UNDECIDED or renewal.error is not None or ends_too_soon:
                 waiting.append(renewal)
+                waiting_ids.add(renewal.lease_id)
             else:
                 self._shared.unanswered -= 1
                 self._answer(renewal.lease_id, renewal.ttl_seconds)
