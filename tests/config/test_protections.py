@@ -9,7 +9,7 @@ import pytest
 from pyetcd.config.assemble import from_settings
 from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.config_file import check_ignored_settings, parse_file
-from pyetcd.config.flags import parse_arguments, without_secrets
+from pyetcd.config.flags import FlagError, parse_arguments, without_secrets
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.server.port.tls.certificates import Certificates
 from pyetcd.server.port.tls.self_signed import with_certificates
@@ -149,3 +149,15 @@ def test_a_password_in_a_url_is_refused_and_not_shown(flag: str) -> None:
         validate(configured(flag))
     shown = " ".join([str(refusal.value), *without_secrets([flag, *flag.split("=", 1)])])
     assert ("hush" in shown, shown.count("//***@")) == (False, 2)
+
+
+def test_a_password_in_an_endpoint_without_a_scheme_is_not_shown() -> None:
+    shown = without_secrets(["--discovery-endpoints", "me:hush@a:1,b:1,http://me:hush@c:1"])
+    assert shown == ["--discovery-endpoints", "***@a:1,b:1,http://***@c:1"]
+
+
+@pytest.mark.parametrize("url", ["me:hush@a:1", "http://me:hush/more@a:1", "http://me:hush#more@a:1"])
+def test_the_error_about_a_malformed_url_shows_no_password(url: str) -> None:
+    with pytest.raises(FlagError) as refusal:
+        configured(f"--advertise-client-urls={url}")
+    assert "hush" not in str(refusal.value)

@@ -210,6 +210,8 @@ def _split(text: str) -> Url:
         raise UrlError(refuse + "missing ']' in host")
     after = host.partition("]")[2] if host.startswith("[") else host[host.find(":") :]
     if ":" in host and after and _PORT.fullmatch(after) is None:
+        if "@" not in (authority or "") and without_passwords(text) != text:
+            after = ":***"  # a password's beginning, up to a "/", "?" or "#"
         raise UrlError(f"{refuse}invalid port {quote(after)} after host")
     if host.startswith("["):
         host = host.replace("%25", "%", 1)  # a URL escapes the sign before an IPv6 zone
