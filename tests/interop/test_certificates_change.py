@@ -207,3 +207,30 @@ def test_invalid_certificate_files_leave_the_old_ones_in_use(server: TlsServer, 
     key.write_bytes(kept)
     until(lambda: "certificates were loaded again" in server.printed.text())
     assert serial(server, authority) == old
+
+
+@pytest.mark.parametrize("invalid", ["key", "ca"])
+def test_a_revocation_closes_a_connection_while_another_file_is_invalid(
+    server: TlsServer, authority: Authority, invalid: str
+) -> None:
+    with (
+        closing(connected(server.port, context(authority, "worker"))) as staying,
+        closing(connected(server.port, context(authority, "leaver"))) as leaving,
+    ):
+        assert all(ask(each).startswith(b"HTTP/1.1 200") for each in (staying, leaving))
+        path = authority.ca if invalid == "ca" else authority.directory / "server.key"
+        path.write_bytes(b"nonsense")
+        authority.revoke("leaver")
+        assert "revoked" in server.rejected(1)[0]["error"]
+        assert not ask(leaving)
+        assert ask(staying).startswith(b"HTTP/1.1 200")
+
+
+def test_an_authority_is_removed_while_the_key_is_invalid(
+    server: TlsServer, authority: Authority, tmp_path: Path
+) -> None:
+    leaver = context(authority, "leaver")
+    assert knock(server.port, leaver)
+    (authority.directory / "server.key").write_bytes(b"nonsense")
+    authority.ca.write_bytes(Authority(tmp_path / "new", "new").ca.read_bytes())
+    until(lambda: not knock(server.port, leaver))

@@ -7,7 +7,8 @@ Rules that hold here:
   edit alike. New connections use the new certificates. Existing connections stay open, unless the
   other side's certificate is now revoked, or its CA removed.
 * If the files do not match (a new certificate whose key has yet to arrive), a warning is logged and the old
-  ones stay in use. As in etcd, an unreadable revocation list rejects every client that has a certificate.
+  ones stay in use. That holds up neither a revocation nor the removal of a CA.
+* As in etcd, an unreadable revocation list rejects every client that has a certificate.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from typing import Final
+from typing import Final, TypeVar
 
 from pyetcd._native import FAILURES, ClientTls, Tls
 from pyetcd.base import logs
@@ -26,6 +27,9 @@ from pyetcd.store.storage.files import Files
 
 PERIOD_SECONDS: Final = 0.25
 _NO_AUTHORITY: Final = "no certificate "  # begins each error about a CA file without a usable one
+
+Settings = TypeVar("Settings", Tls, ClientTls)
+Read = Callable[[str], bytes]
 
 _log = logs.get("embed")
 
@@ -76,10 +80,7 @@ class Certificates:
     def serve(self, side: TlsConfig, *, check_address: bool) -> Tls:
         """Return the TLS settings for one side's listeners, or raise BadCertificate. With `check_address`, a
         client must connect from a host that its certificate names."""
-        held = _contents(self._files, _paths(side))
-        tls = self._serving(side, check_address=check_address)
-        self._watch(side, held, lambda: tls.replace(self._serving(side, check_address=check_address)))
-        return tls
+        return self._follow(side, lambda read: self._serving(side, read, check_address=check_address))
 
     def dial(self, side: TlsConfig, server_name: str) -> ClientTls | None:
         """Return the TLS settings for dialling other members, or None if none are configured.
@@ -91,10 +92,7 @@ class Certificates:
         is_strict = side.allowed_cns or side.allowed_hostnames or self._suites or self._lowest > LOWEST
         if not has_files and not is_strict:
             return None
-        held = _contents(self._files, _paths(side))
-        tls = self._dialling(side, server_name)
-        self._watch(side, held, lambda: tls.replace(self._dialling(side, server_name)))
-        return tls
+        return self._follow(side, lambda read: self._dialling(side, read, server_name))
 
     def watch(self, side: TlsConfig, reload: Callable[[], None]) -> None:
         """Call `reload` whenever the files change. An exception from it is logged."""
@@ -113,6 +111,34 @@ class Certificates:
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
 
+    def _follow(self, side: TlsConfig, build: Callable[[Read], Settings]) -> Settings:
+        """Build settings from a side's files, and replace them whenever those change."""
+        accepted: dict[str, bytes] = {}
+        own: Sequence[str] = side.cert_file, side.key_file, side.client_cert_file, side.client_key_file
+
+        def load(kept: Sequence[str]) -> Settings:
+            """Take the files `kept` as they were last accepted."""
+            texts = {path: accepted[path] for path in kept if path in accepted}
+            settings = build(lambda path: texts.get(path) or texts.setdefault(path, self._read(path)))
+            accepted.update(texts)
+            return settings
+
+        held = _contents(self._files, _paths(side))
+        tls = load(())
+
+        def reload() -> None:
+            try:
+                tls.replace(load(()))
+            except BadCertificate:
+                try:
+                    tls.replace(load(own))
+                except BadCertificate:
+                    tls.replace(load((*own, side.trusted_ca_file)))
+                raise
+
+        self._watch(side, held, reload)
+        return tls
+
     def _watch(self, side: TlsConfig, held: list[bytes | None], reload: Callable[[], None]) -> None:
         self._watched.append(_Watched(side, held, reload))
 
@@ -128,12 +154,12 @@ class Certificates:
                     watched.held = held
                     _again(watched)
 
-    def _serving(self, side: TlsConfig, *, check_address: bool) -> Tls:
-        self._check(side)
-        cert, key = self._read(side.cert_file), self._read(side.key_file)
+    def _serving(self, side: TlsConfig, read: Read, *, check_address: bool) -> Tls:
+        self._check(side, read)
+        cert, key = read(side.cert_file), read(side.key_file)
         if side.trusted_ca_file:
             _log.info("Loading cert pool", {"cs": [side.trusted_ca_file], "tlsinfo": describe(side)})
-        ca = self._read(side.trusted_ca_file) if side.trusted_ca_file else None
+        ca = read(side.trusted_ca_file) if side.trusted_ca_file else None
         try:
             tls = Tls(
                 cert,
@@ -153,13 +179,13 @@ class Certificates:
         self._use(side, {side.cert_file: cert, side.trusted_ca_file: ca})
         return tls
 
-    def _dialling(self, side: TlsConfig, server_name: str) -> ClientTls:
+    def _dialling(self, side: TlsConfig, read: Read, server_name: str) -> ClientTls:
         if not side.is_empty:
-            self._check(side)
+            self._check(side, read)
         cert_file, key_file = side.client_cert_file or side.cert_file, side.client_key_file or side.key_file
-        cert = self._read(cert_file) if cert_file else None
-        key = self._read(key_file) if key_file else None
-        ca = self._read(side.trusted_ca_file) if side.trusted_ca_file else None
+        cert = read(cert_file) if cert_file else None
+        key = read(key_file) if key_file else None
+        ca = read(side.trusted_ca_file) if side.trusted_ca_file else None
         crl = (_contents(self._files, [side.crl_file])[0] or b"") if side.crl_file else None
         try:
             tls = ClientTls(
@@ -183,7 +209,7 @@ class Certificates:
     def _use(self, side: TlsConfig, by_path: dict[str, bytes | None]) -> None:
         self.in_use.update({(side, path): pem for path, pem in by_path.items() if pem})
 
-    def _check(self, side: TlsConfig) -> None:
+    def _check(self, side: TlsConfig, read: Read) -> None:
         """Make the checks that etcd makes before it listens, in the same order."""
         if not self._has_suites:
             raise BadCertificate(
@@ -200,7 +226,7 @@ class Certificates:
             )
         dialling = side.client_cert_file, side.client_key_file
         if side.client_cert_file and dialling != (side.cert_file, side.key_file):
-            cert, key = (self._read(path) for path in dialling)
+            cert, key = (read(path) for path in dialling)
             try:
                 ClientTls(cert=cert, key=key)
             except ValueError as error:
