@@ -53,6 +53,23 @@ def test_writes_with_many_reads_wait_for_earlier_answers_and_one_given_up_is_not
     run(scenario())
 
 
+def test_a_write_whose_turn_has_come_does_not_wait_for_a_tick(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        config = configured(
+            tmp_path, memory_budget_bytes=BUDGET, heartbeat_interval_ms=500, election_timeout_ms=5000
+        )
+        async with serving(config, UnsyncedFiles()) as member:
+            await put(member, b"value", b"1")
+            clients, loop = Clients(member), asyncio.get_running_loop()
+            calls, began = [clients.begin(TXN, reading(b"k", 3000)) for _ in range(3)], loop.time()
+            clients.turn()
+            for call in calls:
+                await clients.answer(call, TxnResponse)
+            assert loop.time() - began < 0.5  # of virtual time
+
+    run(scenario())
+
+
 @pytest.mark.parametrize(("count", "is_served"), [(10, True), (16, False)])
 def test_nested_transactions_copy_no_more_than_a_flat_one_can(
     tmp_path: Path, count: int, is_served: bool

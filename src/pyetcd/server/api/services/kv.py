@@ -266,7 +266,7 @@ class KV:
         self._max_txn_ops = member.config.max_txn_ops
         self._outbox = outbox
         self._done: Done[int] = self._finish
-        self._pending = PendingOperations(outbox, member.responses.size_bytes // 4)
+        self._pending = PendingOperations(outbox, member.responses.size_bytes // 4, member.turn.soon)
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.KV/Range": self.range,
             "/etcdserverpb.KV/Put": self.put,

@@ -47,10 +47,14 @@ class _Transaction:
 
 
 class PendingOperations:
-    """The transactions of all connections. Their operations may take `limit_bytes`."""
+    """The transactions of all connections. Their operations may take `limit_bytes`.
 
-    def __init__(self, outbox: Outbox, limit_bytes: int) -> None:
+    `flush_soon` sends the proposals that are queued outside a turn of the loop.
+    """
+
+    def __init__(self, outbox: Outbox, limit_bytes: int, flush_soon: Callable[[], None]) -> None:
         self._outbox = outbox
+        self._flush_soon = flush_soon
         self._free = limit_bytes // OPERATION_BYTES
         self._by_connection: dict[int, int] = {}  # operations under way
         self._under_way: dict[int, _Transaction] = {}  # by call
@@ -105,6 +109,7 @@ class PendingOperations:
             while (line := self._lines.get(connection)) and self._begins(first := next(iter(line.values()))):
                 self._lines[connection] = self._lines.pop(connection)
                 self._take(first)
+                self._flush_soon()
 
     def _begins(self, transaction: _Transaction) -> bool:
         """Propose a transaction if it may begin, and return whether it may."""
