@@ -73,6 +73,23 @@ def test_a_stream_that_must_wait_gets_its_events_later():
     asyncio.run(scenario())
 
 
+def test_equal_watchers_of_a_stream_need_only_one_turn_for_a_message():
+    async def scenario():
+        history, answers = History(), []
+        history.must_wait = lambda call: answers.pop() if answers else True
+        stream = history.watch(GREEDY, b"k", history.store.revision)
+        history.hub.create(stream, 3, Shape(b"k", None), history.store.revision)
+        while len(stream.stalled) < 2:
+            await asyncio.sleep(0)
+        answers.append(False)  # as the service does once after each wait
+        history.hub.writable(stream)
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert history.events(stream) == 2
+
+    asyncio.run(scenario())
+
+
 def test_the_watcher_that_stalled_first_goes_on_first_and_then_the_one_furthest_behind(monkeypatch):
     monkeypatch.setattr(catchup, "ADMIT_PER_TURN", 1)
 

@@ -204,7 +204,7 @@ class Sender:
         self.full.update([call for call, backlog in sent if backlog > self._backlog_bytes_max])
 
     def _ask_for_room(self, calls: list[int]) -> None:
-        for call in calls:
+        for call in dict.fromkeys(calls):  # a stream that has had its turn would wait again if asked twice
             if call not in self.full and self._must_wait(call):
                 self.full.add(call)
 
