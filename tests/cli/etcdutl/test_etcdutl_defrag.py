@@ -62,8 +62,22 @@ def test_buckets_stay_even_the_empty_ones(utl: Utl, database: Path) -> None:
     assert content(database)[b"empty"] == {}
 
 
+@pytest.mark.parametrize("has_checksums", [False, True])
+def test_the_copy_has_checksums_if_the_database_had(utl: Utl, database: Path, has_checksums: bool) -> None:
+    """A start learns from them that pyetcd wrote the database, which then cannot be ahead of its log."""
+    if not has_checksums:
+        database.with_name("db.sum").unlink()
+    assert utl("defrag", "--data-dir", "data").code == 0
+    backend = Backend.open(OsFiles(), str(database), None)
+    is_checked = backend.database.checked_sums
+    backend.discard()
+    assert is_checked == has_checksums
+
+
 def test_stale_checksums_report_no_damage_and_are_replaced(database: Path) -> None:
+    stale = database.with_name("db.sum").read_bytes()
     defragment_at(database, OsFiles())
+    database.with_name("db.sum").write_bytes(stale)  # as after a crash between the two renames
     backend = Backend.open(OsFiles(), str(database), None)
     backend.put(META, b"term", bytes(7) + b"\1")
     close_now(backend)
@@ -72,11 +86,12 @@ def test_stale_checksums_report_no_damage_and_are_replaced(database: Path) -> No
 
 def test_killed_at_any_step_it_leaves_the_database_or_its_copy(database: Path) -> None:
     before = content(database)
-    original = database.read_bytes()
+    originals = {path: path.read_bytes() for path in database.parent.iterdir()}
     steps = steps_of(lambda files: defragment_at(database, files))
     assert len(steps) > 10
     for last in range(len(steps)):
-        database.write_bytes(original)
+        for path, original in originals.items():
+            path.write_bytes(original)
         with pytest.raises(Killed):
             defragment_at(database, StepFiles(last))
         assert content(database) == before, steps[last]
@@ -93,10 +108,11 @@ def test_the_copy_is_synced_before_it_is_renamed(database: Path) -> None:
 
 
 def test_a_full_disk_leaves_the_database_as_it_was(database: Path) -> None:
-    original = database.read_bytes()
+    original, sums = database.read_bytes(), database.with_name("db.sum").read_bytes()
     full = OSError(errno.ENOSPC, "No space left on device")
     steps = steps_of(lambda files: defragment_at(database, files))
     database.write_bytes(original)
+    database.with_name("db.sum").write_bytes(sums)
     for last, (kind, name) in enumerate(steps):
         if kind in ("write", "truncate", "create") and name.endswith(PREFIX + "defrag"):
             with pytest.raises(OSError, match="No space"):

@@ -1,7 +1,6 @@
 """`defrag`: rewrites a stopped member's database without its free pages, using `store.storage.defrag`.
 
-The database stays locked throughout. The checksum file `db.sum` describes the old pages and becomes invalid,
-because the new meta page has no seal that refers to it. The next server start computes new checksums.
+The database stays locked throughout. A valid checksum file `db.sum` is replaced by that of the copy.
 """
 
 from __future__ import annotations

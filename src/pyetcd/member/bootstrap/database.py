@@ -82,8 +82,7 @@ class DatabaseOpener:
             return backend
         path = backend.path
         try:
-            # The checksums tell `invariants.may_be_ahead` which program has written the database.
-            defragment_now(self.files, backend, checksums=backend.database.checked_sums)
+            defragment_now(self.files, backend)
         finally:
             backend.discard()
         return self._open(path)

@@ -311,24 +311,22 @@ class _Copy:
 
 
 def defragment_now(
-    files: Files,
-    backend: Backend,
-    reached: Callable[[int], object] = lambda copied: None,
-    *,
-    checksums: bool = False,
+    files: Files, backend: Backend, reached: Callable[[int], object] = lambda copied: None
 ) -> None:
     """Defragment an unused database synchronously. Reopen the backend afterwards.
 
     On DatabaseError or OSError the database is unchanged. `reached` receives the number of bytes copied so
-    far, and finally the database's size. With `checksums`, the copy gets its own `db.sum`.
+    far, and finally the database's size. The copy has checksums only if the database had them, because they
+    tell a start which program has written it.
     """
-    path = backend.path
+    path, checksums = backend.path, backend.database.checked_sums
     took = logs.stopwatch()
     before = backend.size_bytes, backend.size_in_use_bytes
     _log.info("defragmenting", {"path": path, **_size_fields(before)})
     directory = path.rpartition("/")[0] or "."
     copy = f"{directory}/{PREFIX}defrag"
     _remove(files, copy)
+    _remove(files, copy + ".sum")
     pin = backend.pin()
     try:
         after = _copy_now(files, pin, copy, reached, checksums)
