@@ -85,6 +85,12 @@ class Parked:
                 break
             waiting.popleft().run()
 
+    def release_all(self) -> None:
+        """Run all waiting callbacks, whatever their index."""
+        waiting, self._waiting = self._waiting, deque()
+        for waiter in waiting:
+            waiter.run()
+
     def expire(self, now: float) -> None:
         waiting = self._waiting
         while waiting and waiting[0].deadline <= now:
@@ -208,10 +214,10 @@ class Leases:
         self.lessor.demote()
         if self._until_primary:
             self._until_primary.release(0)
-        # Only holds wait there, for entries that the next leader may overwrite.
-        self._until_changed = Parked(self._config.request_timeout_seconds, errors.TIMEOUT)
         for hold in list(self._holds):
             hold.resume()
+        # The next leader may overwrite the entries that these wait for. Some have outlasted their holds.
+        self._until_changed.release_all()
 
     def applied(self) -> None:
         """Wake the requests whose entries have now been applied."""

@@ -453,6 +453,18 @@ def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
     assert (line.answers, line.end) == ([(1, 3)], None), "the end of its wait no longer concerns it"
 
 
+def test_a_renewal_that_has_outlasted_its_hold_goes_to_the_next_leader() -> None:
+    line, reads = uncertain_at_the_last_second(1)
+    line.committed_index += 1
+    line.ask(1)
+    line.loop.advance(1)
+    reads.pop()[0]()  # from now on it waits for the log
+    line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 0.5)
+    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, fail: answered(3))
+    line.leases.demote()
+    assert (line.answers, line.end, line.shared.under_way) == ([(1, 3)], None, 0)
+
+
 def test_a_lease_does_not_end_while_its_renewal_waits_for_the_log() -> None:
     line = primary()
     line.grant(1)
