@@ -290,6 +290,18 @@ def test_an_answer_passes_waiting_renewals_that_end_one_by_one() -> None:
     assert (1, TTL) in line.answers
 
 
+def test_an_error_passes_a_waiting_renewal_so_that_the_client_opens_another_stream() -> None:
+    line = behind_an_expired_lease(GO_CLIENT)
+    line.member.auth.enabled = True
+    line.member.identity = Mock(caller=Mock(side_effect=errors.INVALID_AUTH_TOKEN))
+    line.ask(2)
+    line.loop.advance(0.5)
+    assert line.answers == [(2, TTL)]
+    assert line.end == (errors.INVALID_AUTH_TOKEN.code, errors.INVALID_AUTH_TOKEN.message)
+    line.apply()
+    assert (line.answers, line.shared.unanswered, line.shared.under_way) == ([(2, TTL)], 0, 0)
+
+
 def test_an_unknown_lease_has_a_ttl_of_0() -> None:
     line = primary()
     line.ask(7, 0)

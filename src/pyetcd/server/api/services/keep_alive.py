@@ -6,7 +6,8 @@
   a stream at a follower renews only one lease in each round trip.
 * The answers keep the order of the requests, and so does an error, which ends the stream.
 * Some clients match answers by ID, and give a lease up that gets none for a whole TTL. For them alone,
-  a renewal that waits long holds up no answer, except a later TTL of 0 for its own lease.
+  a renewal that waits long holds up no answer, except a later TTL of 0 for its own lease. Nor does it hold
+  up an error: they repeat their unanswered renewals on a new stream.
 * A client counts a TTL from its answer. So a renewal whose answer was held up is repeated first.
 * When the client closes its side, the stream answers all its requests and then ends.
 * A stream whose client does not read renews nothing.
@@ -356,9 +357,9 @@ class KeepAlive:
         self.go_on()
 
     def _answer_decided(self) -> None:
-        """Answer the renewals that have a TTL, or repeat them if that is too old. Errors stay in order.
+        """Answer the renewals that have a TTL, or repeat them if that is too old. Then end at any error.
 
-        So does a lease's end among its renewals, because a confirmation behind it would seem to revive it.
+        A lease's end stays behind its earlier renewals, because their confirmation would seem to revive it.
         """
         now = self._shared.clock()
         waiting: deque[_Renewal] = deque()
@@ -375,6 +376,10 @@ class KeepAlive:
                 self._shared.unanswered -= 1
                 self._answer(renewal.lease_id, renewal.ttl_seconds)
         self._unanswered = waiting
+        for renewal in waiting:
+            if renewal.error is not None:
+                self.end(renewal.error)
+                return
 
     def _repeat_held(self) -> None:
         """Begin all renewals again that have succeeded and are not answered."""
