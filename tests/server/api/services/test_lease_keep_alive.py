@@ -266,10 +266,26 @@ def test_the_end_of_a_lease_does_not_pass_an_earlier_renewal_of_that_lease() -> 
     line.ask(1, 1, 2)
     forwarded[1](0)
     forwarded[2](0)
-    line.loop.advance(1)
+    line.loop.advance(0.4)
     assert line.answers == [(2, 0)]
     forwarded[0](TTL)  # from before the revocation
     assert line.answers == [(2, 0), (1, TTL), (1, 0)]
+
+
+@pytest.mark.parametrize("ahead", [(), (2,)], ids=["in order", "out of order"])
+@pytest.mark.parametrize("ttl", [TTL, 0], ids=["granted again", "still gone"])
+def test_the_end_of_a_lease_that_was_held_up_is_asked_for_again(ahead: tuple[int, ...], ttl: int) -> None:
+    line, forwarded = go_client_at_a_follower()
+    line.ask(*ahead, 1, 1)
+    forwarded.pop()(0)
+    line.loop.advance(3)
+    forwarded.pop()(TTL)  # from before the revocation
+    line.loop.advance(0.3)
+    assert line.answers == [(1, TTL)]
+    line.loop.advance(3)  # however long the repetition takes, its answer is fresh
+    forwarded.pop()(ttl)
+    line.loop.advance(0.3)
+    assert (line.answers, len(forwarded)) == ([(1, TTL), (1, ttl)], len(ahead))
 
 
 def test_a_confirmation_passes_an_earlier_renewal_of_its_lease() -> None:
@@ -667,10 +683,24 @@ def test_a_renewal_whose_answer_was_held_up_is_repeated_first() -> None:
         renewal.answered(ttl)
     line.loop.advance(3)
     forwarded[0].answered(0)
-    assert (line.answers, [each.lease for each in forwarded[4:]]) == ([(1, 0)], [2, 4])
+    assert (line.answers, [each.lease for each in forwarded[4:]]) == ([(1, 0)], [2, 3, 4])
     forwarded[4].answered(TTL)
-    forwarded[5].fail(errors.LEASE_NOT_FOUND())
+    forwarded[5].answered(0)
+    forwarded[6].fail(errors.LEASE_NOT_FOUND())
     assert line.answers == [(1, 0), (2, TTL), (3, 0), (4, 0)]
+
+
+def test_neither_an_error_nor_a_fresh_ttl_of_0_is_repeated() -> None:
+    line, forwarded = following()
+    line.ask(1, 2, 3, 4)
+    forwarded[1].answered(TTL)
+    forwarded[3].fail(errors.TIMEOUT())
+    line.loop.advance(3)
+    forwarded[2].answered(0)
+    forwarded[0].answered(0)
+    assert [each.lease for each in forwarded[4:]] == [2]
+    forwarded[4].answered(TTL)
+    assert (line.answers, line.end) == ([(1, 0), (2, TTL), (3, 0)], (UNAVAILABLE, errors.TIMEOUT.message))
 
 
 def test_a_long_queue_is_answered_in_slices() -> None:

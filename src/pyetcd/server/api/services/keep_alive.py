@@ -8,7 +8,8 @@
 * Some clients match answers by ID, and give a lease up that gets none for a whole TTL. For them alone,
   a renewal that waits long holds up no answer, except a later TTL of 0 for its own lease. Nor does it hold
   up an error: they repeat their unanswered renewals on a new stream.
-* A client counts a TTL from its answer. So a renewal whose answer was held up is repeated first.
+* A client counts a TTL from its answer, and an ID that was unknown may be granted again. So a renewal whose
+  answer was held up is repeated first. That ends, because no other renewal holds up the oldest.
 * When the client closes its side, the stream answers all its requests and then ends.
 * A stream whose client does not read renews nothing.
 
@@ -138,6 +139,10 @@ class _Renewal:
             told = error if isinstance(error, EtcdError) else EtcdError(UNKNOWN, str(error))
             self.error = EtcdError(told.code, told.message)  # its traceback may hold this renewal
         self._decide(0)
+
+    def is_stale(self, at: float) -> bool:
+        """Return whether it has a TTL, even of 0, that is too old to be sent at this loop time."""
+        return self.ttl_seconds != _UNDECIDED and self.error is None and self.decided_at + STALE_SECONDS < at
 
     def _decide(self, ttl_seconds: int) -> None:
         self.ttl_seconds = ttl_seconds
@@ -338,7 +343,7 @@ class KeepAlive:
             return False
         if renewal.error is not None:
             self.end(renewal.error)
-        elif renewal.ttl_seconds and renewal.decided_at + STALE_SECONDS < self._held_until:
+        elif renewal.decided_at + STALE_SECONDS < self._held_until:
             self._repeat_held()
         else:
             self._unanswered.popleft()
@@ -365,10 +370,10 @@ class KeepAlive:
         waiting: deque[_Renewal] = deque()
         waiting_ids: set[int] = set()
         for renewal in self._unanswered:
-            if renewal.ttl_seconds > 0 and renewal.decided_at + STALE_SECONDS < now:
+            ends_too_soon = renewal.ttl_seconds == 0 and renewal.lease_id in waiting_ids
+            if renewal.is_stale(now) and not ends_too_soon:
                 renewal.ttl_seconds = _UNDECIDED
                 self._unbegun.append(renewal)
-            ends_too_soon = renewal.ttl_seconds == 0 and renewal.lease_id in waiting_ids
             if renewal.ttl_seconds == _UNDECIDED or renewal.error is not None or ends_too_soon:
                 waiting.append(renewal)
                 waiting_ids.add(renewal.lease_id)
@@ -382,9 +387,12 @@ class KeepAlive:
                 return
 
     def _repeat_held(self) -> None:
-        """Begin all renewals again that have succeeded and are not answered."""
+        """Begin all renewals again that have succeeded and are not answered, and those with a stale TTL of 0.
+
+        A fresh 0 is kept: it needs a quorum, so repeating it could make the others stale once more.
+        """
         for renewal in reversed(self._unanswered):
-            if renewal.ttl_seconds > 0:
+            if renewal.ttl_seconds > 0 or renewal.is_stale(self._held_until):
                 renewal.ttl_seconds = _UNDECIDED
                 self._unbegun.appendleft(renewal)
 
