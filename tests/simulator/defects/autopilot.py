@@ -30,7 +30,7 @@ IMAGINED = (
         "the autopilot founds a cluster beside the one that it has seen",
         (
             "server/autopilot/rejoining.py",
-            "not running and await pleas.are_empty(self._wire, silent)",
+            "not running and await id_requests.are_empty(self._wire, silent)",
             "not running",
         ),
         schedule="a_majority_without_data_founds_nothing_until_its_marks_are_deleted",
