@@ -683,10 +683,9 @@ def test_a_renewal_whose_answer_was_held_up_is_repeated_first() -> None:
         renewal.answered(ttl)
     line.loop.advance(3)
     forwarded[0].answered(0)
-    assert (line.answers, [each.lease for each in forwarded[4:]]) == ([(1, 0)], [2, 3, 4])
+    assert (line.answers, [each.lease for each in forwarded[4:]]) == ([(1, 0)], [2, 4])
     forwarded[4].answered(TTL)
-    forwarded[5].answered(0)
-    forwarded[6].fail(errors.LEASE_NOT_FOUND())
+    forwarded[5].fail(errors.LEASE_NOT_FOUND())
     assert line.answers == [(1, 0), (2, TTL), (3, 0), (4, 0)]
 
 

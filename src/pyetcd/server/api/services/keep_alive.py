@@ -8,8 +8,8 @@
 * Some clients match answers by ID, and give a lease up that gets none for a whole TTL. For them alone,
   a renewal that waits long holds up no answer, except a later TTL of 0 for its own lease. Nor does it hold
   up an error: they repeat their unanswered renewals on a new stream.
-* A client counts a TTL from its answer, and an ID that was unknown may be granted again. So a renewal whose
-  answer was held up is repeated first. That ends, because no other renewal holds up the oldest.
+* A client counts a TTL from its answer. So a renewal whose answer was held up is repeated first. For clients
+  that match by ID, so is one that got a 0, because its ID may have been granted again.
 * When the client closes its side, the stream answers all its requests and then ends.
 * A stream whose client does not read renews nothing.
 
@@ -343,7 +343,9 @@ class KeepAlive:
             return False
         if renewal.error is not None:
             self.end(renewal.error)
-        elif renewal.decided_at + STALE_SECONDS < self._held_until:
+        elif renewal.decided_at + STALE_SECONDS < self._held_until and (
+            renewal.ttl_seconds or self._matches_by_id()
+        ):
             self._repeat_held()
         else:
             self._unanswered.popleft()
@@ -352,9 +354,12 @@ class KeepAlive:
             self._answer(renewal.lease_id, renewal.ttl_seconds)
         return True
 
+    def _matches_by_id(self) -> bool:
+        return classify(self.meta, self.call) in MATCHING_LEASES
+
     def _overtake(self, watched: _Renewal) -> None:
         """Send the answers out of order if `watched` is still unanswered, and the client can take them."""
-        if classify(self.meta, self.call) not in MATCHING_LEASES:
+        if not self._matches_by_id():
             return  # it still counts as watching, so that no further timer is set
         self._is_watching = False
         if not self.is_full and watched in self._unanswered:
@@ -387,12 +392,14 @@ class KeepAlive:
                 return
 
     def _repeat_held(self) -> None:
-        """Begin all renewals again that have succeeded and are not answered, and those with a stale TTL of 0.
+        """Begin all renewals again that have succeeded and are not answered.
 
-        A fresh 0 is kept: it needs a quorum, so repeating it could make the others stale once more.
+        A 0 takes longer, so repeating it can make the others stale once more. It is repeated only if it is
+        stale, and its client would take it for the end of a later lease with that ID.
         """
+        repeats_ends = self._matches_by_id()
         for renewal in reversed(self._unanswered):
-            if renewal.ttl_seconds > 0 or renewal.is_stale(self._held_until):
+            if renewal.ttl_seconds > 0 or (repeats_ends and renewal.is_stale(self._held_until)):
                 renewal.ttl_seconds = _UNDECIDED
                 self._unbegun.appendleft(renewal)
 
