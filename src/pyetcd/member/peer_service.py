@@ -90,9 +90,10 @@ class PeerService:
                 ttls.append(await renewal.ttl.wait())
             except errors.EtcdError as error:
                 ttls.append(0 if isinstance(error, errors.LEASE_NOT_FOUND) else ASK_AGAIN)
-        stale = asyncio.get_running_loop().time() - STALE_SECONDS  # a client counts a TTL from its answer
+        # A client counts a TTL from its answer, and an ID that was unknown may have been granted since.
+        stale = asyncio.get_running_loop().time() - STALE_SECONDS
         return [
-            ASK_AGAIN if ttl > 0 and renewal.renewed_at < stale else ttl
+            ASK_AGAIN if renewal.decided_at < stale else ttl
             for renewal, ttl in zip(renewals, ttls, strict=True)
         ]
 
@@ -184,14 +185,14 @@ class _Renewal:
 
     def __init__(self) -> None:
         self.ttl: Outcome[int] = Outcome(asyncio.get_running_loop())
-        self.renewed_at = 0.0
+        self.decided_at = 0.0
 
     def may_renew(self, lease_id: int) -> bool:
         return not self.ttl.has_ended  # the follower has checked the client's permission
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
+        self.decided_at = asyncio.get_running_loop().time()
         if ttl_seconds:
-            self.renewed_at = asyncio.get_running_loop().time()
             self.ttl.succeed(ttl_seconds)
         else:
             self.failed(errors.LEASE_NOT_FOUND())

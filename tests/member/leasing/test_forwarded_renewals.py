@@ -119,8 +119,9 @@ def test_a_batch_waits_for_its_renewals_only_if_it_says_that_it_may(tmp_path: Pa
     run(work())
 
 
-def test_a_batch_that_has_waited_confirms_no_renewal_from_before_the_wait(tmp_path: Path) -> None:
-    """Its client would count the TTL from the answer, and the lease would end before that."""
+def test_a_batch_that_has_waited_has_no_answer_from_before_the_wait(tmp_path: Path) -> None:
+    """Its client would count the TTL from the answer, and the lease would end before that. An ID that was
+    unknown may have been granted since."""
 
     async def work() -> None:
         async with granted(tmp_path) as (leader, voters):
@@ -128,7 +129,12 @@ def test_a_batch_that_has_waited_confirms_no_renewal_from_before_the_wait(tmp_pa
             for member in voters:
                 voters.disk(member).seconds = 0.9
             await asyncio.sleep(2.01)
-            assert await PeerService(leader).renew_all([LEASE, LEASE + 1]) == [ASK_AGAIN, 0]
+            unknown = LEASE + 2
+            assert await PeerService(leader).renew_all([LEASE, unknown, LEASE + 1]) == [
+                ASK_AGAIN,
+                ASK_AGAIN,
+                0,
+            ]
 
     run(work())
 
