@@ -80,6 +80,12 @@ class PeerService:
         return await renewal.ttl.wait()
 
     async def renew_all(self, leases: Sequence[int]) -> Sequence[int]:
+        """Renew a batch, and once more if its waits have left answers stale. The follower would ask for each
+        of those alone."""
+        ttls = await self._renew_side_by_side(leases)
+        return await self._renew_side_by_side(leases) if ASK_AGAIN in ttls else ttls
+
+    async def _renew_side_by_side(self, leases: Sequence[int]) -> Sequence[int]:
         renewals = [_Renewal() for _ in leases]
         for lease_id, renewal in zip(leases, renewals, strict=True):
             self._member.renewals.renew(lease_id, renewal)

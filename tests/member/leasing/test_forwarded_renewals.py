@@ -130,11 +130,13 @@ def test_a_batch_that_has_waited_has_no_answer_from_before_the_wait(tmp_path: Pa
                 voters.disk(member).seconds = 0.9
             await asyncio.sleep(2.01)
             unknown = LEASE + 2
-            assert await PeerService(leader).renew_all([LEASE, unknown, LEASE + 1]) == [
-                ASK_AGAIN,
-                ASK_AGAIN,
-                0,
-            ]
+            batch = asyncio.ensure_future(PeerService(leader).renew_all([LEASE, unknown, LEASE + 1]))
+            await asyncio.sleep(0.1)  # the first two are decided, and the third waits for its revocation
+            leader.leases.lessor.grant(unknown, 30)
+            assert await batch == [TTL_SECONDS, 30, 0]
+            assert (
+                leader.leases.lessor.remaining_seconds(leader.leases.lessor.lookup(LEASE)) > TTL_SECONDS - 0.5
+            )
 
     run(work())
 
