@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from pyetcd.base import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.mangled import ADVICE
 from pyetcd.cli.etcdutl.paths import patiently, reason, said
 from pyetcd.store.storage.bolt import DatabaseError, NotADatabase
 from pyetcd.store.storage.files import OsFiles
@@ -36,7 +35,7 @@ def whole(call: Invocation) -> Iterator[Inspection]:
     try:
         inspected = patiently(lambda: Inspection.open(files, path), call.number("timeout"))
     except NotADatabase:
-        raise ArgumentError(f"invalid database{ADVICE}") from None
+        raise ArgumentError("invalid database") from None
     except (DatabaseError, OSError) as error:
         raise ArgumentError(reason(error)) from None
     try:
