@@ -142,10 +142,13 @@ def test_metrics_that_pages_name_exist() -> None:
         for name in re.findall(r"\b((?:etcd|pyetcd|process)_[a-z0-9_]+\*?)", page.read_text()):
             shown = re.sub(r"_(bucket|sum|count)$", "", name)
             exists = shown in known or fnmatch.filter(known, name)
-            assert exists or name in FIXTURES, f"{page.relative_to(ROOT)}: {name}"
+            assert exists or name in NO_METRICS, f"{page.relative_to(ROOT)}: {name}"
 
 
-FIXTURES = {
+NO_METRICS = {  # fixtures, a folder, and options of .proto files
+    "etcd_names",
+    "etcd_version_field",
+    "etcd_version_msg",
     "etcd_factory",
     "etcd_client",
     "etcd_cluster",
