@@ -40,9 +40,9 @@ def test_a_pipe_gives_the_same_database_as_a_file(
     ("cause", "change"),
     [
         ("is empty", lambda data: b""),
-        ("is cut off", lambda data: data[:40_000]),
+        ("cut off", lambda data: data[:40_000]),
         ("expected sha256", lambda data: data[:-32] + bytes(32)),
-        ("gzip", gzip.compress),
+        ("packed", gzip.compress),
     ],
 )
 def test_a_bad_stream_leaves_nothing(

@@ -3,5 +3,5 @@
 from typing import Final
 
 ADVICE: Final = (
-    " (if the file was packed, cut off, or sent through a terminal or PowerShell, get the original)"
+    " (if the file is empty, cut off, packed, or was sent through a terminal or PowerShell, get the original)"
 )
