@@ -11,7 +11,7 @@ PRELUDE = """
 import atexit, threading, time
 
 atexit.register(lambda: last_handler())  # before the import, so that it runs after the client's
-from pyetcd.client import _thread_starts
+from pyetcd.client import thread_starts
 from pyetcd.client.blocking import runtime
 """
 
@@ -49,13 +49,13 @@ def last_handler():
     print(slow.ident is not None)
 
 slow = Slow(daemon=True)
-runtime.spawn(lambda: _thread_starts.start(slow), "monitor")
+runtime.spawn(lambda: thread_starts.start(slow), "monitor")
 has_begun.wait()
 """
 
 
 def output_of(program, pause):
-    source = f"{PRELUDE}\n_thread_starts.PAUSE_SECONDS = {pause}\n{program}"
+    source = f"{PRELUDE}\nthread_starts.PAUSE_SECONDS = {pause}\n{program}"
     return subprocess.check_output([sys.executable, "-c", source], stderr=subprocess.STDOUT, text=True)
 
 

@@ -237,14 +237,12 @@ def test_our_proxy_with_one_endpoint_gives_the_answers_of_etcd(scene: Scene, ear
 
 def test_discovery_moves_on(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     async def register() -> None:
-        async with aclosing(EtcdRegistry(config, OsFiles())) as registry:
-            await registry.put("members/a", "url")
-        async with (
-            aclosing(EtcdRegistry(config, OsFiles())) as registry,
-            asyncio.timeout(SECONDS),
-            aclosing(registry.watch("members/", 1)) as news,
-        ):
+        writer, watcher = EtcdRegistry(config, OsFiles()), EtcdRegistry(config, OsFiles())
+        await writer.put("members/a", "url")
+        async with asyncio.timeout(SECONDS), aclosing(watcher.watch("members/", 1)) as news:
             assert [each.key for each in await anext(news)] == ["members/a"]
+        await writer.close()
+        await watcher.close()
 
     monkeypatch.setattr("os.urandom", bytes)  # the client begins with its first endpoint
     patience = {"dial_timeout_seconds": SECONDS, "request_timeout_seconds": SECONDS}

@@ -11,7 +11,7 @@ from tests.mutation import drive, trials
 from tests.mutation.mutants import Mutant, mutants_of, named, sample
 from tests.mutation.probe import Reach
 
-MODULE = "lease/clock.py"
+MODULE = "store/lease/clock.py"
 TEXT = '''\
 LIMIT = 3
 
@@ -26,6 +26,7 @@ class Clock:
 '''
 PROJECT = {
     "src/pyetcd/__init__.py": "",
+    "src/pyetcd/store/__init__.py": "",
     "src/pyetcd/store/lease/__init__.py": "",
     f"src/pyetcd/{MODULE}": """\
 def tested(a, b):
@@ -89,12 +90,12 @@ def test_only_what_a_function_does_is_mutated() -> None:
 
 def test_a_mutant_is_found_by_its_name_after_other_lines_have_changed(tmp_path: Path) -> None:
     mutant = mutants_of(MODULE, TEXT)[1]
-    (tmp_path / "lease").mkdir()
+    (tmp_path / "store/lease").mkdir(parents=True)
     (tmp_path / MODULE).write_text(TEXT.replace("self.last = by", "self.first()\n        self.second()"))
     assert (
         changed(named(tmp_path, mutant.name)) == changed(named(tmp_path, f"{MODULE}:11")) == changed([mutant])
     )
-    assert len(named(tmp_path, f"{MODULE}:Clock")) == len(named(tmp_path, "lease")) == 3
+    assert len(named(tmp_path, f"{MODULE}:Clock")) == len(named(tmp_path, "store/lease")) == 3
     assert named(tmp_path, f"{MODULE}:Clo") == []
 
 
@@ -133,7 +134,7 @@ def test_only_a_failure_that_the_mutant_causes_kills_it(
     monkeypatch.setattr(trials, "LIMIT_SECONDS", 1.0)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # ours needs the real package
 
-    assert drive.main(["--workers=1", "--seeds=2", "lease"], tmp_path) == 1
+    assert drive.main(["--workers=1", "--seeds=2", "store/lease"], tmp_path) == 1
 
     printed = capsys.readouterr().out
     lines = [line for line in printed.splitlines() if line.startswith(drive.VERDICTS)]
@@ -145,5 +146,5 @@ def test_only_a_failure_that_the_mutant_causes_kills_it(
         "excused": "equivalent",
     }
     assert "- return a + b\n    + return a - b" in printed
-    assert printed.split()[-6:] == ["lease", "5", "2", "1", "1", "1"]
+    assert printed.split()[-6:] == ["store/lease", "5", "2", "1", "1", "1"]
     assert (tmp_path / "src" / "pyetcd" / MODULE).read_text() == PROJECT[f"src/pyetcd/{MODULE}"]

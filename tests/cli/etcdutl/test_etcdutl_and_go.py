@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.cli.etcdutl.mangled import ADVICE
 from tests.cli.etcdutl.help_shape import shape
 from tests.cli.etcdutl.utl_runner import Made, Utl, content
 from tests.interop.servers import GoEtcd, free_port
@@ -121,7 +122,7 @@ def test_the_same_command_lines_have_the_same_outcome(
         )
         ours = utl(*line.split())
         assert (ours.code, ours.out) == (theirs.returncode, theirs.stdout), line
-        assert _masked(ours.err) == _masked(theirs.stderr), line
+        assert _masked(ours.err.replace(ADVICE, "")) == _masked(theirs.stderr), line
 
     for line in LINES:
         same_ends(line)

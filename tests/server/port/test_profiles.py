@@ -93,7 +93,7 @@ def test_the_stacks_of_tasks_and_threads_are_served(member: Etcd) -> None:
     assert text.startswith("tasks: ")
     assert "_serve" in text, "the task that serves"
     assert "\nthreads: " in text
-    assert "plain_http/pprof.py" in text, "the very one that tells"
+    assert "port/pprof.py" in text, "the very one that tells"
 
 
 def test_the_command_line_and_the_index_are_served(member: Etcd) -> None:
