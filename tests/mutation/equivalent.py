@@ -30,7 +30,6 @@ EQUIVALENT: dict[str, str] = {
     "member/bootstrap/opening.py:_Opening._continue:6cd676": "two rows or three, neither is fewer than two",
     "member/requests.py:RequestIds.__init__:d623f3": "no suffix is negative",
     "member/replication/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
-    "server/port/process_metrics.py:ProcessMetrics._idle:11709e": "at 0 both branches give 0",
     "store/mvcc/events.py:EventReader.read:4f9999": "it is read only after a row has set it",
     "store/mvcc/revision.py:bucket_key:5118e0": "the general path builds the same key",
     "store/mvcc/watch/hub.py:WatchHub.on_change:bdbccc": (

@@ -45,7 +45,7 @@ def modules(tmp_path: Path) -> dict[str, Module]:
     file = tmp_path.resolve() / GATE
     file.parent.mkdir()
     file.write_text(TEXT)
-    (file.parent / "local_counts.py").write_text("if __name__:\n    pass\n")
+    (file.parent / "counts.py").write_text("if __name__:\n    pass\n")
     return traced(file)
 
 
