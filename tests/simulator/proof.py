@@ -24,7 +24,7 @@ from tests.simulator.defects import DEFECTS
 from tests.simulator.defects.defect import Change
 
 SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
-OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing
+OUTDATED = re.compile(r"(Attribute|Import|ModuleNotFound|Name|Syntax|Type)Error.*")  # these prove nothing
 
 
 def main() -> int:

@@ -214,7 +214,7 @@ async def large_writes_between_distant_members(stage: Stage) -> None:
 async def a_member_stops_while_many_watchers_catch_up(stage: Stage) -> None:
     """They are removed over many turns, and the database closes before the last."""
     slow = ("hub.CLOSE_PER_TURN", "catchup.ROUND_WATCHERS", "catchup.SLICE_CHANGES", "catchup.ADMIT_PER_TURN")
-    limits.apply({f"mvcc.watch.{name}": 1 for name in slow})
+    limits.apply({f"store.mvcc.watch.{name}": 1 for name in slow})
     [machine] = stage.machines
     await stage.put_many(machine, range(100))
     await asyncio.sleep(1.0)  # until the records are in the file
