@@ -95,6 +95,7 @@ ONCE_THERE = (
     defect(
         "a revocation that is still in the log is repeated",
         ("member/leasing/leases.py", "(self._last_index(), lease, error)", "(0, lease, error)"),
+        ("store/lease/revoker.py", "if self._may_be_replaced(lease.id):", "if False:"),
         schedule="a_revocation_that_times_out_spares_the_next_lease_of_its_id",
     ),
     defect(
