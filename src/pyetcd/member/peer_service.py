@@ -16,7 +16,7 @@ from pyetcd.member.member import Member
 from pyetcd.member.peer.answers import LinkReport, PeerHash, Versions, token_hash
 from pyetcd.member.peer.defrag import DefragState
 from pyetcd.member.peer.endpoints import LeaseLife, NotPrimary
-from pyetcd.member.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
+from pyetcd.member.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY, BATCH_MAX
 from pyetcd.member.peer.lock_key_release import Release
 from pyetcd.member.peer.protocol import DATABASE_BYTES, DATABASE_STALL, LOG_STALL, TOKEN_HASH
 from pyetcd.proto import errors
@@ -104,7 +104,7 @@ class PeerService:
         ]
 
     def renew_at_once(self, lease_id: int) -> int:
-        renewal = _Attempt()
+        renewal = _Attempt(may_wait=self._leases.hold_count < BATCH_MAX)
         self._member.renewals.renew(lease_id, renewal)
         renewal.is_over = True
         if renewal.ttl != ASK_AGAIN:
@@ -196,6 +196,9 @@ class _Renewal:
     def may_renew(self, lease_id: int) -> bool:
         return not self.ttl.has_ended  # the follower has checked the client's permission
 
+    def may_wait(self) -> bool:
+        return True  # the follower has room for it
+
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         self.decided_at = asyncio.get_running_loop().time()
         if ttl_seconds:
@@ -211,14 +214,22 @@ class _Renewal:
 
 
 class _Attempt:
-    """A renewal that is dropped if it has to wait; fulfils `renewals.Requester`."""
+    """A renewal that gets no outcome if it has to wait; fulfils `renewals.Requester`.
 
-    def __init__(self) -> None:
+    If it `may_wait`, it holds the other leases until the follower asks again. A few are enough for that, and
+    no follower's room bounds their number.
+    """
+
+    def __init__(self, may_wait: bool) -> None:
+        self._may_wait = may_wait
         self.ttl = ASK_AGAIN
         self.is_over = False
 
     def may_renew(self, lease_id: int) -> bool:
         return not self.is_over
+
+    def may_wait(self) -> bool:
+        return self._may_wait
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         self.ttl = ttl_seconds

@@ -13,7 +13,15 @@ import pytest
 
 from pyetcd.member.member import Member
 from pyetcd.member.peer.endpoints import Response
-from pyetcd.member.peer.lease_batch import ASK_AGAIN, LEASE_BATCH, MAY_WAIT, decode_numbers, encode_numbers
+from pyetcd.member.peer.lease_batch import (
+    ASK_AGAIN,
+    ASK_PATIENTLY,
+    BATCH_MAX,
+    LEASE_BATCH,
+    MAY_WAIT,
+    decode_numbers,
+    encode_numbers,
+)
 from pyetcd.member.peer.port import PeerPort
 from pyetcd.member.peer.protocol import LEASES, LEASES_INTERNAL
 from pyetcd.member.peer_service import PeerService
@@ -137,6 +145,17 @@ def test_a_batch_that_has_waited_has_no_answer_from_before_the_wait(tmp_path: Pa
             assert (
                 leader.leases.lessor.remaining_seconds(leader.leases.lessor.lookup(LEASE)) > TTL_SECONDS - 0.5
             )
+
+    run(work())
+
+
+def test_batches_that_do_not_wait_leave_a_bounded_number_of_renewals_at_the_leader(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with granted(tmp_path) as (leader, _):
+            leader.leases.lessor.age(TTL_SECONDS)
+            service = PeerService(leader)
+            assert {service.renew_at_once(LEASE) for _ in range(2 * BATCH_MAX)} == {ASK_PATIENTLY}
+            assert leader.leases.hold_count == BATCH_MAX
 
     run(work())
 

@@ -10,6 +10,11 @@ _ONE_AT_A_TIME = (
 
 ONCE_THERE = (
     defect(
+        "renewals that wait for the leader's disk take all the room of their stream",
+        ("server/api/services/keep_alive.py", "return self._stream.lets_wait(self)", "return True"),
+        schedule="waits_for_the_disk_do_not_fill_a_stream_at_a_follower",
+    ),
+    defect(
         "a stream forwards one renewal in each round trip",
         _ONE_AT_A_TIME,
         schedule="a_distant_follower_keeps_many_leases_of_one_stream",

@@ -33,7 +33,7 @@ from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.slow_spells import move_apart
 from tests.simulator.schedules.stage import KV, Schedule, Stage
 from tests.simulator.world import limits
-from tests.simulator.world.client import CallFailed, Stream
+from tests.simulator.world.client import GO_CLIENT, CallFailed, Stream
 from tests.simulator.world.machine import Machine
 
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
@@ -433,6 +433,39 @@ async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None
     await _check_keeps(stage, follower, TTL, revoke_all)
 
 
+async def _check_renews_behind_more_waits_than_room(stage: Stage, machine: Machine) -> None:
+    """Go's client repeats the renewals of its revoked leases, and each copy would wait for the disk."""
+    limits.apply(limits.tiny("member.leasing.leader_leases.UNDER_WAY_MAX"))
+    leader, around = await stage.leader(), stage.around
+    follower, _ = stage.others(leader)
+    grants = await asyncio.gather(*(granted(around, follower, 60) for _ in range(151)))
+    kept, *revoked = (each.ID for each in grants)
+    leader.disk.hang("log")
+    await asyncio.gather(*(revoke(around, follower, lease) for lease in revoked))
+    around.agent = GO_CLIENT
+    stream = Stream(around, machine.client_address, KEEP_ALIVE)
+
+    async def answer() -> tuple[int, int]:
+        response = LeaseKeepAliveResponse.FromString(await stream.receive(1.0))
+        return response.ID, response.TTL
+
+    for _ in range(3):
+        for lease in (*revoked, kept):
+            stream.send(LeaseKeepAliveRequest(ID=lease))
+        assert await answer() == (kept, 60)
+    leader.disk.end_hang()
+    ends = [await answer() for _ in 3 * revoked]
+    assert sorted(ends) == sorted((lease, 0) for lease in 3 * revoked)
+
+
+async def waits_for_the_disk_do_not_fill_a_stream_at_the_leader(stage: Stage) -> None:
+    await _check_renews_behind_more_waits_than_room(stage, await stage.leader())
+
+
+async def waits_for_the_disk_do_not_fill_a_stream_at_a_follower(stage: Stage) -> None:
+    await _check_renews_behind_more_waits_than_room(stage, stage.others(await stage.leader())[0])
+
+
 async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
     """It always lags by more than a follower waits for a first answer."""
     leader = await stage.leader()
@@ -558,6 +591,8 @@ SCHEDULES = (
     Schedule(a_revoked_lease_holds_up_its_stream_only_once, settings={"features": OFF}),
     Schedule(calls_for_times_to_live_hold_up_no_renewal, settings={"features": OFF}),
     Schedule(many_renewals_of_revoked_leases_hold_up_no_other, settings={"features": OFF}),
+    Schedule(waits_for_the_disk_do_not_fill_a_stream_at_the_leader, settings={"features": OFF}),
+    Schedule(waits_for_the_disk_do_not_fill_a_stream_at_a_follower, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

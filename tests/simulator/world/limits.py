@@ -53,7 +53,7 @@ TINY: Sequence[Limits] = (
     _of("member.replication.pacing", _BUSY_ENTRIES_PER_SECOND=1),
     _of("member.client_requests.reads", _BUSY_READS_PER_SECOND=1),
     _of("member.client_requests.reads", _UNCONFIRMED_MAX=2),
-    _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1),
+    _of("member.leasing.leader_leases", _BUSY_RENEWALS_PER_SECOND=1, UNDER_WAY_MAX=256),
     _of("member.replication.window", WINDOW_BYTES=16_000)
     | _of("member.flow.memory_shares", WINDOW_BYTES_MAX=64_000)
     | _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10)

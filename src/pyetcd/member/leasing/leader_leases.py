@@ -6,7 +6,8 @@ answer to one of those, at most `LINGER_SECONDS`, and travels in one request wit
 
 A single renewal may wait at the leader, but a batch at first never does. So batches also take over once
 single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
-again, in requests that may. If they wait for the leader's disk, they are no longer urgent.
+again, in requests that may. If they wait for the leader's disk, they are no longer urgent, and their
+streams may put them off.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ class _Renewal(NamedTuple):
     again: Run
     answered: Callable[[int], object]
     fail: Fail
+    may_wait: Callable[[], bool]
 
 
 class LeaderLeases:
@@ -88,12 +90,22 @@ class LeaderLeases:
         """Call `run` each time a leader turns out to take batches. No renewal need be decided by then."""
         self._told_of_growth.append(run)
 
-    def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
-        """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
+    def renew(
+        self,
+        lease_id: int,
+        again: Run,
+        answered: Callable[[int], object],
+        fail: Fail,
+        may_wait: Callable[[], bool],
+    ) -> None:
+        """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND.
+
+        `may_wait` is asked if the leader says that the renewal needs its disk. False drops the renewal.
+        """
         if self._is_leading():
             self._leases.when_primary(again, fail)
             return
-        renewal = _Renewal(lease_id, again, answered, fail)
+        renewal = _Renewal(lease_id, again, answered, fail, may_wait)
         now = asyncio.get_running_loop().time()
         self._load.add(now, 1, _BUSY_RENEWALS_PER_SECOND)
         leader_takes_batches = self._term_without_batches != self._node.term
@@ -149,7 +161,7 @@ class LeaderLeases:
             if is_batch or len(renewals) > 1:
                 await self._forward_batch(renewals, not is_batch, is_urgent)
             else:
-                lease_id, again, answered, fail = renewals[0]
+                lease_id, again, answered, fail, _ = renewals[0]
                 await self._ask_leader(
                     lambda url, seconds: self._calls.renew(url, lease_id, seconds),
                     again,
@@ -201,7 +213,7 @@ class LeaderLeases:
                 renewal.fail(errors.LEASE_NOT_FOUND())
             elif could_wait:  # alone, nothing holds it up, and even a leader before 0.8.0 lets it wait
                 self._send([renewal], is_urgent=False)
-            else:
+            elif ttl == ASK_AGAIN or renewal.may_wait():
                 left.setdefault(ttl, []).append(renewal)
         for ttl, waiting in left.items():
             self._send(waiting, is_urgent=ttl == ASK_AGAIN)

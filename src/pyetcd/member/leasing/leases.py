@@ -264,6 +264,10 @@ class Leases:
             return False
         return not self._is_sole_voter() or self.unapplied.may_revoke(lease_id)
 
+    @property
+    def hold_count(self) -> int:
+        return len(self._holds)
+
     def hold(self) -> Hold:
         """Let no lease end that is alive now, until `release`, and for the request timeout at most."""
         hold = Hold(self._loop.time())
@@ -277,6 +281,8 @@ class Leases:
         holds = self._holds
         while holds and holds[0].is_over:
             holds.popleft()
+        while holds and holds[-1].is_over:
+            holds.pop()
         self.lessor.hold_at(holds[0].since if holds else math.inf)
 
     def when_primary(self, run: Run, fail: Fail) -> None:

@@ -33,10 +33,13 @@ STALE_SECONDS: Final = 0.5  # for which an answer may be held up: half of the un
 
 
 class Requester(Protocol):
-    """Receives the outcome of a renewal, once. A refusal by `may_renew` is an outcome too."""
+    """Receives the outcome of a renewal, once. A refusal to renew or to wait is an outcome too."""
 
     def may_renew(self, lease_id: int) -> bool:
         """Called before each attempt. False drops the renewal: the client is gone or lacks permission."""
+
+    def may_wait(self) -> bool:
+        """Called before a wait for the disk. False drops the renewal, which has extended its lease."""
 
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         """Take the new TTL. A TTL of 0 means that the lease does not exist."""
@@ -64,6 +67,12 @@ class _Waiting:
 
     def may_renew(self, lease_id: int) -> bool:
         may = self._requester.may_renew(lease_id)
+        if not may:
+            self._leases.release(self.hold)
+        return may
+
+    def may_wait(self) -> bool:
+        may = self._requester.may_wait()
         if not may:
             self._leases.release(self.hold)
         return may
@@ -157,11 +166,15 @@ class Renewals:
 
     def _apply(self, lease_id: int, waiting: _Waiting, is_confirmed: bool) -> None:
         """Try again once the entries of this lease are applied."""
+        if not waiting.may_wait():
+            return
         waiting.hold.retry = partial(self._try, lease_id, waiting, is_applied=True, is_confirmed=is_confirmed)
         self._leases.when_changed(lease_id, waiting.hold.resume, waiting.give_up)
 
     def _propose(self, lease_id: int, waiting: _Waiting, obstacle: NotRenewed) -> None:
         """Try again once the expired lease is revoked, or its checkpoint is cleared."""
+        if not waiting.may_wait():
+            return
         retry, fail = partial(self.renew, lease_id, waiting), waiting.failed
         if obstacle is NotRenewed.EXPIRED:
             self._leases.when_ended(lease_id, retry, fail)

@@ -127,7 +127,7 @@ class Line:
         self.shared.open[call] = KeepAlive(self.member, outbox, self.shared, self.admission, call, meta)
         return self.shared.open[call]
 
-    def renew(self, lease_id: int, again: Any, answered: Any, fail: Any) -> None:
+    def renew(self, lease_id: int, again: Any, answered: Any, fail: Any, may_wait: Any) -> None:
         """As `member.leasing.leader_leases` where this member is about to know by itself."""
         self.leases.when_primary(again, fail)
 
@@ -255,7 +255,7 @@ def go_client_at_a_follower() -> tuple[Line, list[Callable[[int], None]]]:
     """Return a line, and for each renewal that it forwards the callback that takes the leader's TTL."""
     line, forwarded = Line(), []
     line.member.leader_leases = SimpleNamespace(
-        capacity=line.capacity, renew=lambda lease, again, answered, fail: forwarded.append(answered)
+        capacity=line.capacity, renew=lambda lease, again, answered, *_: forwarded.append(answered)
     )
     line.stream = line.open(CALL, line, GO_CLIENT)
     return line, forwarded
@@ -474,7 +474,7 @@ def test_a_renewal_that_waits_for_the_log_goes_to_the_next_leader() -> None:
     line.grant(1)
     line.committed_index += 1
     line.ask(1)
-    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, fail: answered(3))
+    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, *_: answered(3))
     line.leases.demote()
     assert line.answers == [(1, 3)]
     line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds)
@@ -488,7 +488,7 @@ def test_a_renewal_that_has_outlasted_its_hold_goes_to_the_next_leader() -> None
     line.loop.advance(1)
     reads.pop()[0]()  # from now on it waits for the log
     line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 0.5)
-    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, fail: answered(3))
+    line.member.leader_leases = SimpleNamespace(renew=lambda lease, again, answered, *_: answered(3))
     line.leases.demote()
     assert (line.answers, line.end, line.shared.under_way) == ([(1, 3)], None, 0)
 
@@ -650,8 +650,8 @@ def following() -> tuple[Line, list[Any]]:
     """Return a line at a follower, and the renewals that it forwards."""
     line, forwarded = Line(), []
 
-    def renew(lease: int, again: Any, answered: Any, fail: Any) -> None:
-        forwarded.append(SimpleNamespace(lease=lease, answered=answered, fail=fail))
+    def renew(lease: int, again: Any, answered: Any, fail: Any, may_wait: Any) -> None:
+        forwarded.append(SimpleNamespace(lease=lease, answered=answered, fail=fail, may_wait=may_wait))
 
     line.member.leader_leases = SimpleNamespace(renew=renew, capacity=1 << 20)
     return line, forwarded
@@ -726,6 +726,59 @@ def test_a_stream_leaves_room_for_the_renewals_of_others_even_when_it_is_gone() 
     for renewal in forwarded[:4]:
         renewal.answered(TTL)
     assert line.shared.under_way == 2
+
+
+def test_renewals_that_wait_for_the_disk_leave_room_for_the_others_however_many_they_are() -> None:
+    line, expired = primary(), range(100, 120)
+    line.capacity, line.stream = 16, line.open(CALL, line, GO_CLIENT)
+    line.grant(*expired, ttl=2)
+    line.grant(1)
+    line.loop.advance(2.5)
+    for count in (1, 2, 3):
+        line.ask(*expired, 1)
+        line.loop.advance(0.5)
+        assert (line.answers, line.shared.under_way, line.leases.hold_count) == ([(1, TTL)] * count, 4, 4)
+    line.apply()
+    assert sorted(line.answers[3:]) == [(lease, 0) for lease in expired for _ in range(3)]
+    assert (line.shared.unanswered, line.shared.under_way) == (0, 0)
+
+
+def test_a_renewal_that_is_put_off_counts_from_its_arrival_and_is_answered_in_its_turn() -> None:
+    line = primary()
+    line.capacity = 4
+    line.grant(1, 2, 3)
+    line.loop.advance(TTL - 1)
+    line.committed_index += 1
+    line.ask(1, 2, 3)
+    lessor = line.leases.lessor
+    assert (line.shared.under_way, lessor.remaining_seconds(lessor.lookup(3))) == (1, TTL)
+    lessor.revoke(2)
+    line.catch_up()
+    assert line.answers == [(1, TTL), (2, 0), (3, TTL)]
+
+
+def test_a_stream_gets_its_answers_while_others_fill_the_room_to_wait() -> None:
+    line, forwarded = following()
+    line.member.leader_leases.capacity = 16
+    flood(line.open(CALL + 1, Mock()), 4)
+    line.ask(1, 2, 3)
+    assert [each.may_wait() for each in forwarded[4:6]] == [True, False]
+    forwarded[4].answered(0)
+    assert forwarded[7].may_wait()
+    forwarded[7].answered(0)
+    assert (line.answers, line.shared.under_way) == ([(1, 0), (2, 0)], 5)
+
+
+def test_a_renewal_that_was_put_off_does_not_begin_while_its_client_does_not_read() -> None:
+    line, forwarded = following()
+    line.member.leader_leases.capacity = 4
+    line.ask(1, 2)
+    assert [each.may_wait() for each in forwarded] == [True, False]
+    line.stream.is_full = True
+    forwarded[0].answered(0)
+    assert len(forwarded) == 2
+    line.stream.on_writable()
+    assert [each.lease for each in forwarded[2:]] == [2]
 
 
 @pytest.mark.parametrize("bursts", [1, 2], ids=["not known yet", "known"])

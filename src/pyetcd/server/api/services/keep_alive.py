@@ -15,6 +15,9 @@
 
 Two bounds hold for all streams together. Each stream may have as many renewals under way as there is still
 room for, so none can take all of it. And if too many requests are unanswered, the longest queues are closed.
+
+Renewals that wait for the leader's disk get only a quarter of the room, so that all others keep moving. Any
+further one has extended its lease like them, but is then put off: it begins again when a wait has ended.
 """
 
 from __future__ import annotations
@@ -128,11 +131,14 @@ class _Renewal:
             self.failed(refusal)
         return refusal is None
 
+    def may_wait(self) -> bool:
+        return self._stream.lets_wait(self)
+
     def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         self._decide(ttl_seconds)
 
     def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
-        self._stream.member.leader_leases.renew(lease_id, retry, self._decide, self.failed)
+        self._stream.member.leader_leases.renew(lease_id, retry, self._decide, self.failed, self.may_wait)
 
     def failed(self, error: Exception) -> None:
         if not isinstance(error, errors.LEASE_NOT_FOUND):
@@ -160,11 +166,13 @@ class KeepAlive:
         "_is_open",
         "_is_watching",
         "_outbox",
+        "_put_off",
         "_renewals",
         "_shared",
         "_unanswered",
         "_unbegun",
         "_under_way",
+        "_waiter",
         "call",
         "is_full",
         "member",
@@ -192,6 +200,8 @@ class KeepAlive:
         self._unbegun: deque[_Renewal] = (
             deque()
         )  # those of them that wait for room, or for the client to read
+        self._put_off: deque[_Renewal] = deque()  # those that need room to wait for the leader's disk
+        self._waiter: _Renewal | None = None  # the one that may wait without such room
         self._under_way = 0
         self._held_until = 0.0  # the loop time before which the next answer could not have left
         self._is_going = False
@@ -230,6 +240,7 @@ class KeepAlive:
         self._shared.open.pop(self.call, None)
         self._unanswered.clear()
         self._unbegun.clear()
+        self._put_off.clear()
         self._admission.forget(self.call)
 
     def on_writable(self) -> None:
@@ -268,9 +279,31 @@ class KeepAlive:
                 return error
         return None
 
+    def lets_wait(self, renewal: _Renewal) -> bool:
+        """Return whether a renewal may wait for the leader's disk, and put it off if not.
+
+        One of each stream always may, so that its queue moves whatever other streams wait for.
+        """
+        if self._waiter is None:
+            self._waiter = renewal
+        if renewal is self._waiter or self._room_to_wait() >= 0:
+            return True
+        self._put_off.append(renewal)
+        self._free_room()
+        return False
+
     def decided(self, renewal: _Renewal) -> None:
         """Note that a renewal has its outcome."""
         renewal.decided_at = self._shared.clock()
+        if renewal is self._waiter:
+            self._waiter = None
+        self._free_room()
+
+    def _room_to_wait(self) -> int:
+        capacity: int = self.member.leader_leases.capacity
+        return capacity // 4 - self._shared.under_way
+
+    def _free_room(self) -> None:
         self._under_way -= 1
         self._shared.under_way -= 1
         self.go_on()
@@ -323,14 +356,19 @@ class KeepAlive:
 
     def _begin_next(self) -> bool:
         """Begin a renewal if one may. Return whether it has."""
-        if not self._unbegun or self.is_full:
+        queue, shared = self._unbegun or self._put_off, self._shared
+        if not queue or self.is_full:
             return False
-        shared = self._shared
         if self._under_way and self._under_way >= self.member.leader_leases.capacity - shared.under_way:
             return False
+        if queue is self._put_off:
+            if self._waiter is None:
+                self._waiter = queue[0]
+            elif self._room_to_wait() <= 0:
+                return False
         self._under_way += 1
         shared.under_way += 1
-        renewal = self._unbegun.popleft()
+        renewal = queue.popleft()
         self._renewals.renew(renewal.lease_id, renewal)
         return True
 
