@@ -10,6 +10,11 @@ _ONE_AT_A_TIME = (
 
 ONCE_THERE = (
     defect(
+        "leases end with the answer that their renewals have waited for",
+        ("member/leasing/leases.py", "if waited_seconds > LONG_WAIT_SECONDS", "if False"),
+        schedule="a_client_of_a_follower_can_renew_after_an_answer_that_has_waited",
+    ),
+    defect(
         "renewals that wait for the leader's disk take all the room of their stream",
         ("server/api/services/keep_alive.py", "return self._stream.lets_wait(self)", "return True"),
         schedule="waits_for_the_disk_do_not_fill_a_stream_at_a_follower",

@@ -466,6 +466,33 @@ async def waits_for_the_disk_do_not_fill_a_stream_at_a_follower(stage: Stage) ->
     await _check_renews_behind_more_waits_than_room(stage, stage.others(await stage.leader())[0])
 
 
+async def _check_keeps_the_next_lease_of_a_client_that_waits(stage: Stage, machine: Machine) -> None:
+    """The client sends each renewal when it has the answer before. Its second lease runs out meanwhile."""
+    leader = await stage.leader()
+    expired = (await granted(stage.around, leader, TTL)).ID
+    kept = await leased_key(stage, leader, TTL + 1)
+    abandoned = (await granted(stage.around, leader, TTL + 1)).ID
+    move_apart(stage, stage.machines, 0.1)
+    leader.disk.hang("log")
+    await asyncio.sleep(TTL + 0.2)
+    stage.world.after(2.5, leader.disk.end_hang)
+    stream = Stream(stage.around, machine.client_address, KEEP_ALIVE)
+    for lease, ttl in ((expired, 0), (kept, TTL + 1)):
+        stream.send(LeaseKeepAliveRequest(ID=lease))
+        assert ttl == LeaseKeepAliveResponse.FromString(await stream.receive()).TTL
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(3.0)
+    assert not leader.member.leases.lessor.exists(abandoned), "a lease that nobody renews does not end"
+
+
+async def a_client_of_the_leader_can_renew_after_an_answer_that_has_waited(stage: Stage) -> None:
+    await _check_keeps_the_next_lease_of_a_client_that_waits(stage, await stage.leader())
+
+
+async def a_client_of_a_follower_can_renew_after_an_answer_that_has_waited(stage: Stage) -> None:
+    await _check_keeps_the_next_lease_of_a_client_that_waits(stage, stage.others(await stage.leader())[0])
+
+
 async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
     """It always lags by more than a follower waits for a first answer."""
     leader = await stage.leader()
@@ -593,6 +620,8 @@ SCHEDULES = (
     Schedule(many_renewals_of_revoked_leases_hold_up_no_other, settings={"features": OFF}),
     Schedule(waits_for_the_disk_do_not_fill_a_stream_at_the_leader, settings={"features": OFF}),
     Schedule(waits_for_the_disk_do_not_fill_a_stream_at_a_follower, settings={"features": OFF}),
+    Schedule(a_client_of_the_leader_can_renew_after_an_answer_that_has_waited, settings={"features": OFF}),
+    Schedule(a_client_of_a_follower_can_renew_after_an_answer_that_has_waited, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )

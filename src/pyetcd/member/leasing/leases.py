@@ -35,6 +35,7 @@ from pyetcd.store.mvcc.answer import Answer, Job
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER
 APPLY_TIMEOUT_SECONDS: Final = 1.0  # as etcd's applyTimeout
+LONG_WAIT_SECONDS: Final = 0.5  # a shorter one delays a client no more than Go's own timer for renewals
 
 Run = Callable[[], object]
 Fail = Callable[[Exception], object]
@@ -104,11 +105,15 @@ class Parked:
 
 
 class Hold:
-    """A renewal that has been waiting `since` this loop time. A demotion calls its `retry` early."""
+    """A renewal that has been waiting `since` this loop time, and keeps leases alive `until` that one.
 
-    def __init__(self, since: float) -> None:
+    A demotion calls its `retry` early.
+    """
+
+    def __init__(self, since: float, until: float) -> None:
         self.since = since
-        self.is_over = False
+        self.until = until
+        self.is_over = False  # a further wait needs a new hold
         self.retry: Run | None = None
 
     def resume(self) -> None:
@@ -231,9 +236,8 @@ class Leases:
     def tick(self, now: float) -> None:
         for parked in self._all_parked():
             parked.expire(now)
-        # A renewal that waits for one thing after another must not keep leases alive for ever.
-        while self._holds and self._holds[0].since + self._config.request_timeout_seconds <= now:
-            self.release(self._holds[0])
+        if self._holds:
+            self._end_holds(now)
 
     def fail_waiting(self) -> None:
         """Fail all waiting requests with STOPPED."""
@@ -269,19 +273,31 @@ class Leases:
         return len(self._holds)
 
     def hold(self) -> Hold:
-        """Let no lease end that is alive now, until `release`, and for the request timeout at most."""
-        hold = Hold(self._loop.time())
+        """Let no lease end that is alive now, until `release`.
+
+        A hold lasts for the request timeout at most, because a renewal may wait for one thing after another.
+        """
+        now = self._loop.time()
+        hold = Hold(now, now + self._config.request_timeout_seconds)
         self._holds.append(hold)
         self.lessor.hold_at(self._holds[0].since)
         return hold
 
     def release(self, hold: Hold) -> None:
-        """End a hold, so that only the remaining ones keep leases alive."""
+        """End a hold. After a long wait, it first lasts as long again, so that the renewals can arrive that
+        a client has kept back until it had this answer."""
         hold.is_over = True
+        now = self._loop.time()
+        waited_seconds = now - hold.since
+        hold.until = min(hold.until, now + waited_seconds if waited_seconds > LONG_WAIT_SECONDS else now)
+        self._end_holds(now)
+
+    def _end_holds(self, now: float) -> None:
+        """Drop the holds at both ends of the queue whose time is up. The oldest one that is left counts."""
         holds = self._holds
-        while holds and holds[0].is_over:
-            holds.popleft()
-        while holds and holds[-1].is_over:
+        while holds and holds[0].until <= now:
+            holds.popleft().is_over = True
+        while holds and holds[-1].until <= now:
             holds.pop()
         self.lessor.hold_at(holds[0].since if holds else math.inf)
 

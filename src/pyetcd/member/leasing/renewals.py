@@ -16,8 +16,9 @@ there is nothing for etcd's gate FastLeaseKeepAlive to skip.
 
 A wait must not cost a lease whose renewal came in time, even if it fails or the requester gives up. So the
 lease gets its TTL when the wait begins. And until the wait is over, no lease ends that was alive when it
-began, because its next renewal may wait for this answer, in a client or at a Go follower. Both only delay
-ends and promise nothing, so a leader that has been replaced may do them too.
+began, because its next renewal may wait for this answer, in a client or at a Go follower. After a long wait,
+that renewal also gets time to arrive. All this only delays ends and promises nothing, so a leader that has
+been replaced may do it too.
 """
 
 from __future__ import annotations

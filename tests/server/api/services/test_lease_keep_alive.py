@@ -400,8 +400,23 @@ def test_no_lease_ends_while_a_renewal_that_came_in_time_waits() -> None:
     for run, _ in reads:
         run()
     assert line.answers == [(1, TTL), (2, TTL)]
-    line.loop.advance(0)
-    assert [each.request for each in line.proposals] == [LeaseRevokeRequest(ID=3)]
+    for seconds, proposed in ((2.75, []), (0.25, [LeaseRevokeRequest(ID=3)])):  # as long as it has waited
+        line.loop.advance(seconds)
+        line.leases.tick(line.loop.now)
+        line.loop.advance(0)
+        assert [each.request for each in line.proposals] == proposed
+
+
+@pytest.mark.parametrize(("waited", "held"), [(0.25, 0), (5, ServerConfig().request_timeout_seconds - 5)])
+def test_no_hold_outlasts_a_short_wait_or_the_request_timeout(waited: float, held: float) -> None:
+    line, reads = uncertain_at_the_last_second(1)
+    line.ask(1)
+    line.loop.advance(waited)
+    reads.pop()[0]()
+    if held:
+        assert line.leases.hold_count == 1
+        line.leases.tick(line.loop.now + held)
+    assert (line.answers, line.leases.hold_count) == ([(1, TTL)], 0)
 
 
 def test_a_renewal_that_came_too_late_saves_no_lease_by_waiting() -> None:
@@ -428,6 +443,7 @@ def test_however_the_wait_of_a_renewal_ends_its_lease_lives_and_the_others_end(e
         run()
     else:
         line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 3)
+    line.leases.tick(line.loop.now + 3)  # as long as it has waited
     line.loop.advance(0)
     assert [each.request.ID for each in line.proposals] == [2]
     line.loop.advance(TTL - 3.5)
