@@ -59,7 +59,7 @@ class PermissionDenied(EtcdError):
 
 
 class NoSpace(EtcdError):
-    """The database has reached its quota. The write that crosses the quota may still be applied."""
+    """The database has reached its quota. Only Go etcd may have applied the write all the same."""
 
 
 class Conflict(EtcdError):
