@@ -359,11 +359,14 @@ async def _check_keeps(
 ) -> None:
     """Keep a lease alive through a machine while the leader lags, and call `disturb` twice a second."""
     leader = await stage.leader()
-    keeper = Keeper(stage.around, machine, [await leased_key(stage, leader, ttl)], ttl / 3)
+    lease, lessor = await leased_key(stage, leader, ttl), leader.member.leases.lessor
+    keeper = Keeper(stage.around, machine, [lease], ttl / 3)
     tasks = [asyncio.create_task(keeper.run()), await _lagging(stage, leader)]
     for _ in range(50):
         await disturb(keeper)
         await asyncio.sleep(0.5)
+        found = lessor.lookup(lease)
+        assert found and lessor.remaining_seconds(found) > 0, "the lease has run out, even if it is held"
     assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
     for task in tasks:
         assert not task.done(), task.exception()
