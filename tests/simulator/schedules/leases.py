@@ -33,7 +33,7 @@ from tests.simulator.schedules.healing_limits import has_said
 from tests.simulator.schedules.slow_spells import move_apart
 from tests.simulator.schedules.stage import KV, Schedule, Stage
 from tests.simulator.world import limits
-from tests.simulator.world.client import CallFailed, Stream
+from tests.simulator.world.client import GO_CLIENT, CallFailed, Stream
 from tests.simulator.world.machine import Machine
 
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
@@ -359,11 +359,14 @@ async def _check_keeps(
 ) -> None:
     """Keep a lease alive through a machine while the leader lags, and call `disturb` twice a second."""
     leader = await stage.leader()
-    keeper = Keeper(stage.around, machine, [await leased_key(stage, leader, ttl)], ttl / 3)
+    lease, lessor = await leased_key(stage, leader, ttl), leader.member.leases.lessor
+    keeper = Keeper(stage.around, machine, [lease], ttl / 3)
     tasks = [asyncio.create_task(keeper.run()), await _lagging(stage, leader)]
     for _ in range(50):
         await disturb(keeper)
         await asyncio.sleep(0.5)
+        found = lessor.lookup(lease)
+        assert found and lessor.remaining_seconds(found) > 0, "the lease has run out, even if it is held"
     assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
     for task in tasks:
         assert not task.done(), task.exception()
@@ -431,6 +434,66 @@ async def many_renewals_of_revoked_leases_hold_up_no_other(stage: Stage) -> None
         assert await _told(stage, follower, NEVER_GRANTED) == 0  # no batch answers it, but it needs no disk
 
     await _check_keeps(stage, follower, TTL, revoke_all)
+
+
+async def _check_renews_behind_more_waits_than_room(stage: Stage, machine: Machine) -> None:
+    """Go's client repeats the renewals of its revoked leases, and each copy would wait for the disk."""
+    limits.apply(limits.tiny("member.leasing.leader_leases.UNDER_WAY_MAX"))
+    leader, around = await stage.leader(), stage.around
+    follower, _ = stage.others(leader)
+    grants = await asyncio.gather(*(granted(around, follower, 60) for _ in range(151)))
+    kept, *revoked = (each.ID for each in grants)
+    leader.disk.hang("log")
+    await asyncio.gather(*(revoke(around, follower, lease) for lease in revoked))
+    around.agent = GO_CLIENT
+    stream = Stream(around, machine.client_address, KEEP_ALIVE)
+
+    async def answer() -> tuple[int, int]:
+        response = LeaseKeepAliveResponse.FromString(await stream.receive(1.0))
+        return response.ID, response.TTL
+
+    for _ in range(3):
+        for lease in (*revoked, kept):
+            stream.send(LeaseKeepAliveRequest(ID=lease))
+        assert await answer() == (kept, 60)
+    leader.disk.end_hang()
+    ends = [await answer() for _ in 3 * revoked]
+    assert sorted(ends) == sorted((lease, 0) for lease in 3 * revoked)
+
+
+async def waits_for_the_disk_do_not_fill_a_stream_at_the_leader(stage: Stage) -> None:
+    await _check_renews_behind_more_waits_than_room(stage, await stage.leader())
+
+
+async def waits_for_the_disk_do_not_fill_a_stream_at_a_follower(stage: Stage) -> None:
+    await _check_renews_behind_more_waits_than_room(stage, stage.others(await stage.leader())[0])
+
+
+async def _check_keeps_the_next_lease_of_a_client_that_waits(stage: Stage, machine: Machine) -> None:
+    """The client sends each renewal when it has the answer before. Its second lease runs out meanwhile."""
+    leader = await stage.leader()
+    expired = (await granted(stage.around, leader, TTL)).ID
+    kept = await leased_key(stage, leader, TTL + 1)
+    abandoned = (await granted(stage.around, leader, TTL + 1)).ID
+    move_apart(stage, stage.machines, 0.1)
+    leader.disk.hang("log")
+    await asyncio.sleep(TTL + 0.2)
+    stage.world.after(2.5, leader.disk.end_hang)
+    stream = Stream(stage.around, machine.client_address, KEEP_ALIVE)
+    for lease, ttl in ((expired, 0), (kept, TTL + 1)):
+        stream.send(LeaseKeepAliveRequest(ID=lease))
+        assert ttl == LeaseKeepAliveResponse.FromString(await stream.receive()).TTL
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(3.0)
+    assert not leader.member.leases.lessor.exists(abandoned), "a lease that nobody renews does not end"
+
+
+async def a_client_of_the_leader_can_renew_after_an_answer_that_has_waited(stage: Stage) -> None:
+    await _check_keeps_the_next_lease_of_a_client_that_waits(stage, await stage.leader())
+
+
+async def a_client_of_a_follower_can_renew_after_an_answer_that_has_waited(stage: Stage) -> None:
+    await _check_keeps_the_next_lease_of_a_client_that_waits(stage, stage.others(await stage.leader())[0])
 
 
 async def a_slow_leader_answers_for_a_revoked_lease_through_a_follower(stage: Stage) -> None:
@@ -558,6 +621,10 @@ SCHEDULES = (
     Schedule(a_revoked_lease_holds_up_its_stream_only_once, settings={"features": OFF}),
     Schedule(calls_for_times_to_live_hold_up_no_renewal, settings={"features": OFF}),
     Schedule(many_renewals_of_revoked_leases_hold_up_no_other, settings={"features": OFF}),
+    Schedule(waits_for_the_disk_do_not_fill_a_stream_at_the_leader, settings={"features": OFF}),
+    Schedule(waits_for_the_disk_do_not_fill_a_stream_at_a_follower, settings={"features": OFF}),
+    Schedule(a_client_of_the_leader_can_renew_after_an_answer_that_has_waited, settings={"features": OFF}),
+    Schedule(a_client_of_a_follower_can_renew_after_an_answer_that_has_waited, settings={"features": OFF}),
     Schedule(a_place_that_a_retry_has_won_stays),
     Schedule(a_place_stays_if_a_retry_overtakes_its_release),
 )
