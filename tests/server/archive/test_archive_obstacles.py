@@ -172,6 +172,11 @@ def test_expire_says_what_it_has_removed_beside_a_protected_object(
         "T/log//a",
         "T/bases/./a",
         "T/log/old//a",
+        "\ta",
+        "other/a\t",
+        "other//a",
+        "T/a\t",
+        "T/bases/old/a\t",
         "T/log/old/log/000000000009.segment",
     ],
 )
@@ -185,7 +190,7 @@ def test_a_foreign_name_is_passed_over(bucket: GoogleServer, objects: Objects, n
 
 @pytest.mark.parametrize(
     ("names", "shown"),
-    [(["nightly\t.db"], "nightly\\t.db"), (["a\x01"], "a\\u{1}"), (["/a", "z//b"], "z//b")],
+    [(["nightly\t.db"], "nightly\\t.db"), (["a\x01"], "a\\u{1}"), (["/a", "z//b"], "/")],
 )
 def test_a_name_that_no_listing_can_pass_is_named_and_stops_no_known_timeline(
     bucket: GoogleServer, objects: Objects, names: list[str], shown: str
@@ -199,6 +204,18 @@ def test_a_name_that_no_listing_can_pass_is_named_and_stops_no_known_timeline(
     followed = follow(tip)
     assert followed is not None
     assert followed.free == tip.free + 1
+
+
+@pytest.mark.parametrize("name", ["nightly\t.db", "T/log/nightly\t.db", "T/bases/nightly\t.db"])
+def test_a_named_timeline_is_restored_beside_a_name_that_cannot_be_listed(
+    bucket: GoogleServer, objects: Objects, location: str, tmp_path: Path, name: str
+) -> None:
+    made, other = Made(objects), Made(objects, 2)
+    made.segment([put(b"key")])
+    bucket.objects[f"etcd/{name.replace('T', other.name)}"] = b"foreign"
+    restore = "etcdutl", "snapshot", "restore", location, "--to-revision=2", "--data-dir", tmp_path / "data"
+    assert 'nightly\\t.db" cannot be listed; remove or rename' in tool(*restore, code=1)
+    tool(*restore, "--timeline", made.name, "--bump-revision=5000000000")
 
 
 def test_a_denied_object_is_missing_only_if_no_listing_has_it(bucket: GoogleServer, objects: Objects) -> None:

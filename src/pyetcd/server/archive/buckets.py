@@ -244,7 +244,11 @@ class Bucket:
             except _LIBRARY_ERRORS as error:
                 if not is_bad_name(error):
                     raise
-            return _folders_one_by_one(client)
+                try:
+                    return _folders_one_by_one(client)
+                except _LIBRARY_ERRORS as later:
+                    # A name further down is in the way only because of the one at the top.
+                    raise (error if is_bad_name(later) else later) from None
 
         with self._translating("list", ""):
             return self._request(send)

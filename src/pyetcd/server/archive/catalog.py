@@ -17,6 +17,7 @@ from typing import NamedTuple
 from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.errors import ArchiveError, Cold, Damaged, Unreadable, Unusable
 from pyetcd.server.archive.layout import (
+    TIMELINE_NAME,
     Base,
     Origin,
     SegmentHeader,
@@ -222,7 +223,7 @@ def read_catalogs(objects: Objects, only: str = "", unreadable: list[str] | None
 
     With a list for their errors, it leaves out the timelines that need another key or a later release.
     """
-    found = timelines(objects)
+    found = _with_bases(objects, only) or timelines(objects)
     names = ", ".join(timeline.name for timeline in found)
     chosen = [timeline for timeline in found if only in ("", timeline.name)]
     if found and not chosen:
@@ -246,6 +247,12 @@ def read_catalogs(objects: Objects, only: str = "", unreadable: list[str] | None
     if not catalogs:
         raise ArchiveError("there is no archive at this location; give the value of the members' --archive")
     return catalogs
+
+
+def _with_bases(objects: Objects, name: str) -> list[Timeline]:
+    """Return the named timeline if it has bases. That saves a listing, which a foreign name may fail."""
+    timeline = Timeline(objects, name)
+    return [timeline] if TIMELINE_NAME.fullmatch(name) and timeline.base_sizes() else []
 
 
 def find(
