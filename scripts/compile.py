@@ -33,7 +33,7 @@ HOT = (
     "base/metrics/histogram.py",
     "base/runtime/call_ids.py",
     "client/codec.py",
-    "member/applying/{alarms,apply,position,quota,state}.py",
+    "member/applying/{alarms,apply,outcomes,position,quota,state}.py",
     "member/assembly/{building,reacting}.py",
     "member/bootstrap/amnesia.py",
     "member/client_requests/{callers,holder,lost_writes,reads,rights,token_waits,writes}.py",

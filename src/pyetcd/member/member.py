@@ -13,6 +13,7 @@ from typing import Final
 from pyetcd._native import FAILURES, Meta
 from pyetcd.base import logs
 from pyetcd.member.applying.alarms import name_of
+from pyetcd.member.applying.outcomes import Outcomes
 from pyetcd.member.assembly.reacting import ReactingParts
 from pyetcd.member.client_requests.health_read import health_read
 from pyetcd.member.client_requests.leader import WeLead
@@ -174,6 +175,11 @@ class Member(ReactingParts):
             await self.corruption.check_initially(
                 config.initial_check_timeout_seconds, majority_starts, from_go
             )
+
+    def note_outcomes(self) -> Outcomes:
+        """Note the outcome of each entry from now on. The caller must keep taking them."""
+        outcomes = self._applier.outcomes = Outcomes(self.state)
+        return outcomes
 
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+import struct
+from collections.abc import Sequence
+
 import pytest
 
+from pyetcd._native import crc32c
 from pyetcd.proto.auth_pb2 import Permission, Role
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.server.archive import layout
 from pyetcd.server.archive.batches import batch_of
 from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.history import History
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.replay import Wish, read_range, rebuild
 from pyetcd.store.storage import schema
 from pyetcd.store.storage.backend import Backend
 from pyetcd.store.storage.files import OsFiles
-from tests.server.archive.made_timelines import Made, put
+from tests.server.archive.made_timelines import Made, delete, put
 
 
 def grant(key: bytes, end: bytes = b"", right: int = Permission.READ) -> bytes:
@@ -38,14 +43,16 @@ GRANTS = [
 ]
 
 
-def archive(made: Made, entries: list[bytes], doubt_ms: int = 0, revisions: int = 0) -> None:
+def archive(
+    made: Made, entries: list[bytes], doubt_ms: int = 0, revisions: int = 0, outcomes: Sequence[int] = ()
+) -> None:
     """Write a segment of one batch, whose entries have made so many `revisions` on the member."""
     start = made.end
     made.end = start._replace(
         entry=start.entry + len(entries), revision=start.revision + revisions, unix_ms=start.unix_ms + 1000
     )
     header = made.timeline.header(made.number)._replace(number=made.number + 1, start=start, end=made.end)
-    made.timeline.write_segment(header, [batch_of(*made.end, entries, doubt_ms)])
+    made.timeline.write_segment(header, [batch_of(*made.end, entries, doubt_ms, outcomes)])
     made.number += 1
 
 
@@ -160,3 +167,68 @@ def test_a_refused_write_does_not_take_the_place_of_another_in_its_batch(tmp_pat
     cause = f"has revision {3 + later_writes}, but the member had {2 + later_writes}"
     with pytest.raises(ArchiveError, match=cause):
         rebuild(read_catalogs(objects), Wish(3), str(tmp_path / "db"), lambda _: None)
+
+
+# Outcomes as the manual's format has them. Archives hold these numbers, so they must never change.
+UNKNOWN, REFUSED, APPLIED, ONE_KEY, TWO_KEYS, AUTH = 0, 1, 2, 0x16, 0x26, 0xA
+THEN, ELSE, THEN_THEN, THEN_ELSE = (bits << 16 for bits in (0b11, 0b10, 0b111, 0b110))
+
+
+def request(**fields: object) -> bytes:
+    return InternalRaftRequest(**fields).SerializeToString()
+
+
+PUT_A = [{"request_put": {"key": b"a"}}]
+EITHER = {"compare": [{"key": b"a", "target": "VERSION", "version": 7}], "success": PUT_A, "failure": PUT_A}
+GUARDED = {"compare": [{"key": b"a", "target": "MOD", "mod_revision": 2}], "success": PUT_A}
+# An entry after the puts of "a" and "b", its outcome, another outcome, and the error for that.
+DIFFERENCES = [
+    (request(txn=EITHER), ONE_KEY | ELSE, ONE_KEY | THEN, "takes another branch"),
+    (request(txn={"success": [{"request_txn": EITHER}]}), ONE_KEY | THEN_ELSE, ONE_KEY | THEN_THEN, "takes"),
+    (request(txn=GUARDED), ONE_KEY | THEN, ONE_KEY | ELSE, "takes another branch"),
+    (delete(b"a", b"z"), TWO_KEYS, ONE_KEY, "changes another number of keys"),
+    (ROLE, AUTH, REFUSED, "is applied, but the member refused it"),
+    (ROLE, AUTH, APPLIED, "has another effect on users"),
+    (request(lease_grant={"ID": 1, "TTL": 60}), APPLIED, REFUSED, "is applied"),
+    (request(lease_revoke={"ID": 1}), REFUSED, APPLIED, "is refused, but the member applied it"),
+    (b"\xff", REFUSED, APPLIED, "is refused"),
+]
+
+
+@pytest.mark.parametrize(("entry", "right", "other", "error"), DIFFERENCES)
+def test_an_entry_with_another_outcome_is_named_and_stops_only_the_moments_after_it(
+    tmp_path, entry, right, other, error
+):
+    path, made_revisions = str(tmp_path / "db"), bool(right & 4)
+    catalogs = {}
+    for outcome in right, other:
+        objects = open_objects(str(tmp_path / str(outcome)), may_create=True)
+        made = Made(objects)
+        entries, outcomes = [put(b"a"), put(b"b"), entry, put(b"c")], [ONE_KEY, ONE_KEY, outcome, ONE_KEY]
+        archive(made, entries, revisions=3 + made_revisions, outcomes=outcomes)
+        catalogs[outcome] = read_catalogs(objects)
+    named = f"entry {made.end.entry - 1}, after revision 3, {error}"
+    for wish in Wish(), Wish(3 + made_revisions):
+        rebuild(catalogs[right], wish, path, lambda replay: None)
+        with pytest.raises(ArchiveError, match=named):
+            rebuild(catalogs[other], wish, path, lambda replay: None)
+    with pytest.raises(ArchiveError, match=named):
+        History(catalogs[other][0], b"", 0, lambda changes: None).run()
+    before = 2 + made_revisions
+    assert rebuild(catalogs[other], Wish(before), path, lambda replay: replay.reached.revision) == before
+
+
+@pytest.mark.parametrize("auth_revision", [1, 2])
+def test_the_summary_of_a_restart_is_compared_also_for_an_earlier_target(tmp_path, auth_revision):
+    objects = open_objects(str(tmp_path))
+    made = Made(objects)
+    summary = crc32c(struct.pack("<4Q", 2, 0, auth_revision, False)) | 3
+    archive(made, [ROLE, put(b"a"), put(b"b")], revisions=2, outcomes=[UNKNOWN, UNKNOWN, summary])
+    restore = read_catalogs(objects), Wish(1), str(tmp_path / "db"), lambda replay: replay.reached.revision
+    if auth_revision == 2:
+        assert rebuild(*restore) == 1
+    else:
+        with pytest.raises(
+            ArchiveError, match=f"entry {made.end.entry}, .* leaves other keys, leases or users"
+        ):
+            rebuild(*restore)

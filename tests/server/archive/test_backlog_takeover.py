@@ -16,7 +16,7 @@ from pyetcd.server.archive.batches import Moment
 )
 def test_batch_times_before_the_tip_become_uncertain_after_a_takeover(applied_at, periods):
     log = MemoryStorage()
-    backlog, archived = Backlog(log, 1 << 20), Moment(1, 1, 20_000)
+    backlog, archived = Backlog(log, 1 << 20, lambda entries: [0] * len(entries)), Moment(1, 1, 20_000)
     for index, unix in enumerate(applied_at, 1):
         log.append([Entry(term=1, index=index, type=0, data=b"put")])
         backlog.note(index, index, unix)

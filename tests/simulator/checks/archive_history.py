@@ -6,12 +6,14 @@ import math
 import random
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pyetcd.member.applying.outcomes import UNKNOWN, is_summary
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.server.archive.catalog import Catalog, find
-from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.errors import ArchiveError, Damaged
 from pyetcd.server.archive.replay import ArchiveReplay, Wish
 from pyetcd.store.mvcc.answer import Answer, finish
 from tests.clusters.history import Outcome, Violation
@@ -35,6 +37,7 @@ def check(run: Run) -> None:
     catalogs = run.cluster.archive.catalogs()
     if len(catalogs) > 1 + bool(run.plan.disaster):
         raise Violation(f"one cluster has the timelines {[each.timeline.name for each in catalogs]}")
+    check_outcomes(catalogs)
     if any(fault.kind == "clock set" for fault in run.schedule):
         return  # the members' times are not the clients'
     answered = [each for client in run.clients for each in client.done if each.outcome is Outcome.OK]
@@ -75,6 +78,25 @@ def check_keys(run: Run, revision: int, read: Sequence[KeyValue]) -> None:
         raise Violation(
             f"the archive has other keys at revision {revision} than a client has read: {odd[:3]}"
         )
+
+
+def check_outcomes(catalogs: Sequence[Catalog]) -> None:
+    """Raise Violation if an entry lacks its outcome, unless a summary after it shows a restart.
+
+    A replay passes over an unknown outcome, so it would not notice that.
+    """
+    for catalog in catalogs:
+        batches = []
+        for number in catalog.numbers:
+            with suppress(Damaged):  # its writer has died
+                batches += catalog.timeline.segment(number)[1]
+        for batch in batches:
+            recorded = zip(batch.entries_after(0), batch.outcomes_after(0), strict=True)
+            for entry, outcome in reversed(list(recorded)):
+                if is_summary(outcome):
+                    break
+                if entry and outcome == UNKNOWN:
+                    raise Violation(f"the batch that ends at entry {batch.entry} lacks an outcome")
 
 
 def check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float, *, is_due: bool) -> None:

@@ -34,4 +34,12 @@ ONCE_THERE = (
     ),
 )
 
-DEFECTS = ONCE_THERE
+IMAGINED = (
+    defect(
+        "entries from before a restart are archived with nothing to check them by",
+        ("member/applying/outcomes.py", "self._by_index[entry.index] = self._start_summary", "pass"),
+        schedule="archive_of_a_killed_member",
+    ),
+)
+
+DEFECTS = (*ONCE_THERE, *IMAGINED)

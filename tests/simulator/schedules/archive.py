@@ -22,7 +22,7 @@ from pyetcd.server.archive.times import shown
 from pyetcd.store.cluster.datadir import DataDir
 from pyetcd.store.cluster.incarnation import UNKNOWN
 from pyetcd.store.mvcc.answer import finish
-from tests.simulator.checks.archive_history import NEAREST
+from tests.simulator.checks.archive_history import NEAREST, check_outcomes
 from tests.simulator.loads.base_requests import BaseRequests
 from tests.simulator.schedules.healing import votes_anew
 from tests.simulator.schedules.stage import Schedule, Stage, failure_of
@@ -66,6 +66,7 @@ async def check(stage: Stage, machine: Machine, gaps: int = 0) -> None:
     await archived(stage, live.revision)
     assert len(store.catalogs()) == 1
     assert len(store.windows()) == gaps + 1
+    check_outcomes(store.catalogs())
     for window in store.windows():
         first, last = window.start.revision, window.end.revision
         for revision in (first, (first + last) // 2, last):

@@ -26,6 +26,7 @@ from pyetcd.base import logs
 from pyetcd.base.logs import duration
 from pyetcd.member.applying import old_entries
 from pyetcd.member.applying.inquiries import Inquiries
+from pyetcd.member.applying.outcomes import Outcomes
 from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import (
     TXN,
@@ -82,6 +83,7 @@ class Applier:
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self.resume: Callable[[], None] = lambda: None
+        self.outcomes: Outcomes | None = None  # only an archive needs them
         self._state = state
         self._waiters = waiters
         self._inquiries = inquiries
@@ -132,9 +134,14 @@ class Applier:
                 with suppress(*FAILURES):  # applying the entry meets the failure again, and deals with it
                     self._state.store.waits_for(decode(entry.data).request)
 
+    def _apply(self, entry: Entry, command: LoggedRequest | None) -> Outcome:
+        if self.outcomes is None:
+            return self._state.apply(entry, command)
+        return self.outcomes.apply(entry, command)
+
     def _apply_without_request(self, entry: Entry) -> bool:
         try:
-            self._react(self._state.apply(entry, None))
+            self._react(self._apply(entry, None))
         except FAILURES as error:
             return self._end(None, error)
         return True
@@ -151,7 +158,7 @@ class Applier:
             self._inquiries.applied(command.request)
         try:
             fits = self._quota.fits(command.request)
-            result = self._react(self._state.apply(entry, command))
+            result = self._react(self._apply(entry, command))
             if not fits:
                 self._quota.on_exceeded()
         except REFUSED as error:

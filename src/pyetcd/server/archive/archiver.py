@@ -87,7 +87,7 @@ class Archiver:
         self._unix = unix
         self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time
-        self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
+        self._backlog = Backlog(opened.storage, self._config.max_pending_bytes, member.note_outcomes().take)
         self._status = ArchiveStatus(
             member=member, backlog=self._backlog, registry=registry, clock=self._clock, unix=unix
         )
@@ -397,6 +397,8 @@ class Archiver:
             segment = self._next_header(tip, batches, goal=goal, current_ms=current_ms)
             tip = await self._write(tip.timeline, segment, batches)
             self._completed_base = None
+            if batches and not batches[0].has_outcomes_after(0):  # a restart has lost them
+                self._hashed_at = -math.inf
             if segment.end.entry >= goal:
                 return
 

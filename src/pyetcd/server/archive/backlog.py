@@ -22,24 +22,32 @@ from collections.abc import Callable
 from itertools import accumulate
 from typing import Final
 
+from pyetcd.member.applying.outcomes import SKIPPED
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.reads import Reads
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
-from pyetcd.server.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of, fingerprint_of
+from pyetcd.server.archive.batches import (
+    LENGTH_BYTES,
+    OUTCOME_BYTES,
+    AppliedEntries,
+    Moment,
+    batch_of,
+    fingerprint_of,
+)
 
-BATCH_OVERHEAD_BYTES: Final = 352  # the memory that a batch's objects take
+BATCH_OVERHEAD_BYTES: Final = 400  # the memory that a batch's objects take
 RECORD_SECONDS: Final = 0.05
 SEGMENT_BYTES: Final = 4 << 20
 SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
 
 
 def _size(batch: AppliedEntries) -> int:
-    return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
+    return len(batch.data) + len(batch.lengths) + len(batch.outcomes) + BATCH_OVERHEAD_BYTES
 
 
 def _newest_that_fit(entries: list[bytes], bytes_max: int) -> list[bytes]:
     """Return the last entries that fit, and at least one."""
-    sizes = list(accumulate(len(entry) + LENGTH_BYTES for entry in reversed(entries)))
+    sizes = list(accumulate(len(entry) + LENGTH_BYTES + OUTCOME_BYTES for entry in reversed(entries)))
     count = max(bisect_right(sizes, bytes_max), 1)
     return entries[-count:]
 
@@ -48,18 +56,22 @@ class Backlog:
     """The applied entries that are not archived yet, in batches.
 
     It begins with what raft's `log` still holds, which lets a restarted member continue its timeline.
+    `take_outcomes` is `Outcomes.take`.
     """
 
-    def __init__(self, log: MemoryStorage, bytes_max: int) -> None:
+    def __init__(
+        self, log: MemoryStorage, bytes_max: int, take_outcomes: Callable[[list[Entry]], list[int]]
+    ) -> None:
         self.size_bytes = 0
         self._log = log
+        self._take_outcomes = take_outcomes
         self._bytes_max = bytes_max
         self._batches: deque[AppliedEntries] = deque()
         self._start = log.first_index() - 1
         self.recorded = self._start
         self._noted_index = self._start
         self._archived = self._start
-        self._noted: list[tuple[int, int, float, list[Entry], float]] = []  # from `note`, for `record`
+        self._noted: list[tuple[int, int, float, list[Entry], list[int], float]] = []  # for `record`
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
     def note(self, index: int, revision: int, unix: float, earliest: float | None = None) -> None:
@@ -71,21 +83,34 @@ class Backlog:
                 entries = []
             if earliest is None:
                 earliest = unix
-            self._noted.append((index, revision, unix, entries, earliest))
+            self._noted.append((index, revision, unix, entries, self._take_outcomes(entries), earliest))
             self._noted_index = index
 
     def record(self) -> None:
         """Turn the noted entries into batches. This is cheaper for many at once, while the code is cached."""
         noted = self._noted
         self._noted = []
-        for index, revision, unix, entries, earliest in noted:
+        for index, revision, unix, entries, outcomes, earliest in noted:
             requests = [b"" if each.type else each.data for each in entries]
             self._add(
-                index, revision, unix_ms=int(unix * 1000), entries=requests, earliest_ms=int(earliest * 1000)
+                index,
+                revision,
+                unix_ms=int(unix * 1000),
+                entries=requests,
+                outcomes=outcomes,
+                earliest_ms=int(earliest * 1000),
             )
             self.recorded = index
 
-    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes], earliest_ms: int) -> None:
+    def _add(
+        self,
+        index: int,
+        revision: int,
+        unix_ms: int,
+        entries: list[bytes],
+        outcomes: list[int],
+        earliest_ms: int,
+    ) -> None:
         """Append the entries up to `index` as one batch, and drop the oldest batches beyond the bound."""
         if not entries:  # a leader's snapshot has replaced them
             self._batches.clear()
@@ -93,11 +118,14 @@ class Backlog:
             self.size_bytes = 0
         if self._trailing:
             entries = self._trailing + entries
+            outcomes = [SKIPPED] * len(self._trailing) + outcomes
             self._trailing = []
         while entries and not entries[-1]:
             self._trailing.append(entries.pop())
+            outcomes.pop()
         if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
             entries = _newest_that_fit(entries, self._bytes_max * 3 // 4)
+            outcomes = outcomes[-len(entries) :]
         if entries:
             batch = batch_of(
                 entry=index - len(self._trailing),
@@ -105,6 +133,7 @@ class Backlog:
                 unix_ms=unix_ms,
                 entries=entries,
                 doubt_ms=unix_ms - earliest_ms,
+                outcomes=outcomes,
             )
             self._batches.append(batch)
             self.size_bytes += _size(batch)
@@ -199,6 +228,7 @@ class Backlog:
                     unix_ms=batch.unix_ms,
                     entries=rest,
                     doubt_ms=batch.doubt_ms,
+                    outcomes=batch.outcomes_after(start.entry),
                 )
             if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
                 doubt_ms = latest_ms - batch.earliest_ms
@@ -209,6 +239,7 @@ class Backlog:
                     lengths=batch.lengths,
                     data=batch.data,
                     doubt_ms=doubt_ms,
+                    outcomes=batch.outcomes,
                 )
             if taken and batch.unix_ms < latest_ms:
                 break

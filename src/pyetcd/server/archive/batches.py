@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import struct
+from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
+from pyetcd.member.applying.outcomes import UNKNOWN, is_known
+
 LENGTH_BYTES: Final = 4
+OUTCOME_BYTES: Final = 4
 
 
 class Moment(NamedTuple):
@@ -25,7 +29,8 @@ class AppliedEntries:
     which is `doubt_ms` earlier. The state at a time between the two is unknown.
 
     `has_former_order` says that the grants among them were archived by 0.6.0 or earlier, which sorted a
-    role's permissions differently.
+    role's permissions differently. `outcomes` has what applying each entry has decided (see
+    `member/applying/outcomes.py`), and is empty if 0.7.0 or earlier has archived them.
     """
 
     __slots__ = (
@@ -34,6 +39,7 @@ class AppliedEntries:
         "entry",
         "has_former_order",
         "lengths",
+        "outcomes",
         "previous",
         "revision",
         "unix_ms",
@@ -47,6 +53,7 @@ class AppliedEntries:
         lengths: bytes,
         data: bytes,
         doubt_ms: int,
+        outcomes: bytes,
         has_former_order: bool = False,
     ) -> None:
         self.entry = entry
@@ -54,6 +61,7 @@ class AppliedEntries:
         self.unix_ms = unix_ms
         self.lengths = lengths
         self.data = data
+        self.outcomes = outcomes
         self.earliest_ms = unix_ms - doubt_ms
         self.has_former_order = has_former_order
         self.previous = entry - len(lengths) // LENGTH_BYTES  # the index of the entry before the first
@@ -73,9 +81,24 @@ class AppliedEntries:
         skipped = max(index - self.previous, 0)
         return [self.data[start:end] for start, end in pairwise(offsets[skipped:])]
 
+    def outcomes_after(self, index: int) -> list[int]:
+        """Return the outcomes of this batch's entries after `index`."""
+        count = self.entry - self.previous
+        outcomes = list(struct.unpack(f"<{count}I", self.outcomes)) if self.outcomes else [UNKNOWN] * count
+        return outcomes[max(index - self.previous, 0) :]
+
+    def has_outcomes_after(self, index: int) -> bool:
+        """Return whether the outcome of each entry after `index` is known."""
+        return all(is_known(outcome) for outcome in self.outcomes_after(index))
+
 
 def batch_of(
-    entry: int, revision: int, unix_ms: int, entries: list[bytes], doubt_ms: int = 0
+    entry: int,
+    revision: int,
+    unix_ms: int,
+    entries: list[bytes],
+    doubt_ms: int = 0,
+    outcomes: Sequence[int] = (),
 ) -> AppliedEntries:
     """Pack entries into a batch. `entry` is the index of the last."""
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
@@ -86,6 +109,7 @@ def batch_of(
         lengths=lengths,
         data=b"".join(entries),
         doubt_ms=doubt_ms,
+        outcomes=struct.pack(f"<{len(outcomes)}I", *outcomes),
     )
 
 

@@ -5,7 +5,8 @@ and every moment names an entry with a request.
 
 Readers ignore header fields that they do not know. Earlier releases do not, so a new field would keep the
 members that are not upgraded yet from archiving. So a batch's `earliest_ms` is stored before it, as a batch
-with the index 0 and no entries, which they pass over. In place of a revision, it can have `_GO_ORDER`.
+with the index 0 and no entries, which they pass over. In place of a revision, it can have `_GO_ORDER`, and
+its data are the `outcomes`.
 """
 
 from __future__ import annotations
@@ -144,10 +145,9 @@ class Timeline:
         parts: list[bytes] = []
         for each in map(without_logins, batches):
             order = _GO_ORDER if has_grants(each) else 0
-            if each.doubt_ms or order:
-                parts.append(_BATCH.pack(0, order, each.earliest_ms, 0, 0))
+            note = _BATCH.pack(0, order, each.earliest_ms, 0, len(each.outcomes)) + each.outcomes
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
-            parts += (head + each.lengths, each.data)
+            parts += (note + head + each.lengths, each.data)
         header = json.dumps(segment._asdict()).encode()
         self._objects.create(self.segment_name(segment.number), header, *parts)
 
@@ -225,14 +225,14 @@ def _parse_batches(body: bytes) -> list[AppliedEntries]:
     batches = []
     offset = 0
     earliest_ms: int | None = None
-    order = 0
+    order, outcomes = 0, b""
     while offset < len(body):
         entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, offset)
         lengths_start = offset + _BATCH.size
         data_start = lengths_start + lengths_bytes
         offset = data_start + data_bytes
         if entry == 0:  # it only describes the next batch
-            earliest_ms, order = unix_ms, revision
+            earliest_ms, order, outcomes = unix_ms, revision, body[data_start:offset]
             continue
         lengths = body[lengths_start:data_start]
         data = body[data_start:offset]
@@ -245,10 +245,11 @@ def _parse_batches(body: bytes) -> list[AppliedEntries]:
                 lengths=lengths,
                 data=data,
                 doubt_ms=doubt_ms,
+                outcomes=outcomes,
                 has_former_order=order != _GO_ORDER,
             )
         )
-        earliest_ms, order = None, 0
+        earliest_ms, order, outcomes = None, 0, b""
     return batches
 
 

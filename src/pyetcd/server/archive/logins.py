@@ -39,6 +39,7 @@ def without_logins(batch: AppliedEntries) -> AppliedEntries:
         unix_ms=batch.unix_ms,
         entries=entries,
         doubt_ms=batch.doubt_ms,
+        outcomes=batch.outcomes_after(0),
     )
 
 

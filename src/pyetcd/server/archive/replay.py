@@ -1,7 +1,8 @@
 """Rebuilds a database from a base and the entries after it, with the code that members apply entries with.
 
-After each batch, the revision must be the one that the archiving member had. That includes the batch in which
-the target lies, so its rest is applied too, but never committed. If an object turns out to be damaged or
+Each entry must have the outcome that the archiving member has recorded, and each batch must end at that
+member's revision. If outcomes are unknown in the batch in which the target lies, only the batch's end can
+show a difference. Then its rest is applied too, but never committed. If an object turns out to be damaged or
 cold, the rebuild starts again without it, from an older base if there is one.
 """
 
@@ -11,6 +12,7 @@ import asyncio
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import count
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, TypeVar
 
@@ -18,6 +20,14 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.applying.outcomes import (
+    SKIPPED,
+    UNKNOWN,
+    Outcomes,
+    difference,
+    has_new_revision,
+    is_summary,
+)
 from pyetcd.member.applying.position import Position
 from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.proto.errors import EtcdError
@@ -90,6 +100,7 @@ class ArchiveReplay:
         self._jobs: list[Job[None]] = []
         self._backend = backend
         self._state = _state(backend, base, self._jobs.append)
+        self._outcomes = Outcomes(self._state)
         self.store = self._state.store
         self._wish = wish
 
@@ -130,14 +141,16 @@ class ArchiveReplay:
         target = self.target
         first = self.reached.entry + 1
         may_end = batch.end.revision > target.revision
+        has_outcomes = may_end and batch.has_outcomes_after(first - 1)
         self._state.auth.use_former_order(batch.has_former_order)
-        for index, data in enumerate(batch.entries_after(first - 1), first):
-            if index > target.entry:
+        for index, data, recorded in _entries_after(batch, first - 1):
+            may_go_too_far = may_end and self.store.revision == target.revision
+            if index > target.entry or (may_go_too_far and has_outcomes and has_new_revision(recorded)):
                 await self._commit()
                 return False
-            if may_end and self.store.revision == target.revision:
-                await self._commit()  # only applying shows whether this entry goes too far
-            self._apply(index, data)
+            if may_go_too_far and not has_outcomes:
+                await self._commit()  # only applying shows whether it does
+            self._apply_as_recorded(index, data, recorded)
             if self.store.revision > target.revision:
                 self._backend.pause_commits()
                 self._rest = batch, index
@@ -161,8 +174,8 @@ class ArchiveReplay:
             self._compare_hash(*self._uncompared)
         if self._rest:
             batch, applied = self._rest
-            for index, data in enumerate(batch.entries_after(applied), applied + 1):
-                self._apply(index, data)
+            for index, data, recorded in _entries_after(batch, applied):
+                self._apply_as_recorded(index, data, recorded)
             self._check_revision(batch.end)
         if self.reached.revision != self.target.revision:
             raise ArchiveError(
@@ -192,11 +205,25 @@ class ArchiveReplay:
             if overdue == HASH_LAG_SEGMENTS:
                 return
 
+    def _apply_as_recorded(self, index: int, data: bytes, recorded: int) -> None:
+        """Apply an entry. Raise ArchiveError if its outcome is not the `recorded` one."""
+        revision = self.store.revision
+        self._apply(index, data)
+        replayed = self._outcomes.pop(index) or SKIPPED  # it has no request
+        if is_summary(recorded):
+            replayed = self._outcomes.summary()
+        if recorded not in (replayed, UNKNOWN):
+            raise ArchiveError(
+                f"the replay differs from the cluster: entry {index}, after revision {revision}, "
+                f"{difference(replayed, recorded)}; use the release that has archived it, "
+                "or restore an earlier moment"
+            )
+
     def _apply(self, index: int, data: bytes) -> None:
         if not data:
             return
         with suppress(DecodeError, EtcdError, NoRequest):  # every member has refused this entry too
-            outcome = self._state.apply(Entry(self._state.position.term, index, 0, data), decode(data))
+            outcome = self._outcomes.apply(Entry(self._state.position.term, index, 0, data), decode(data))
             result = finish(outcome.steps) if isinstance(outcome, Unfinished) else outcome
             if not isinstance(result, Answer | Effect):
                 result.close()
@@ -226,6 +253,11 @@ class ArchiveReplay:
                         f"but the member had {expected}"
                     )
                 self.compared.append(revision)
+
+
+def _entries_after(batch: AppliedEntries, index: int) -> Iterator[tuple[int, bytes, int]]:
+    """Yield the index, the data and the recorded outcome of each of a batch's entries after `index`."""
+    return zip(count(index + 1), batch.entries_after(index), batch.outcomes_after(index))
 
 
 def _ignore_progress(done_bytes: int, total_bytes: int) -> None:

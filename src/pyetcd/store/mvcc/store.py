@@ -121,6 +121,16 @@ class Store:
         return self._writer.revision
 
     @property
+    def last_changes(self) -> int:
+        """The number of keys that the last applied revision has put or deleted."""
+        return self._writer.last_changes
+
+    @property
+    def last_branches(self) -> int:
+        """16 bits that identify the branches of the last applied transaction."""
+        return self._transactions.last_branches
+
+    @property
     def compact_revision(self) -> int:
         """The oldest readable revision, or -1 if nothing has been compacted."""
         return self._reader.compact_revision

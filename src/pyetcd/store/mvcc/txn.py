@@ -53,6 +53,7 @@ from pyetcd.store.mvcc.txn_compare import MOD, missing_holds, record_holds, sati
 from pyetcd.store.mvcc.writer import AT_ONCE_KEYS, Writer
 
 DELETED_ONE: Final = b"\x10\x01"  # DeleteRangeResponse.deleted = 1
+BRANCHES_PRIME: Final = 65521  # the largest of 16 bits
 AT_ONCE_SLICES = 4
 STEP_BYTES = 1 << 20  # once a step has read this much, further conditions and ranges follow in later ones
 
@@ -85,6 +86,7 @@ class Transactions:
         # as a separate one.
         self.transactions = 0
         self.range_operations = 0
+        self.last_branches = 0  # of the last writing transaction (see `_with_branch`)
         self._step_began = 0  # the reader's `cost_bytes` when the current step began
         self._header_revision = 0
         self._header_bytes = b""
@@ -109,6 +111,7 @@ class Transactions:
         number = self._reader.revision_of(put.key, writer.bound)
         self.range_operations += 1
         pieces = Pieces(main_of(number) == request.mod_revision)
+        self.last_branches = _with_branch(1, pieces.succeeded)
         body: Body = []
         if pieces.succeeded:
             if put.lease and not self._leases.exists(put.lease):
@@ -131,6 +134,7 @@ class Transactions:
     def puts(self, request: PlainPuts) -> Answer:
         """Do what `write` does with the same request, counts included, without protobuf objects."""
         writer, puts = self._writer, request.puts
+        self.last_branches = _with_branch(1, True)
         for put in puts:
             if put.lease and not self._leases.exists(put.lease):
                 raise errors.LEASE_NOT_FOUND
@@ -154,6 +158,7 @@ class Transactions:
         finally:
             self._count_transaction(before)
         before = self._operations()
+        self.last_branches = 1
         pieces = self._execute(path, None, answered, left_out)
         self._count_transaction(before)
         self._writer.end()
@@ -280,6 +285,8 @@ class Transactions:
     def _execute(self, path: Path, read_at: int | None, answered: bool, left_out: LeftOut | None) -> Pieces:
         """Execute a checked path. `read_at` is the revision of a read-only transaction, otherwise None."""
         pieces = Pieces(path.succeeded)
+        if read_at is None:
+            self.last_branches = _with_branch(self.last_branches, path.succeeded)
         for operation in path.operations:
             body: Parts | Job[Parts] | Pieces
             if isinstance(operation, PutRequest):
@@ -411,6 +418,11 @@ class Transactions:
             reader, bound, PackedRevisions([reader.revision_of(key, bound)]), [], False, heads
         )
         return started(_between(before, listing, after, left_out))
+
+
+def _with_branch(branches: int, succeeded: bool) -> int:
+    """Append a bit to the branches of a transaction and its nested ones, which begin as 1."""
+    return (2 * branches + int(succeeded)) % BRANCHES_PRIME
 
 
 def _between(parts: Parts, listing: Listing, after: Parts, left_out: LeftOut) -> Job[Parts]:

@@ -45,6 +45,7 @@ class Writer:
         self.puts = 0
         self.deletes = 0
         self.put_bytes = 0
+        self.last_changes = 0  # the number of keys that the last revision has put or deleted
         self._sub = 0
         self._changes: list[Change] = []
         self._spans: list[Span] = []
@@ -179,6 +180,7 @@ class Writer:
         if not self._sub:
             return
         self.revision += 1
+        self.last_changes = self._sub
         self._sub = 0
         if self._spans:
             spans, self._spans = self._spans, []
