@@ -90,7 +90,7 @@ async def archive_across_a_restart(seed: int, directory: Path, timeline: Timelin
         start = await write_base(timeline, twin)
         await write_until(ENTRIES // 2, twin, seed)
     restarted_at = log.last
-    async with fed(directory, log) as twin:
+    async with fed(directory, log, max_learners=9) as twin:
         backlog = backlog_of(twin.member)
         await write_until(ENTRIES, twin, seed + 1)
         backlog.note(log.last, twin.member.store.revision, 0)
