@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 from pyetcd._native import Meta
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import USER_EMPTY
-from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate
+from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
     AuthEnableRequest,
@@ -26,6 +26,7 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
+    RangeResponse,
     RequestOp,
     TxnRequest,
 )
@@ -227,7 +228,8 @@ def test_entries_that_are_committed_together_wait_for_the_disk_together(filled: 
     async def rounds(name: str, numbers: range) -> int:
         async with cold(shutil.copytree(filled, tmp_path / name)) as (member, disk, _):
             member.backend.pause_commits()  # a commit waits for pages too
-            puts, count = asyncio.gather(*(put(member, key(number), b"new") for number in numbers)), 0
+            requests = [PutRequest(key=key(number), value=b"new", prev_kv=True) for number in numbers]
+            puts, count = asyncio.gather(*(write(member, request) for request in requests)), 0
             while not puts.done():
                 count += bool(disk.held)
                 disk.run_held()
@@ -241,9 +243,9 @@ def test_entries_that_are_committed_together_wait_for_the_disk_together(filled: 
 
 def test_plain_requests_wait_only_for_a_record_that_is_not_cached(filled: Path) -> None:
     def would_wait(member: Member, name: bytes) -> set[bool]:
-        put = PlainPut(name, b"x", 0)
-        writes = {member.store.waits_for(request) for request in (put, PlainUpdate(1, put, True))}
-        return writes | {not isinstance(member.store.range(PlainGet(name, False)), Answer)}
+        update = PlainUpdate(1, PlainPut(name, b"x", 0), True)
+        get = member.store.range(PlainGet(name, False))
+        return {member.store.waits_for(update), not isinstance(get, Answer)}
 
     async def run() -> None:
         async with cold(filled) as (member, disk, _):
@@ -251,6 +253,31 @@ def test_plain_requests_wait_only_for_a_record_that_is_not_cached(filled: Path) 
             assert would_wait(member, key(3)) == {True}
             await given(disk, asyncio.create_task(read(member, RangeRequest(key=key(3)))))
             assert would_wait(member, key(3)) == {False}
+
+    asyncio.run(run())
+
+
+def test_puts_leave_the_values_that_they_replace_on_the_disk(filled: Path, tmp_path: Path) -> None:
+    numbers = range(0, KEYS, 7)
+
+    async def run() -> None:
+        async with cold(shutil.copytree(filled, tmp_path / "copy")) as (member, disk, _):
+            store = member.store
+            member.backend.pause_commits()  # a commit waits for pages
+            plain = PlainPut(key(1), b"x", 0)
+            assert not store.waits_for(PlainPuts([plain]))
+            assert not store.waits_for(PlainUpdate(1, plain, False))
+            puts = TxnRequest(success=[op(PutRequest(key=key(number), value=b"x")) for number in numbers])
+            assert not store.waits_for(puts)
+            revision = (await write(member, puts)).revision
+            assert not disk.held
+            for number in numbers:
+                before = RangeRequest(key=key(number), revision=revision - 1)
+                answer = await given(disk, asyncio.create_task(read(member, before)))
+                [old] = RangeResponse.FromString(b"".join(answer.body)).kvs
+                old.mod_revision, old.version, old.value = revision, old.version + 1, b"x"
+                assert store.record_at(key(number), revision) == old.SerializeToString()
+            member.backend.resume_commits()
 
     asyncio.run(run())
 

@@ -72,6 +72,21 @@ def test_a_value_counts_whole_while_the_one_that_it_replaces_is_on_the_disk(tmp_
     run(scenario())
 
 
+def test_judging_a_put_does_not_read_a_value_that_is_on_the_disk(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            await put(member, b"key", b"small")
+            member.store._reader.cache.clear()
+            member.backend.paging = mock.Mock(has=lambda *_: False)
+            cost_bytes = member.store.cost_bytes
+            write = gate_of(member)._describe_put(PutRequest(key=b"key", value=bytes(100)))
+            member.backend.paging = None
+            assert not write.is_new
+            assert member.store.cost_bytes == cost_bytes
+
+    run(scenario())
+
+
 def test_a_put_during_a_measurement_counts_once() -> None:
     store, bound = Store(MemoryBackend(), Book(), Background()), PrefixQuota(b"q", 1000)
     for number in range(100):

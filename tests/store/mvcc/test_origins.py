@@ -1,4 +1,4 @@
-"""A keys-only read takes from the index what it can, and always gives the answer that the records would."""
+"""A keys-only read and a put take from the index what they can, and act as they would with the records."""
 
 from __future__ import annotations
 
@@ -8,12 +8,16 @@ from collections.abc import Sequence
 
 import pytest
 
+from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
 from pyetcd.store.mvcc.answer import Answer, finish
 from pyetcd.store.mvcc.compaction import CompactionConfig
+from pyetcd.store.mvcc.origins import VERSION_MAX
 from pyetcd.store.mvcc.record_cache import RecordCache
 from pyetcd.store.mvcc.restore import restore
+from pyetcd.store.mvcc.revision import bucket_key, revision_of
 from pyetcd.store.mvcc.store import Store
+from pyetcd.store.storage import schema
 from tests.store.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 LEASES = (7, (1 << 63) - 1, -5)  # a client may choose any ID
@@ -42,6 +46,28 @@ def check(store: Store, revision: int = 0) -> None:
     for kv in whole.kvs:
         kv.value = b""
     assert everything(store, True, revision) == whole
+
+
+def put_uncached(store: Store, key: bytes, value: bytes, lease: int) -> None:
+    """Put a key whose record is not in the cache, and compare the new record with protobuf's encoding."""
+    before, revision = store.record_at(key, store.revision), store.revision + 1
+    wanted = KeyValue(key=key, create_revision=revision) if before is None else KeyValue.FromString(before)
+    wanted.mod_revision, wanted.version = revision, wanted.version + 1
+    wanted.value, wanted.lease = value, lease
+    store._reader.cache.clear()
+    store.put_simple(key, value, lease)
+    assert store.record_at(key, revision) == wanted.SerializeToString()
+
+
+@pytest.mark.parametrize("version", [1, 126, VERSION_MAX - 1, 1 << 40])
+@pytest.mark.parametrize("key", [b"k", b"k" * 200], ids=["short", "long"])
+def test_puts_count_any_stored_version_up(key: bytes, version: int) -> None:
+    backend = MemoryBackend()
+    record = KeyValue(key=key, create_revision=5, mod_revision=300, version=version, value=b"old")
+    backend.put(schema.KEY, bucket_key(revision_of(300)), record.SerializeToString())
+    store = started(backend, Book(*LEASES))
+    for lease in (*LEASES, 0):
+        put_uncached(store, key, b"new", lease)
 
 
 def test_no_current_key_needs_its_record() -> None:
@@ -110,7 +136,7 @@ def test_the_answer_is_right_in_the_middle_of_compactions_and_after_starts(seed:
         for _ in range(400):
             key, step = b"%d" % chance.randrange(12), chance.random()
             if step < 0.3:
-                store.put_simple(key, b"value", chance.choice((0, 0, 0, *LEASES)))
+                put_uncached(store, key, b"value", chance.choice((0, 0, 0, *LEASES)))
             elif step < 0.42:
                 store.delete_range(DeleteRangeRequest(key=key))
             elif step < 0.5 and store.revision > max(store.compact_revision, 1):

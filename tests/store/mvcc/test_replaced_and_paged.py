@@ -13,6 +13,7 @@ from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.store.mvcc.answer import finish
 from pyetcd.store.mvcc.compaction import CompactionConfig
+from pyetcd.store.mvcc.origins import UNKNOWN
 from pyetcd.store.mvcc.restore import restore
 from pyetcd.store.mvcc.store import Store
 from pyetcd.store.mvcc.writer import AT_ONCE_KEYS
@@ -126,13 +127,17 @@ def test_the_keys_of_a_large_deletion_are_freed_in_the_background() -> None:
     assert [step for job in background.jobs for step in job]
 
 
-def requests(key: bytes) -> list[Request]:
+def puts(key: bytes) -> list[Request]:
     put = PlainPut(key, b"new", 0)
+    return [put, PlainUpdate(1, put, False), PlainPuts([put]), PutRequest(key=key)]
+
+
+def requests(key: bytes) -> list[Request]:
     return [
-        put,
-        PlainUpdate(1, put, False),
-        PlainPuts([put]),
-        PutRequest(key=key),
+        PlainUpdate(1, PlainPut(key, b"new", 0), True),
+        PutRequest(key=key, prev_kv=True),
+        PutRequest(key=key, ignore_value=True),
+        PutRequest(key=key, ignore_lease=True),
         RangeRequest(key=key),
         DeleteRangeRequest(key=key),
         DeleteRangeRequest(key=key, range_end=key + b"\0", prev_kv=True),
@@ -149,6 +154,16 @@ def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
     assert not any(map(store.waits_for, requests(b"01") + requests(b"absent")))
     disk.is_read = True
     assert not any(map(store.waits_for, requests(b"00")))
+
+
+def test_a_put_waits_only_if_the_index_lacks_its_numbers_or_its_size_is_wanted() -> None:
+    backend, store = written()
+    backend.paging = Disk()
+    assert not any(map(store.waits_for, puts(b"00")))
+    store.index.origins.listed[b"02"] = UNKNOWN
+    assert all(map(store.waits_for, puts(b"02")))
+    store.watch_puts(lambda *_: None)
+    assert all(map(store.waits_for, puts(b"00")))
 
 
 def test_a_stream_that_waits_for_a_page_notices_a_compaction() -> None:

@@ -19,7 +19,7 @@ from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
-from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest
+from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
 from pyetcd.server.autopilot import decisions
 from pyetcd.server.autopilot.decisions import Sample, Write
@@ -96,7 +96,7 @@ class Gate:
         """Work out how much a put would add to the live data."""
         store = self._store
         size = len(put.key) + len(put.value)
-        if store.waits_for(put):  # the key exists, but its size is on the disk
+        if store.waits_for(RangeRequest(key=put.key)):  # the key exists, but its size is on the disk
             return Write(key=put.key, growth_bytes=0, is_new=False, is_leased=bool(put.lease))
         record = store.record_at(put.key, store.revision)
         if record is None:

@@ -33,7 +33,7 @@ from pyetcd.base.containers.key_list import Block, KeyList
 from pyetcd.base.containers.shards import Shards, part_of
 from pyetcd.store.mvcc.births_and_deaths import BirthsAndDeaths
 from pyetcd.store.mvcc.large_records import LargeRecords
-from pyetcd.store.mvcc.origins import UNKNOWN, Origins
+from pyetcd.store.mvcc.origins import Origins
 from pyetcd.store.mvcc.past import WIDTH, Past, first, latest, place_of, push
 from pyetcd.store.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 
@@ -220,7 +220,7 @@ class KeyIndex:
 
     def survived(self, key: bytes, number: int, record: bytes) -> None:
         """Take in a record that a compaction keeps."""
-        if self.origins.listed.get(key) == UNKNOWN and self.live.get(key) == number:
+        if not self.origins.knows(key) and self.live.get(key) == number:
             self.origins.learn(key, number, record)
 
     def _forget_first(self, key: bytes) -> None:

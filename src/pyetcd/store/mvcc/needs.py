@@ -14,26 +14,29 @@ from pyetcd.store.mvcc.ranges import upper_end
 from pyetcd.store.mvcc.reader import Reader
 from pyetcd.store.mvcc.revision import bound_of
 from pyetcd.store.mvcc.txn_compare import MOD
-from pyetcd.store.mvcc.writer import AT_ONCE_KEYS
+from pyetcd.store.mvcc.writer import AT_ONCE_KEYS, Writer
 
 
-def needs(reader: Reader, request: Request, bound: int) -> list[int]:
-    """Return the revision numbers of the records that `request` reads. `bound` is the current bound."""
-    return [revision for revision in _needs(reader, request, bound) if revision]
+def needs(reader: Reader, writer: Writer, request: Request) -> list[int]:
+    """Return the revision numbers of the records that `request` would read now."""
+    return [revision for revision in _needs(reader, writer, request) if revision]
 
 
-def _needs(reader: Reader, request: Request, bound: int) -> Iterator[int]:
+def _needs(reader: Reader, writer: Writer, request: Request) -> Iterator[int]:
+    bound = writer.bound
     if isinstance(request, RangeRequest):
         if not request.range_end and not request.count_only:
             at = bound_of(request.revision) if request.revision > 0 else bound
             yield reader.index.at(request.key, min(at, bound))
     elif isinstance(request, PutRequest | PlainPut):
-        yield reader.index.at(request.key, bound)  # the new record is derived from this one
+        if _has_flags(request) or writer.reads_to_replace(request.key):
+            yield reader.index.at(request.key, bound)
     elif isinstance(request, PlainUpdate):
-        yield reader.index.at(request.put.key, bound)
+        if request.else_get or writer.reads_to_replace(request.put.key):
+            yield reader.index.at(request.put.key, bound)
     elif isinstance(request, PlainPuts):
         for put in request.puts:
-            yield reader.index.at(put.key, bound)
+            yield from _needs(reader, writer, put)
     elif isinstance(request, DeleteRangeRequest):
         if not request.range_end:
             yield reader.index.at(request.key, bound)  # watchers may want it
@@ -47,4 +50,8 @@ def _needs(reader: Reader, request: Request, bound: int) -> Iterator[int]:
         for operation in (*request.success, *request.failure):
             kind = operation.WhichOneof("request")
             if kind is not None:
-                yield from _needs(reader, getattr(operation, kind), bound)
+                yield from _needs(reader, writer, getattr(operation, kind))
+
+
+def _has_flags(put: PutRequest | PlainPut) -> bool:
+    return isinstance(put, PutRequest) and (put.prev_kv or put.ignore_value or put.ignore_lease)

@@ -1,9 +1,9 @@
-"""Lets a keys-only read answer for most keys without their records.
+"""Lets a keys-only read and a put do without the records of most keys.
 
-Such an answer has a key's create revision, version and lease. Many keys were put once and have no lease, so
-their revision number says it all, and they cost no memory here. `Origins` lists the others, at about 80 bytes
-each. A start fills it in, and an update counts the version up. A key whose record has unusual numbers is
-unknown, until a compaction finds a usual one.
+They need a key's create revision, version and lease. Many keys were put once and have no lease, so their
+revision number says it all, and they cost no memory here. `Origins` lists the others, at about 80 bytes each.
+A start fills it in, and an update counts the version up. A key whose record has unusual numbers is unknown,
+until a compaction finds a usual one. A put stores these numbers, so they must be exactly those of the record.
 
 This saves two thirds of the CPU of a keys-only read of 100,000 keys. If the database exceeds the memory, it
 also saves a read from the disk for each key.
@@ -54,6 +54,10 @@ class Origins:
             origin = old >> SHIFT << VERSION_BITS | 1
         is_known = origin != UNKNOWN and origin & VERSION_MAX != VERSION_MAX
         listed[key] = _with_lease(origin + 1, lease) if is_known else UNKNOWN
+
+    def knows(self, key: bytes) -> bool:
+        """Return whether `without_value` can encode a live key's record."""
+        return self.listed.get(key) != UNKNOWN
 
     def without_value(self, key: bytes, revision: int) -> bytes | None:
         """Encode a key's latest record without its value, or return None if it must be read."""

@@ -190,7 +190,7 @@ class Store:
         self._on_replaced = on_replaced
 
     def watch_puts(self, on_put: OnPut) -> None:
-        """Set the callback for each single put."""
+        """Set the callback for each single put. Puts then read the records that they replace."""
         self._writer.on_put = on_put
 
     def keep_history_for(self, watchers: Watchers) -> None:
@@ -205,7 +205,7 @@ class Store:
             return False
         if isinstance(request, PlainUpdate) and self._is_cached(request.put.key):
             return False
-        return not self._reader.has(needs(self._reader, request, self._writer.bound))
+        return not self._reader.has(needs(self._reader, self._writer, request))
 
     def _is_cached(self, key: bytes) -> bool:
         """Whether the latest state of `key` is known without the database. One evicted page is enough to

@@ -83,7 +83,7 @@ class Writer:
             old = 0
             old_lease = 0
         else:
-            before = self._reader.record(old)
+            before = self._replaced(key, old)
             record = next_record(before, key, varint(main), value, lease)
             old_lease = self._leases.lease_of(key)
         self._index.put(key, number, old, lease)
@@ -102,6 +102,17 @@ class Writer:
             self.on_put(key, before, record)
         if self.on_change is not None:
             self._changes.append(Change(main, False, key, record, old))
+
+    def reads_to_replace(self, key: bytes) -> bool:
+        """Return whether a put must read the record that it replaces. Usually the index knows enough."""
+        return self.on_put is not None or not self._index.origins.knows(key)
+
+    def _replaced(self, key: bytes, revision: int) -> bytes:
+        """Return a key's latest record, which may lack its value unless `reads_to_replace`."""
+        record = self._cache.get(revision)
+        if record is None and self.on_put is None:
+            record = self._index.origins.without_value(key, revision)
+        return self._reader.record(revision) if record is None else record
 
     def delete(self, key: bytes) -> int:
         """Delete one key if it exists, and return the number of deleted keys."""
