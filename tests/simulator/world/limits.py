@@ -80,6 +80,7 @@ TINY: Sequence[Limits] = (
     _of("member.client_requests.token_waits", WAITING_MAX=2),
     _of("member.client_requests.writes", MAX_APPLY_GAP=20, MAX_PRIORITY_GAP=40),
     _of("store.mvcc.compaction", SLICE_RECORDS=20),
+    _of("store.mvcc.compaction_pace", REWRITTEN_BYTES=1024),
     _of("store.mvcc.deletion", SLICE_KEYS=8),
     _of("store.mvcc.hash", SLICE_RECORDS=50),
     {

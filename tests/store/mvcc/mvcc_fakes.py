@@ -70,6 +70,9 @@ class MemoryBackend:
     async def drained(self) -> None:
         return
 
+    async def written(self) -> None:
+        return
+
 
 class Book:
     """A lease book that knows a few leases."""

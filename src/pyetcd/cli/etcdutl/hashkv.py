@@ -118,3 +118,6 @@ class _ReadOnly:
 
     async def drained(self) -> None:
         return
+
+    async def written(self) -> None:
+        return

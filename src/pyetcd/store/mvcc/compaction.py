@@ -5,9 +5,9 @@ and older reads fail from then on.
 
 The work follows in the background, one compaction at a time. The pass reads the stored revisions up to the
 compacted one in batches of `batch_limit`, and sleeps `sleep_seconds` between batches (both are etcd flags).
-`KeyIndex.survives_compaction` decides for each record by etcd's rule. At the end the pass writes
-`finishedCompactRev`. After a crash the scheduled and finished revisions differ, and the pass restarts from
-the beginning.
+It also waits for the disk (see `compaction_pace`). `KeyIndex.survives_compaction` decides for each record by
+etcd's rule. At the end the pass writes `finishedCompactRev`. After a crash the scheduled and finished
+revisions differ, and the pass restarts from the beginning.
 
 All members must keep the same records, because they compare hashes (`hash.py`). `ranges.resolve` decides
 which revisions clients may still read.
@@ -38,6 +38,7 @@ from pyetcd.base import logs
 from pyetcd.base.gotext import decimal_size
 from pyetcd.proto import errors
 from pyetcd.store.mvcc.answer import Job
+from pyetcd.store.mvcc.compaction_pace import Pace
 from pyetcd.store.mvcc.hash import Hasher, Hashes, KeyValueHash, any_alive, reborn_keys
 from pyetcd.store.mvcc.reader import Reader
 from pyetcd.store.mvcc.record import key_of
@@ -203,6 +204,7 @@ class Compactor:
         at, end = bucket_key(0), bucket_key(revision_of(revision + 1))
         left_in_batch = self._config.batch_limit
         paused = 0.0
+        pace = Pace(self._reader)
         while True:
             limit = min(SLICE_RECORDS, left_in_batch)
             while (paging := backend.paging) is not None and not paging.has_after(schema.KEY, at, limit):
@@ -210,7 +212,7 @@ class Compactor:
             began = loop.time()
             rows, after = one_slice(backend, schema.KEY, at, end, limit)
             hasher.add(rows)
-            self.times.keys_removed += self._remove_obsolete(rows, revision)
+            self._remove_obsolete(rows, revision, pace)
             paused += loop.time() - began
             if after is None:
                 _note(self.times.pauses, paused)
@@ -218,6 +220,9 @@ class Compactor:
                 return hasher.result()
             at = after
             left_in_batch -= len(rows)
+            if pace.must_wait:
+                with _Waiting(revision, lambda: ["the database to be written"]):
+                    await pace.wait()
             if left_in_batch:
                 await asyncio.sleep(0)
             else:
@@ -228,20 +233,23 @@ class Compactor:
                 with _Waiting(revision, lambda: ["the database to be written"]):
                     await backend.drained()
 
-    def _remove_obsolete(self, rows: list[tuple[bytes, bytes]], revision: int) -> int:
-        """Delete the rows that do not survive, and return their number."""
+    def _remove_obsolete(self, rows: list[tuple[bytes, bytes]], revision: int, pace: Pace) -> None:
+        """Delete the rows that do not survive, and count them."""
         index, backend = self._reader.index, self._reader.backend
-        removed = 0
+        removed = removed_bytes = kept_bytes = 0
         for bucket, record in rows:
             key, number = key_of(record), parse_bucket_key(bucket)
             if index.survives_compaction(key, number, revision):
                 index.survived(key, number, record)
+                kept_bytes += len(record)
             else:
                 backend.delete(schema.KEY, bucket)
                 index.large.remove(number, record)
                 removed += 1
+                removed_bytes += len(record)
         index.records -= removed
-        return removed
+        self.times.keys_removed += removed
+        pace.add_slice(removed, removed_bytes, kept_bytes)
 
     def _hasher(self, previous: int, revision: int) -> Job[Hasher]:
         """Create a hasher that reproduces the hash of etcd's compaction (see `hash`)."""

@@ -31,7 +31,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
@@ -379,6 +379,13 @@ class Backend:
         self._waiters.append((self._generation, waiter))
         self.commit_soon()
         await waiter
+
+    async def written(self) -> None:
+        """Like `commit`, for background work. As `drained` does, it returns after a failure, and immediately
+        while commits are paused."""
+        if not self.is_held:
+            with suppress(BackendFailed):
+                await self.commit()
 
     async def drained(self) -> None:
         """Wait until the buffer is not full, and no second commit is due behind a running one.
