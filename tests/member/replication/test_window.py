@@ -102,6 +102,29 @@ def test_near_members_keep_the_first_size() -> None:
     assert pipeline.window.size_bytes == WINDOW_BYTES
 
 
+def after_a_burst_s_first_trip(rate: float, delay_seconds: float, *, knows_base: bool = True) -> int:
+    pipeline = Pipeline(delay_seconds)
+    pipeline.rate = rate
+    pipeline.run(0.3, 0, has_small=knows_base)
+    pipeline.run(delay_seconds + MIB / rate + 0.005, 1_000_000 // 2, has_small=knows_base)
+    return pipeline.window.size_bytes
+
+
+def test_a_burst_between_distant_members_gets_the_whole_window_after_one_trip() -> None:
+    assert after_a_burst_s_first_trip(200e6, FAR_SECONDS) == WIDEST_BYTES
+
+
+@pytest.mark.parametrize(("rate", "delay_seconds"), [(10e6, FAR_SECONDS), (200e6, NEAR_SECONDS)])
+def test_a_burst_does_not_widen_the_window_of_a_narrow_or_short_link(
+    rate: float, delay_seconds: float
+) -> None:
+    assert after_a_burst_s_first_trip(rate, delay_seconds) == WINDOW_BYTES
+
+
+def test_without_a_small_write_a_burst_s_trip_shows_no_rate() -> None:
+    assert after_a_burst_s_first_trip(10e6, FAR_SECONDS, knows_base=False) < WIDEST_BYTES
+
+
 def test_the_window_starts_anew_after_a_pause_and_with_a_new_leader() -> None:
     paused, led_anew = (settled(FAR_SECONDS, has_small=True) for _ in range(2))
     assert paused.window.size_bytes != WINDOW_BYTES

@@ -134,8 +134,8 @@ IMAGINED = (
         "a leader does not time its batches, so its window stays small between distant members",
         (
             "member/replication/window.py",
-            "        self._time(batch[-1], used + cost)\n        if not self._node.is_leader:\n",
-            "        if not self._node.is_leader:\n            self._time(batch[-1], used + cost)\n",
+            "        self._time(batch[-1], used, cost)\n        if not self._node.is_leader:\n",
+            "        if not self._node.is_leader:\n            self._time(batch[-1], used, cost)\n",
         ),
         schedule="large_writes_between_distant_members",
     ),

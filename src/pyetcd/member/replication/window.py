@@ -15,8 +15,11 @@ other bytes, which add nothing to the rate. So the window is scaled until a trip
 base. It then holds that many times the product of the base and the rate.
 
 * It starts at `WINDOW_BYTES`, and returns there with a new leader, and when no trip ends for `LOST_TICKS`.
-* It grows only as far as it is used. It never falls below `WINDOW_BYTES`: small writes would wait less, but
-  batches would cost so much more that large writes on a busy machine time out.
+* A *burst* begins with a large batch in an empty pipeline. By how much its trip exceeds that of a small write
+  shows the rate. So if the burst has filled the window, that takes its size at once. It cannot do so sooner,
+  because nothing tells a distant link from a narrow one before the first trip has ended.
+* Otherwise it grows only as far as it is used. It never falls below `WINDOW_BYTES`: small writes would wait
+  less, but batches would cost so much more that large writes on a busy machine time out.
 * A busy pipeline does not show that its base has changed. So a window that is full or has grown *probes*
   now and then: for two trips, heavy proposals go one by one. The first empties the pipeline, and the second
   is unhindered.
@@ -44,6 +47,10 @@ LOST_TICKS: Final = 10
 MARK_BYTES: Final = 16  # the beginning of one of our proposals, which holds its request ID
 
 
+def _is_empty(used_bytes: int) -> bool:
+    return used_bytes <= EMPTY_SHARE * WINDOW_BYTES
+
+
 class _Phase(Enum):
     """What the present trip is for. The last two make a probe, and take one trip each."""
 
@@ -60,6 +67,7 @@ class _Size:
         self.phase = _Phase.SCALING
         self._widest_bytes = widest_bytes
         self._unhindered: deque[float] = deque(maxlen=BASE_TRIPS)  # the last trips through an empty pipeline
+        self._light: deque[float] = deque(maxlen=BASE_TRIPS)  # the last of those that were small throughout
         self._unprobed_trips = 0.0  # for which the size has relied on the base; a late one counts for more
         self._full_seconds = 0.0  # for which it has done so while it was full at its smallest
 
@@ -72,11 +80,14 @@ class _Size:
         self.phase = _Phase.SCALING
         self._unprobed_trips = self._full_seconds = 0.0
 
-    def add_trip(self, seconds: float, peak_bytes: int) -> None:
-        """Adapt to a trip, during which the pipeline has held up to `peak_bytes`."""
+    def add_trip(self, seconds: float, peak_bytes: int, burst_bytes: int) -> None:
+        """Adapt to a trip, during which the pipeline has held up to `peak_bytes`. `burst_bytes` is the
+        batch's cost if it has begun a burst, and otherwise 0."""
+        if _is_empty(peak_bytes):
+            self._light.append(seconds)
         # Light senders pass a probe. If they fill the smallest window, the trip says nothing of the base.
         has_probed = self.phase is _Phase.MEASURING and (peak_bytes < WINDOW_BYTES or self._has_grown)
-        if has_probed or peak_bytes <= EMPTY_SHARE * WINDOW_BYTES or not self._unhindered:
+        if has_probed or _is_empty(peak_bytes) or not self._unhindered:
             self._unhindered.append(seconds)
             self._unprobed_trips = self._full_seconds = 0.0
         if self.phase is _Phase.DRAINING:
@@ -85,6 +96,16 @@ class _Size:
             self.phase = _Phase.SCALING
         else:
             self._scale(seconds, peak_bytes)
+            if burst_bytes and peak_bytes >= WINDOW_BYTES and self._light:
+                self._open_for_burst(seconds, burst_bytes)
+
+    def _open_for_burst(self, seconds: float, burst_bytes: int) -> None:
+        """Grow to the size for the lowest rate that explains the trip of a burst's first batch."""
+        base_seconds = min(seconds, *self._light)
+        further_bytes = burst_bytes - EMPTY_SHARE * WINDOW_BYTES  # than a small trip has carried
+        rate = further_bytes / (seconds - base_seconds + JITTER_SECONDS)
+        wanted_bytes = min(int(TRIP_FACTOR * base_seconds * rate), self._widest_bytes)
+        self.current_bytes = max(self.current_bytes, wanted_bytes)
 
     def _scale(self, seconds: float, peak_bytes: int) -> None:
         """Set the size by a trip, and begin a probe if it has relied on the base for too long."""
@@ -121,6 +142,7 @@ class Window:
         self._timed_at = 0.0
         self._timed_tick = 0
         self._peak_bytes = 0  # in the pipeline during that trip
+        self._burst_bytes = 0  # the cost of that batch, if it has begun a burst
         self._heavy_bytes = 0  # the most that heavy senders may still have in the pipeline
 
     @property
@@ -149,7 +171,7 @@ class Window:
         if not batch:
             return batch
         cost = cost_of(batch)
-        self._time(batch[-1], used + cost)
+        self._time(batch[-1], used, cost)
         if not self._node.is_leader:
             batch_id = batch[-1][:MARK_BYTES]
             self._forget(batch_id)
@@ -163,7 +185,7 @@ class Window:
             self._forget(data[:MARK_BYTES])
         if self._timed is not None and data == self._timed:
             self._timed = None
-            self._size.add_trip(self._clock() - self._timed_at, self._peak_bytes)
+            self._size.add_trip(self._clock() - self._timed_at, self._peak_bytes, self._burst_bytes)
 
     def tick(self) -> None:
         """Count one tick, and stop counting the batches that seem to be lost."""
@@ -181,14 +203,17 @@ class Window:
         self._timed = None
         self._size = _Size(self._widest_bytes)
 
-    def _time(self, last: bytes, used: int) -> None:
-        """Time the batch that ends with `last`, unless one is being timed. With it, `used` bytes are used."""
-        if self._timed is None:
+    def _time(self, last: bytes, used: int, cost: int) -> None:
+        """Time the batch that ends with `last` and follows `used` bytes, if none is being timed or if it
+        begins a burst."""
+        begins_burst = _is_empty(used) and not _is_empty(cost)
+        if self._timed is None or begins_burst:
+            self._burst_bytes = cost if begins_burst else 0
             self._timed = last
             self._timed_at = self._clock()
             self._timed_tick = self._ticks
             self._peak_bytes = 0
-        self._peak_bytes = max(self._peak_bytes, used)
+        self._peak_bytes = max(self._peak_bytes, used + cost)
 
     def _forget(self, batch_id: bytes) -> None:
         if batch_id in self._forwarded:
