@@ -19,6 +19,7 @@ from pyetcd.member.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.member.peer.lease_batch import ASK_AGAIN, ASK_PATIENTLY
 from pyetcd.member.peer.lock_key_release import Release
 from pyetcd.member.peer.protocol import DATABASE_BYTES, DATABASE_STALL, LOG_STALL, TOKEN_HASH
+from pyetcd.member.peer.witness import Witness
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CORRUPT
 from pyetcd.store.cluster.members import Member as ClusterMember
@@ -123,10 +124,11 @@ class PeerService:
     def renew_without_waiting(self, lease_id: int) -> int:
         return self._member.renewals.renew_without_waiting(lease_id)
 
-    async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
+    async def time_to_live(self, lease_id: int, keys: bool, witness: Witness | None = None) -> LeaseLife:
         lessor = self._leases.lessor
         # A leader that is cut off lacks its successor's grants and renewals.
-        await self._member.read_barrier()
+        if witness is None or not self._is_current_by(witness):
+            await self._member.read_barrier()
         if not lessor.is_primary:
             raise NotPrimary
         lease = lessor.lookup(lease_id)
@@ -136,6 +138,14 @@ class PeerService:
         if keys:
             await self._member.jobs.run(self._member.store.settle(), goes_first=True)
         return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
+
+    def _is_current_by(self, witness: Witness) -> bool:
+        """Return whether all is applied that had been acknowledged when the witness sent its request."""
+        member = self._member
+        if not member.config.feature("FastFollowerReads") or member.reads.are_held:
+            return False
+        index = member.consensus.node.witnessed_read_index(witness.id, witness.term)
+        return 0 < index <= member.state.applied_index
 
     async def release_lock_key(self, place: Release) -> None:
         await release_here(self._member, place)

@@ -312,6 +312,12 @@ def _is_its_own_proof(raft: Raft, request: Message) -> bool:
     return raft.tracker.config.voters.vote({raft.id: True, request.from_: True}) is Vote.WON
 
 
+def witnessed_read_index(raft: Raft, witness: int, term: int) -> int:
+    """Return the index with which a request that `witness` has bound to `term` is answered at once, or 0."""
+    request = Message(MessageType.MsgReadIndex, from_=witness, term=term)
+    return raft.log.committed if raft.committed_in_term() and _is_its_own_proof(raft, request) else 0
+
+
 def answer_read(raft: Raft, request: Message, index: int) -> None:
     """Deliver a read index to the local caller or to the follower that asked."""
     if request.from_ in (NONE, raft.id):

@@ -146,6 +146,13 @@ class Node:
             Message(MessageType.MsgReadIndex, entries=[Entry(0, 0, EntryType.EntryNormal, context)]),
         )
 
+    def witnessed_read_index(self, witness: int, term: int) -> int:
+        """Return the index at which a read is linearizable, or 0 if only `read_index` can tell.
+
+        `witness` must have been in `term` after the read had begun, and have voted in no later one.
+        """
+        return leader.witnessed_read_index(self._raft, witness, term) if self.is_leader else 0
+
     def begin_round(self) -> int:
         """Return a new number, which the leader's heartbeats carry from now on. This sends nothing.
 

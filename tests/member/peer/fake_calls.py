@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pyetcd.member.peer.answers import PeerHash, Versions
 from pyetcd.member.peer.endpoints import LeaseLife, PeerHandlers
 from pyetcd.member.peer.wire import Unreachable
+from pyetcd.member.peer.witness import Witness
 from pyetcd.net.urls import Url, parse_url
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -136,7 +137,7 @@ class FakeMember:
     def renew_at_once(self, lease_id: int) -> int:
         return lease_id % 100
 
-    async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
+    async def time_to_live(self, lease_id: int, keys: bool, witness: Witness | None = None) -> LeaseLife:
         self._fail()
         return self.life
 

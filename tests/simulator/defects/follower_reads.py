@@ -11,6 +11,16 @@ CONFIRM_ALL = """
 
 DEFECTS = (
     defect(
+        "follower reads: any follower confirms a time to live",
+        ("raft/leader.py", " and _is_its_own_proof(raft, request) else 0", " else 0"),
+        schedule="two_of_five_voters_confirm_no_time_to_live",
+    ),
+    defect(
+        "follower reads: a time to live is told before the commits are applied",
+        ("member/peer_service.py", "0 < index <= member.state.applied_index", "0 < index"),
+        schedule="a_leader_applies_its_commits_before_it_tells_a_time_to_live",
+    ),
+    defect(
         "follower reads: two of five voters are taken for a quorum",
         ("raft/leader.py", IS_QUORUM, "request.from_ in raft.tracker.config.voters"),
         schedule="two_of_five_voters_confirm_no_read",

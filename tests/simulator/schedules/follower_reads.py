@@ -5,13 +5,23 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd.config.features import FeatureGates
-from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
+from pyetcd.proto.rpc_pb2 import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    LeaseRevokeRequest,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+    MemberAddRequest,
+    MemberAddResponse,
+)
 from pyetcd.raft import Message, MessageType
 from tests.simulator.schedules.stage import MEMBERS, Schedule, Stage
 from tests.simulator.world.machine import Machine
 
 KEY = b"key"
 STEP_SECONDS = 0.05
+LEASE = "/etcdserverpb.Lease/Lease"
 
 
 def _drop(machine: Machine, *types: MessageType) -> list[Message]:
@@ -100,7 +110,55 @@ async def a_term_goes_only_between_members_that_both_have_the_gate(stage: Stage)
     assert {request.term for request in requests} == {0}
 
 
+async def _time_to_live_without_heartbeats(stage: Stage) -> bool:
+    """Ask a follower for a time to live, and return whether it is told before any heartbeat is answered."""
+    leader = await stage.leader()
+    await stage.ask(leader, LEASE + "Grant", LeaseGrantRequest(ID=7, TTL=60), LeaseGrantResponse)
+    await asyncio.sleep(0.5)
+    _drop(leader, MessageType.MsgHeartbeat)
+    told = _time_to_live(stage, stage.others(leader)[0])
+    await asyncio.sleep(STEP_SECONDS)
+    is_told = told.done()
+    leader.intercept(None)
+    assert (await told).grantedTTL == 60
+    return is_told
+
+
+def _time_to_live(stage: Stage, machine: Machine) -> asyncio.Task[LeaseTimeToLiveResponse]:
+    request = LeaseTimeToLiveRequest(ID=7)
+    return asyncio.create_task(stage.ask(machine, LEASE + "TimeToLive", request, LeaseTimeToLiveResponse))
+
+
+async def two_of_three_voters_confirm_a_time_to_live(stage: Stage) -> None:
+    assert await _time_to_live_without_heartbeats(stage)
+
+
+async def two_of_five_voters_confirm_no_time_to_live(stage: Stage) -> None:
+    assert not await _time_to_live_without_heartbeats(stage)
+
+
+async def a_leader_applies_its_commits_before_it_tells_a_time_to_live(stage: Stage) -> None:
+    """A follower has applied the revocation, and acknowledged it, while the leader waits for its disk."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    await stage.ask(leader, LEASE + "Grant", LeaseGrantRequest(ID=7, TTL=60), LeaseGrantResponse)
+    await asyncio.sleep(0.5)
+    leader.disk.hang("log")
+    await stage.ask(follower, LEASE + "Revoke", LeaseRevokeRequest(ID=7), LeaseRevokeResponse)
+    assert leader.member.leases.lessor.exists(7)
+    told = _time_to_live(stage, follower)
+    await asyncio.sleep(STEP_SECONDS)
+    leader.disk.end_hang()
+    assert (await told).TTL == -1
+
+
 SCHEDULES = (
+    Schedule(two_of_three_voters_confirm_a_time_to_live),
+    Schedule(two_of_five_voters_confirm_no_time_to_live, size=5),
+    Schedule(
+        a_leader_applies_its_commits_before_it_tells_a_time_to_live,
+        settings={"features": FeatureGates({"ApplyAheadOfDisk": False})},
+    ),
     Schedule(a_request_confirms_only_its_own_reads),
     Schedule(two_of_five_voters_confirm_no_read, size=5),
     Schedule(a_learner_confirms_no_read),

@@ -57,6 +57,7 @@ from pyetcd.member.peer.calls import Calls
 from pyetcd.member.peer.context import Timeouts
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.peer.wire import PeerWire
+from pyetcd.member.peer.witness import Witness
 from pyetcd.member.replication.ahead import Ahead
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
@@ -614,6 +615,12 @@ class Parts:
         """Wait until every write acknowledged before now is applied here."""
         self.turn.soon()
         await wait_for(lambda run, fail: self.reads.add(run, fail, call, meta))
+
+    def witness(self) -> Witness | None:
+        """Return this member's word that it has voted in no later term than its present one, if it may."""
+        if self._opened.amnesia.is_in_doubt or not self.config.feature("FastFollowerReads"):
+            return None
+        return Witness(self.id, self.consensus.node.term)
 
     @property
     def is_certain(self) -> bool:

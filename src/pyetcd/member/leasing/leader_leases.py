@@ -23,6 +23,7 @@ from pyetcd.member.leasing.leases import Fail, Leases, Run
 from pyetcd.member.peer.answers import Unanswered
 from pyetcd.member.peer.calls import Calls
 from pyetcd.member.peer.lease_batch import ASK_AGAIN, BATCH_MAX
+from pyetcd.member.peer.witness import Witness
 from pyetcd.net.urls import Url
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
@@ -103,7 +104,12 @@ class LeaderLeases:
             self._send([renewal])
 
     def time_to_live(
-        self, lease_id: int, again: Run, answered: Callable[[LeaseTimeToLiveResponse], object], fail: Fail
+        self,
+        lease_id: int,
+        witness: Witness | None,
+        again: Run,
+        answered: Callable[[LeaseTimeToLiveResponse], object],
+        fail: Fail,
     ) -> None:
         """Fetch a lease's time to live. The response has no header and no keys."""
         if self._is_leading():
@@ -111,7 +117,7 @@ class LeaderLeases:
             return
 
         def question(url: Url, seconds: float) -> Awaitable[LeaseTimeToLiveResponse]:
-            return self._calls.time_to_live(url, lease_id, False, seconds)
+            return self._calls.time_to_live(url, lease_id, False, seconds, witness)
 
         self._spawn(self._ask_leader(question, again, answered, fail, is_urgent=False))
 

@@ -47,6 +47,7 @@ from pyetcd.member.peer.protocol import (
     UNDECIDED,
     VERSION,
 )
+from pyetcd.member.peer.witness import Witness, parse_witness
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -133,8 +134,8 @@ class Serving(Protocol):
     def renew_without_waiting(self, lease_id: int) -> int:
         """Renew a lease and return its TTL, or 0. Unlike `renew_at_once`, it then begins nothing."""
 
-    async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
-        """Look up a lease after a linearizable read. Raises LEASE_NOT_FOUND or NotPrimary."""
+    async def time_to_live(self, lease_id: int, keys: bool, witness: Witness | None = None) -> LeaseLife:
+        """Look up a lease as a linearizable read. Raises LEASE_NOT_FOUND or NotPrimary."""
 
     async def release_lock_key(self, release: Release) -> None:
         """As leader, release an abandoned lock key. Raises EtcdError."""
@@ -337,7 +338,9 @@ class PeerHandlers:
             return _error(400, "error unmarshalling request")
         question = asked.LeaseTimeToLiveRequest
         try:
-            life = await self._serving.time_to_live(question.ID, question.keys)
+            life = await self._serving.time_to_live(
+                question.ID, question.keys, parse_witness(request.headers)
+            )
         except errors.LEASE_NOT_FOUND:
             return _error(404, LEASE_NOT_FOUND)
         except NotPrimary:

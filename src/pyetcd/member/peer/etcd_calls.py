@@ -35,7 +35,7 @@ from pyetcd.member.peer.answers import (
     Versions,
     has_served,
 )
-from pyetcd.member.peer.headers import header
+from pyetcd.member.peer.headers import Headers, header
 from pyetcd.member.peer.parsing import (
     ANSWER_BYTES_MAX,
     SHORT_ANSWER_BYTES_MAX,
@@ -68,6 +68,7 @@ from pyetcd.member.peer.protocol import (
     VERSION,
 )
 from pyetcd.member.peer.wire import Unreachable
+from pyetcd.member.peer.witness import Witness
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -228,21 +229,28 @@ class EtcdCalls:
         return answer.TTL
 
     async def time_to_live(
-        self, url: Url, lease_id: int, keys: bool, timeout_seconds: float
+        self, url: Url, lease_id: int, keys: bool, timeout_seconds: float, witness: Witness | None = None
     ) -> LeaseTimeToLiveResponse:
         """Ask the leader for a lease's remaining TTL, and optionally its keys. The header is empty.
 
         Raises CallFailed, LeaseBehind or LEASE_NOT_FOUND.
         """
         request = LeaseInternalRequest(LeaseTimeToLiveRequest=LeaseTimeToLiveRequest(ID=lease_id, keys=keys))
-        body = await self._ask_lessor(url, LEASES_INTERNAL, request.SerializeToString(), timeout_seconds)
+        headers = witness.headers() if witness else ()
+        body = await self._ask_lessor(
+            url, LEASES_INTERNAL, request.SerializeToString(), timeout_seconds, headers
+        )
         answer = parse_message(LeaseInternalResponse, body).LeaseTimeToLiveResponse
         if lease_id != answer.ID:
             raise CallFailed("lease: TTL id mismatch")
         return answer
 
-    async def _ask_lessor(self, url: Url, path: str, body: bytes, timeout_seconds: float) -> bytes:
-        response = await self._ask(url, "POST", path, (_PROTOBUF,), body, timeout_seconds=timeout_seconds)
+    async def _ask_lessor(
+        self, url: Url, path: str, body: bytes, timeout_seconds: float, headers: Headers = ()
+    ) -> bytes:
+        response = await self._ask(
+            url, "POST", path, (_PROTOBUF, *headers), body, timeout_seconds=timeout_seconds
+        )
         if len(response.body) > LEASE_ANSWER_BYTES_MAX:
             raise CallFailed(f"lease: response body exceeds {LEASE_ANSWER_BYTES_MAX} bytes limit")
         if response.status == 408:

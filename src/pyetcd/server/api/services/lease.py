@@ -61,7 +61,9 @@ class _TimeToLive:
         member = self._member
         local = partial(member.leases.when_applied, self._look_up, self._fail)
         if not member.leases.lessor.is_primary:
-            member.leader_leases.time_to_live(self._request.ID, local, self._relay, self._relay_error)
+            member.leader_leases.time_to_live(
+                self._request.ID, member.witness(), local, self._relay, self._relay_error
+            )
         else:  # a leader that is cut off lacks its successor's grants and renewals
             member.when_current(local, self._fail)
 
