@@ -179,7 +179,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 
 # The pages of bench/results, each with its command. `make bench-latency` writes one of them.
 BENCH_PAGES := headline current kubernetes outages latency quiet tarball mirror waits gets replicas arenas writes
-BENCH_PAGES += large largest large-go large-go-short
+BENCH_PAGES += survey large largest large-go large-go-short
 BENCH_REQUESTS := put-1,put-256,get-256,txn-256,list-1000,watch-1000,cluster-put-1,cluster-put-64,cluster-get-64
 BENCH_OTHERS := start,start-throttled,restart,cluster-restart,memory-fresh,memory,memory-watchers,defragment
 BENCH_FAULTS := leader-kill,leader-cut,leader-freeze,leader-disk,follower-cut,follower-link,follower-disk
@@ -195,6 +195,7 @@ bench-tarball: BENCH = bench.tarball --rounds 3 --seconds 1.5
 bench-headline: BENCH = bench.headline
 bench-arenas: BENCH = bench.arenas
 bench-writes: BENCH = bench.large_writes
+bench-survey: BENCH = bench.survey
 BENCH_STORES := bench.large_stores --cloud-volume
 BENCH_STEPS := steady,snapshot,restart,replace,compact,kill-leader,defragment
 BENCH_UPKEEP := --catchup-entries 100000 --step-seconds 900

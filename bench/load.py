@@ -86,7 +86,7 @@ def run(
     result = ""
     with (
         Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as process,
-        _limit(process, limit_seconds),
+        time_limit(process, limit_seconds),
     ):
         assert process.stdin is not None
         assert process.stdout is not None
@@ -114,7 +114,8 @@ def run(
 
 
 @contextmanager
-def _limit(process: Popen[str], seconds: float | None) -> Iterator[None]:
+def time_limit(process: Popen[str] | Popen[bytes], seconds: float | None) -> Iterator[None]:
+    """Kill a process if the block takes longer than `seconds`."""
     timer = Timer(seconds or 0, process.kill)
     if seconds is not None:
         timer.start()

@@ -19,7 +19,7 @@ from bench.results import Comparison
 from bench.servers import KINDS, Server
 from bench.workloads import SMALL_KEYS, Workload
 
-SETTLED_SHARE = 0.05  # of one core, over a second
+SETTLED_SHARE = 0.05  # of one core
 SETTLE_SECONDS_MAX = 30
 
 Pair = dict[str, Server]
@@ -98,12 +98,12 @@ def tell(settings: Settings, name: str, number: int, kind: str, sample: Sample) 
     )
 
 
-def settle(server: System) -> None:
+def settle(server: System, step_seconds: float = 1.0) -> None:
     """Wait until the server has nothing left to do: commits, compaction of memory, garbage."""
     before = server.cpu_seconds()
-    for _ in range(SETTLE_SECONDS_MAX):
-        time.sleep(1)
+    for _ in range(round(SETTLE_SECONDS_MAX / step_seconds)):
+        time.sleep(step_seconds)
         now = server.cpu_seconds()
-        if now - before < SETTLED_SHARE:
+        if now - before < SETTLED_SHARE * step_seconds:
             return
         before = now
