@@ -153,6 +153,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "small batches of renewals queue for a place at a distant follower",
+        ("member/leasing/leader_leases.py", "self._urgent += is_urgent", "pass"),
+        schedule="evenly_spread_renewals_do_not_pile_up_at_a_distant_follower",
+    ),
+    defect(
         "forwarded renewals queue behind a disk if a batch cannot answer them",
         ("member/leasing/leader_leases.py", "is_urgent=ttl == ASK_AGAIN", "is_urgent=False"),
         schedule="many_renewals_of_revoked_leases_hold_up_no_other",

@@ -285,6 +285,27 @@ async def a_distant_follower_keeps_many_leases_of_one_stream(stage: Stage) -> No
     keeping.cancel()
 
 
+async def evenly_spread_renewals_do_not_pile_up_at_a_distant_follower(stage: Stage) -> None:
+    """More batches would leave in one round trip than there are places for requests."""
+    follower, _ = stage.others(await stage.leader())
+    lease = (await granted(stage.around, follower, 60)).ID
+    round_trip, count = 0.3, 2000
+    move_apart(stage, stage.machines, round_trip)
+    stream = Stream(stage.around, follower.client_address, KEEP_ALIVE)
+
+    async def read() -> None:
+        for _ in range(count):
+            await stream.receive()
+
+    reading = asyncio.create_task(read())
+    for _ in range(count):
+        stream.send(LeaseKeepAliveRequest(ID=lease))
+        await asyncio.sleep(0.002)
+    await asyncio.sleep(3 * round_trip)
+    assert reading.done(), "the renewals have fallen behind"
+    await reading
+
+
 async def a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait(stage: Stage) -> None:
     """They fill their stream's share until the follower learns that the leader takes batches."""
     leader = await stage.leader()
@@ -609,6 +630,7 @@ SCHEDULES = (
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
     Schedule(a_distant_follower_keeps_many_leases_of_one_stream),
+    Schedule(evenly_spread_renewals_do_not_pile_up_at_a_distant_follower),
     Schedule(a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait, settings={"features": OFF}),
     Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
     Schedule(a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said),

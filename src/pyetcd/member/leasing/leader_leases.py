@@ -2,7 +2,8 @@
 
 A renewal leaves at once, unless the member forwards very many and some are under way. It then waits for an
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
-(`member/peer/lease_batch.py`).
+(`member/peer/lease_batch.py`). While all places for urgent requests are taken, as with a very distant leader,
+it waits for a free one instead, because batches that queued for a place would stay small and pile up.
 
 A single renewal may wait at the leader, but a batch at first never does. So batches also take over once
 single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
@@ -70,6 +71,7 @@ class LeaderLeases:
         self._again_seconds = max(ask_seconds, again_seconds)
         self._load = Load()
         self._under_way = 0  # requests with renewals
+        self._urgent = 0  # those of them that have or await a place for urgent requests
         self._gathered: list[_Renewal] = []
         self._lingers = False
         self._term_without_batches = -1  # whose leader is Go etcd
@@ -109,8 +111,7 @@ class LeaderLeases:
         renewal = _Renewal(lease_id, again, answered, fail, may_wait)
         now = asyncio.get_running_loop().time()
         self._load.add(now, 1, _BUSY_RENEWALS_PER_SECOND)
-        leader_takes_batches = self._term_without_batches != self._node.term
-        if leader_takes_batches and (self._is_crowded() or (self._under_way and self._load.is_high(now))):
+        if self._may_batch() and (self._is_crowded() or (self._under_way and self._load.is_high(now))):
             self._gather(renewal)
         else:
             self._send([renewal])
@@ -136,6 +137,9 @@ class LeaderLeases:
     def _is_leading(self) -> bool:
         return self._node.is_leader or self._leases.lessor.is_primary
 
+    def _may_batch(self) -> bool:
+        return self._term_without_batches != self._node.term
+
     def _is_crowded(self) -> bool:
         return 2 * self._under_way >= ASKED_AT_ONCE
 
@@ -153,12 +157,15 @@ class LeaderLeases:
         self._send_gathered()
 
     def _send_gathered(self) -> None:
+        if self._urgent >= ASKED_AT_ONCE and len(self._gathered) < BATCH_MAX and self._may_batch():
+            return  # the end of one of those requests calls this again
         gathered, self._gathered = self._gathered, []
         if gathered:
             self._send(gathered, is_batch=len(gathered) > 1 or self._is_crowded())
 
     def _send(self, renewals: Sequence[_Renewal], is_batch: bool = False, is_urgent: bool = True) -> None:
         self._under_way += 1
+        self._urgent += is_urgent
         self._spawn(self._forward(renewals, is_batch, is_urgent))
 
     async def _forward(self, renewals: Sequence[_Renewal], is_batch: bool, is_urgent: bool) -> None:
@@ -177,6 +184,7 @@ class LeaderLeases:
                 )
         finally:
             self._under_way -= 1
+            self._urgent -= is_urgent
         self._send_gathered()
 
     async def _forward_batch(self, renewals: Sequence[_Renewal], may_wait: bool, is_urgent: bool) -> None:
