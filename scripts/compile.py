@@ -36,7 +36,7 @@ HOT = (
     "member/applying/{alarms,apply,position,quota,state}.py",
     "member/assembly/{building,reacting}.py",
     "member/bootstrap/amnesia.py",
-    "member/client_requests/{callers,holder,lost_writes,reads,rights,token_waits,writes}.py",
+    "member/client_requests/{callers,holder,lost_writes,outdated_writes,reads,rights,token_waits,writes}.py",
     "member/flow/{load,response_budget}.py",
     "member/health/stranding.py",
     "member/leadership/stalled_leader.py",

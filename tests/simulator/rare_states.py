@@ -40,6 +40,8 @@ class State(Enum):
     UNANSWERED_WRITE_APPLIED = "a write is applied whose client got no answer"
     # A member proposes a write again only if its first proposal can never commit
     PROPOSED_AGAIN = "a write is proposed again in a later term"
+    # A write that a change of users or roles has outdated is proposed again
+    OUTDATED_REPEATED = "a member takes a write back that was refused for an old auth revision"
     # A stranded member turns a write away only while no copy of it can commit
     TURNED_AWAY = "a stranded member turns a write away"
     # A watch is moved only if its client will resume each watcher exactly

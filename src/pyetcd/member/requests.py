@@ -78,7 +78,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("call", "done", "meta", "moved", "sender", "since", "term", "token")
+    __slots__ = ("call", "done", "may_repeat", "meta", "moved", "sender", "since", "term", "token")
 
     def __init__(
         self,
@@ -104,6 +104,7 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.meta = meta  # of the client's call
         self.sender = sender  # in the queue of proposals
         self.term = QUEUED  # or UNBOUND, or the only term in which it can enter the log
+        self.may_repeat = True  # if its entry is refused for an old auth revision
 
     def is_too_late(self, waited_seconds: float) -> bool:
         """Whether the timeout that the client sent has passed."""
@@ -161,6 +162,20 @@ class Waiters:
         self._by_header[header] = waiter
         self.bytes += len(data)
         return data
+
+    def renew(self, waiter: Waiter[Any], caller: Caller | None) -> None:
+        """Register a waiter again, with an entry for `caller`. No copy of its former entry may be left."""
+        self.take(waiter.data)
+        former = len(_header_of(waiter.data))
+        request = waiter.data[len(_HEADER_TAG) + len(varint(former)) + former :]
+        header = _ID_TAG + self._ids.next_varint() + (b"" if caller is None else caller.encoded)
+        waiter.data = b"%b%b%b%b" % (_HEADER_TAG, varint(len(header)), header, request)
+        waiter.caller, waiter.term = caller, QUEUED
+        self._by_header[header] = waiter
+        self.bytes += len(waiter.data)
+
+    def all(self) -> list[Waiter[Any]]:
+        return list(self._by_header.values())
 
     def note_proposed(self, batch: list[bytes], term: int) -> None:
         """Give `term` to the waiters of proposals that leave the queue. Followers' proposals have none."""

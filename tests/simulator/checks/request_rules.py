@@ -3,6 +3,7 @@
 * No request is applied at two places of the log.
 * A member sends a bound proposal only while its caller waits. For a put, the wire knows that. Other writes
   may be the member's own, so they are only held against its waiters.
+* A write that was refused for an old auth revision is taken back only if it has changed no key.
 * A bound proposal never reaches a process without the gate SeamlessFailover, which stands for Go etcd here.
 * A store is compacted only at a revision that an entry has named. The model of the store relies on that.
 """
@@ -10,8 +11,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 from pyetcd.member.member import Member
+from pyetcd.member.requests import Waiter
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
 from pyetcd.raft import Entry, Message
@@ -34,11 +37,12 @@ class RequestRules:
         """Check a member from now on. Call it before it starts."""
         consensus, peers = member.consensus, member.peers
         apply, send, forward = consensus._apply, consensus._send, peers._forward
+        take, revision = member._applier.takes_outdated, 0  # that of the store before the present entry
         bound_to: dict[int, int] = {}  # the first term, by a proposal's hash
         is_fresh = consensus.node.last_term <= FOUNDING_TERM  # a restore may have marked it compacted
 
         def applying(entry: Entry) -> bool:
-            nonlocal is_fresh
+            nonlocal is_fresh, revision
             request = request_in(entry)
             if request.header.ID >= ID_MIN:
                 first = self._applied_at.setdefault((request.header.ID, hash(entry.data)), entry.index)
@@ -50,7 +54,15 @@ class RequestRules:
                 self._compactions.add(compacted)
             is_fresh = False
             self._note(request)
+            revision = member.store.revision
             return apply(entry)
+
+        def taking(waiter: Waiter[Any] | None) -> bool:
+            is_taken = take(waiter)
+            enter(State.OUTDATED_REPEATED, is_taken)
+            if is_taken and member.store.revision != revision:
+                fail("repeats a write that has taken effect")
+            return is_taken
 
         def has_no_caller(entry: Entry) -> bool:
             request = request_in(entry)
@@ -73,6 +85,7 @@ class RequestRules:
             forward(proposal)
 
         consensus._apply, consensus._send, peers._forward = applying, sending, receiving
+        member._applier.takes_outdated = taking
 
     def _note(self, request: InternalRaftRequest) -> None:
         if request.HasField("compaction"):

@@ -14,6 +14,7 @@ MODULES = (
     "follower_reads",
     "replicas",
     "failover",
+    "outdated_writes",
     "stranded_members",
     "moved_streams",
     "ahead_of_disks",

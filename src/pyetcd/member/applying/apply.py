@@ -67,7 +67,10 @@ class Running:
 
 
 class Applier:
-    """Calls `resume`, which the member sets, when an entry that took several turns is done."""
+    """Calls `resume`, which the member sets, when an entry that took several turns is done.
+
+    `takes_outdated`, which it sets too, may take over the waiter of an entry with an old auth revision.
+    """
 
     def __init__(
         self,
@@ -82,6 +85,7 @@ class Applier:
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self.resume: Callable[[], None] = lambda: None
+        self.takes_outdated: Callable[[Waiter[Any] | None], bool] = lambda waiter: False
         self._state = state
         self._waiters = waiters
         self._inquiries = inquiries
@@ -155,6 +159,8 @@ class Applier:
             if not fits:
                 self._quota.on_exceeded()
         except REFUSED as error:
+            if isinstance(error, errors.AUTH_OLD_REVISION) and self.takes_outdated(waiter):
+                running.waiter = None
             self._failed(running, error)
             return True
         except FAILURES as error:

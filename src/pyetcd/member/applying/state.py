@@ -249,7 +249,7 @@ class ReplicatedState:
         if self.auth.enabled:
             self._caller = (command.caller or NOBODY) if command.is_awaited else self._callers.of(entry.data)
         request = command.request
-        if self.store.waits_for(request):
+        if self.store.waits_for(request) and not self._is_outdated():
             return Unfinished(self._once_in_memory(command))
         if isinstance(request, PlainPut):  # compiled, a direct call is cheaper than one through the table
             return self._put(request)
@@ -258,6 +258,10 @@ class ReplicatedState:
         if is_first and self.cluster.has_served:
             self._first_published(entry.data)
         return outcome
+
+    def _is_outdated(self) -> bool:
+        """Return whether the current entry's keys will be refused to its caller, so that it needs no page."""
+        return self.auth.enabled and self._caller.revision < self.auth.revision
 
     def _once_in_memory(self, command: LoggedRequest) -> Job[Answer | Job[Answer]]:
         """Apply a request after a thread has fetched the pages that it reads."""

@@ -22,6 +22,7 @@ from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.client_requests.callers import Callers
 from pyetcd.member.client_requests.leader import Leader
 from pyetcd.member.client_requests.lost_writes import LostWrites
+from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.rights import Rights
 from pyetcd.member.client_requests.token_waits import TokenWaits
@@ -259,6 +260,7 @@ class Parts:
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
         self.lost_writes = LostWrites(opened.node, self._waiters, self.transport.announcement)
+        self.outdated_writes = OutdatedWrites(config, self.identity, self._waiters, self._loop.time)
         self._rights = Rights(self.state, opened.node, self.identity, self._waiters)
         self._applier = Applier(
             state=self.state,
@@ -407,7 +409,7 @@ class Parts:
             identity=self.identity,
             rights=self._rights,
             quota=self.quota,
-            pipeline=Pipeline(self._waiters, self.consensus, self.transport),
+            pipeline=Pipeline(self._waiters, self.consensus, self.transport, self.outdated_writes),
             turn=turn,
             meters=Meters(self.times, self.samples, self.flow_reasons),
             background=self.background,
@@ -539,6 +541,8 @@ class Parts:
         self.quota.on_exceeded = self.writes.raise_no_space
         self._waiters.on_failed = self.writes.proposal_failed
         self._applier.resume = self.consensus.resume
+        self._applier.takes_outdated = self.outdated_writes.takes
+        self.outdated_writes.queue = self.writes.queue
         self.state.lessor.on_deadline = self.leases.revoker.wake_up.at
         self.state.lessor.on_checkpoint = self.leases.checkpointer.wake_up.at
 

@@ -37,7 +37,9 @@ class ReactingParts(Parts):
         is_cut_off = self.ticker.is_cut_off(now) if is_leader else self.stranding.is_cut_off
         if is_cut_off:
             self.lost_writes.stop_repeating()
+            self.outdated_writes.stop_repeating()
             self.writes.note_cut_off()
+        self.outdated_writes.release()
         self._early_election.check()
         if self.is_replica:
             forget_silent_leader(self.consensus.node, self.consensus.contact)
@@ -115,6 +117,7 @@ class ReactingParts(Parts):
         if lost:
             self.consensus.propose_again(lost)
             self._leader_found()
+        self.outdated_writes.release()
         self._immediate_reads.applied()
         self.reads.applied()
         self.leases.applied()

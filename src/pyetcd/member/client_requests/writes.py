@@ -32,6 +32,7 @@ from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.callers import Callers
 from pyetcd.member.client_requests.clients import REPEATING, classify, turned_away
+from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
@@ -89,6 +90,7 @@ class Pipeline(NamedTuple):
     waiters: Waiters
     consensus: Consensus
     transport: Transport
+    outdated: OutdatedWrites
 
 
 class Meters(NamedTuple):
@@ -115,7 +117,7 @@ class Writes:
         background: Background,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
-        waiters, consensus, transport = pipeline
+        waiters, consensus, transport, outdated = pipeline
         self.leads_since = -math.inf  # loop time at which this member last became leader
         self._config = config
         self._max_request_bytes = config.max_request_bytes
@@ -137,6 +139,7 @@ class Writes:
         self._waiters = waiters
         self._consensus = consensus
         self._transport = transport
+        self._outdated = outdated
         self._turn = turn
         self._times = meters.times
         self._samples = meters.samples
@@ -202,11 +205,19 @@ class Writes:
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
+        if caller is None or meta is None or not self._outdated.holds(data, meta):
+            self._queue(data, call, meta, sender)
+        return data
+
+    def queue(self, waiter: Waiter[Any]) -> None:
+        """Queue a write that `OutdatedWrites` has kept back."""
+        self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
+
+    def _queue(self, data: bytes, call: int | None, meta: Meta | None, sender: int) -> None:
         if self._consensus.contact.is_lost and self._can_go_elsewhere(call, meta):
             self._held.append(data)
         else:
             self._consensus.propose(data, sender)
-        return data
 
     def _can_go_elsewhere(self, call: int | None, meta: Meta | None) -> bool:
         if not self._may_hold or self._is_full():  # only the queue refuses a sender's surplus
@@ -363,11 +374,13 @@ class Writes:
         """`propose` for coroutines."""
         outcome: Outcome[Answer] = Outcome(self._loop)
         data = self.propose(kind, payload, request, partial(_settle, outcome), None, cost, meta)
+        waiter = self._waiters.find(data)  # its data changes if it is repeated
+        assert waiter is not None, "nothing is answered before the turn"
         self._turn.soon()
         try:
             return await outcome.wait()
         except asyncio.CancelledError:
-            self._give_up({data})
+            self._give_up({waiter.data})
             raise
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:

@@ -76,6 +76,7 @@ LOGGED: Final[Mapping[str, tuple[type[Message], int]]] = {
     ),
 }
 
+_QUESTIONS: Final = frozenset({"AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList"})
 _HALF_REPLACED: Final = "pyetcd: the role may have its old permission for this range, or none; grant it again"
 
 _log = logs.get("api")
@@ -96,6 +97,8 @@ class Auth:
         handlers["UserAdd"] = self.user_add
         handlers["UserChangePassword"] = self.user_change_password
         handlers["RoleGrantPermission"] = self._role_grant_permission
+        for name in handlers.keys() - _QUESTIONS:
+            handlers[name] = self._after_repeated_writes(handlers[name])
         handlers["Authenticate"] = self.authenticate
         self.coroutines: Mapping[str, AsyncUnary] = {
             f"/etcdserverpb.Auth/{name}": handler for name, handler in handlers.items()
@@ -105,6 +108,16 @@ class Auth:
         async def handle(call: int, payload: bytes, meta: Meta) -> Body:
             request, payload = strict.parse_logged(request_type, payload)
             return self._member.encode(await self._member.writes.request(kind, payload, request, meta=meta))
+
+        return handle
+
+    def _after_repeated_writes(self, change: AsyncUnary) -> AsyncUnary:
+        """Return a handler that lets the writes pass which the previous change has outdated."""
+
+        async def handle(call: int, payload: bytes, meta: Meta) -> Body:
+            if seconds := self._member.outdated_writes.pause_seconds():
+                await asyncio.sleep(seconds)
+            return await change(call, payload, meta)
 
         return handle
 
