@@ -52,6 +52,7 @@ command etcdctl: --auth-jwt-token --cacert --cert --command-timeout --debug --di
 command etcdctl alarm: --help -h=help
 command etcdctl alarm disarm: --help -h=help
 command etcdctl alarm list: --help -h=help
+command etcdctl apply: --dry-run --help --print --prune -h=help
 command etcdctl archive: --help -h=help
 command etcdctl archive base: --help -h=help
 command etcdctl archive log: --archive-key-file --deletions --from --help --since --timeline -h=help

@@ -89,7 +89,7 @@ def parse_import(
     """
     if len(data) > IMPORT_BYTES_MAX:
         raise Refused(f"the file is larger than {IMPORT_BYTES_MAX >> 20} MiB; {_TOO_LARGE}")
-    original = _text(data)
+    original = text_of(data)
     text = re.sub(r"\r\r?\n|\r", "\n", original)
     if not format and name.lower().endswith(".properties") and guess_format(text) != "json":
         env_files.check_properties(text)
@@ -177,7 +177,8 @@ def _mappings(trees: list[Tree]) -> list[dict[str, Tree]]:
     return mappings
 
 
-def _text(data: bytes) -> str:
+def text_of(data: bytes) -> str:
+    """Decode a file as editors save it. Raise Refused if it is empty, or not text."""
     try:
         text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.cli.command import Command
 from pyetcd.cli.completion import completion_command
-from pyetcd.cli.etcdctl.tree.auth import auth_command, role_command, user_command
+from pyetcd.cli.etcdctl.tree.auth import apply_command, auth_command, role_command, user_command
 from pyetcd.cli.etcdctl.tree.care import doctor_command, replace_command
 from pyetcd.cli.etcdctl.tree.explore import keys_command, revert_command, space_command, ui_command
 from pyetcd.cli.etcdctl.tree.files import export_command, import_command
@@ -97,6 +97,7 @@ def root() -> Command:
         auth_command(),
         user_command(),
         role_command(),
+        apply_command(),
         check_command(),
         completion_command("etcdctl", later("commands.about", "completion"), "utility"),
         downgrade_command(),

@@ -1,4 +1,4 @@
-"""`auth`, `user` and `role`: the commands, their flags and help texts."""
+"""`auth`, `user`, `role` and `apply`: the commands, their flags and help texts."""
 
 from __future__ import annotations
 
@@ -94,5 +94,28 @@ def role_command() -> Command:
                 later("commands.roles", "revoke_permission"),
                 flags=spans(),
             ),
+        ],
+    )
+
+
+def apply_command() -> Command:
+    return Command(
+        "apply [options] <file>",
+        "Make users, roles and limits match a file",
+        later("extensions.apply", "apply"),
+        long="""Make users, roles and limits match a YAML file. With -, it reads standard input.
+
+It shows its plan, grants before it revokes, and removes nothing without --prune. To begin with what a
+cluster has, and to see what an edit would change:
+
+$ apply --print > teams.yaml
+$ apply teams.yaml --prune --dry-run
+""",
+        group="auth",
+        whole_name=True,
+        flags=[
+            switch("dry-run", "only show the plan"),
+            switch("prune", "also remove what the file's sections lack; its last line must be ..."),
+            switch("print", "print the file for the cluster as it is"),
         ],
     )

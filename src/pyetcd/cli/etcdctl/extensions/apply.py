@@ -1,0 +1,117 @@
+"""`apply`: makes a cluster's users, roles and limits match a file, or prints that file."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
+from pathlib import Path
+
+from pyetcd.base.gotext import os_error
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions import team_file
+from pyetcd.cli.etcdctl.extensions.exploring import connected
+from pyetcd.cli.etcdctl.extensions.team_file import Teams
+from pyetcd.cli.etcdctl.extensions.team_plan import Differences, Plan, Step, plan
+from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.etcdctl.interrupts import Interrupts
+from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, INVALID_INPUT, Exit
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError
+from pyetcd.explore import Refused, accounts, key_text, rights
+from pyetcd.proto import limits
+
+
+def apply(call: Invocation) -> None:
+    prune = call.on("prune")
+    if call.on("print"):
+        if call.args or prune or call.on("dry-run"):
+            raise Exit(BAD_ARGS, "--print takes no file, --prune or --dry-run; it writes to standard output")
+        with connected(call, settings=_settings(call, "yaml")) as (client, _):
+            emit(team_file.printed(accounts(client), _stored_limits(client)))
+        return
+    if len(call.args) != 1:
+        raise Exit(BAD_ARGS, "apply command needs one file, or --print")
+    [path] = call.args
+    with _mistakes_in(path):
+        teams = _read(path)
+        if prune and not teams.has_end:
+            raise Refused(
+                "--prune needs `...` as the last line, so that a file that is cut short removes nothing"
+            )
+    with connected(call, settings=_settings(call)) as (client, _):
+        with _mistakes_in(path):
+            planned = plan(client, teams, accounts(client), rights(client).user, prune=prune)
+        _show(planned)
+        count = len(planned.steps) + len(planned.last)
+        if call.on("dry-run"):
+            emit(f"Dry run: {_changes(count)} would be made.\n")
+        else:
+            _carry_out(client, teams, planned, prune)
+            emit(f"Made {_changes(count)}.\n" if count else "Nothing to change.\n")
+
+
+def _settings(call: Invocation, *more_formats: str) -> Settings:
+    with redirect_stdout(sys.stderr):  # a prompt for the password must not become part of the printed file
+        settings = Settings(call)
+    if settings.format not in ("simple", *more_formats):
+        raise Exit(BAD_FEATURE, f"{settings.format} not supported as output format")
+    return settings
+
+
+@contextmanager
+def _mistakes_in(path: str) -> Iterator[None]:
+    try:
+        yield
+    except Refused as error:
+        raise Exit(INVALID_INPUT, f"{'standard input' if path == '-' else path}: {error}") from None
+
+
+def _read(path: str) -> Teams:
+    try:
+        with open(os.dup(0) if path == "-" else path, "rb") as file:
+            data = file.read(team_file.FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Exit(ERROR, f"read {path}: {os_error(error)}") from None
+    return team_file.read(data, Path(path).parent)
+
+
+def _stored_limits(client: Client) -> Iterator[limits.Limit]:
+    for kv in client.scan(limits.RESERVED):
+        try:
+            yield limits.decode(kv.key, kv.value)
+        except limits.LimitError as error:
+            print(f"Warning: left out {key_text(kv.key)}, which is no limit: {error}.", file=sys.stderr)
+
+
+def _show(planned: Plan) -> None:
+    emit("".join(f"{step.text}\n" for step in planned.steps + planned.last))
+    emit("".join(f"only with --prune: {step.text}\n" for step in planned.kept))
+    if planned.blind:
+        emit("Passwords cannot be compared while authentication is off, so each run sets them again.\n")
+    flush()
+
+
+def _carry_out(client: Client, teams: Teams, planned: Plan, prune: bool) -> None:
+    """Run the steps, and stop at the first that fails. A signal takes effect between two of them."""
+
+    def confirm() -> None:
+        left = Differences(client, teams, accounts(client))
+        if step := next(left.grants(), None) or (next(left.removals(), None) if prune else None):
+            raise Refused(f"someone else is changing the cluster; it remains to {step.text}")
+
+    confirmation = [Step("check the result", confirm)] if planned.steps else []
+    interrupts = Interrupts()
+    for step in planned.blind + planned.steps + confirmation + planned.last:
+        try:
+            if interrupts.came:
+                raise Refused("interrupted")
+            step.run()
+        except (EtcdError, Refused) as error:
+            raise Exit(ERROR, f'{error}\nStopped at "{step.text}". Run it again to finish.') from None
+
+
+def _changes(count: int) -> str:
+    return "1 change" if count == 1 else f"{count} changes"

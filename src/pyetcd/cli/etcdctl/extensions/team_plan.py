@@ -1,0 +1,248 @@
+"""Plans the calls that make a cluster match the file of `etcdctl apply`.
+
+* Every grant precedes every removal, so whoever keeps a right has it after each call.
+* A plan follows only from the file and the cluster. So the next one finishes what an interruption has left.
+* What may end the caller's own login comes last: its new password, or turning authentication on.
+* The user root and its role root are never removed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
+
+from pyetcd.cli.etcdctl.extensions.team_file import Teams, User, amount, fields_of, permissions_of, union
+from pyetcd.client.admin_results import Access
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError
+from pyetcd.explore import Accounts, Span, key_text
+from pyetcd.explore.access import ROOT
+from pyetcd.explore.documents import refusal
+from pyetcd.proto import errors, lite
+from pyetcd.proto.limits import RESERVED, Kind
+from pyetcd.proto.retries import AUTHENTICATE
+
+_HAS_NO_PASSWORD = "password was given for no password user"
+
+
+class Step(NamedTuple):
+    """One line of a plan, and the calls that carry it out."""
+
+    text: str
+    run: Callable[[], object]
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """`kept` are the removals that lack `--prune`. `blind` sets the passwords that cannot be compared."""
+
+    steps: list[Step]
+    last: list[Step]
+    blind: list[Step]
+    kept: list[Step]
+
+
+def plan(client: Client, teams: Teams, accounts: Accounts, caller: str, *, prune: bool) -> Plan:
+    """Compare a file with the cluster, which has these `accounts`. Raise Refused if it cannot be applied."""
+    stored = {} if teams.limits is None else {kv.key: kv.value for kv in client.scan(RESERVED)}
+    _check_names(teams, accounts, stored, prune)
+    if prune:
+        _check_caller(teams, accounts, caller)
+    differences = Differences(client, teams, accounts)
+    passwords = differences.passwords()
+    last: list[Step] = []
+    blind: list[Step] = []
+    if accounts.auth_enabled:
+        last = [passwords.pop(caller)] if caller in passwords else []
+    elif teams.authentication:
+        last = [_enabling(client, teams, teams.authentication)]
+    else:
+        blind, passwords = list(passwords.values()), {}
+    # The limits go first, because a signed token writes no key after a change of users or roles.
+    steps, lifted = _limit_steps(client, teams, stored)
+    grants, removals = [*differences.grants(), *passwords.values()], list(differences.removals())
+    if prune:
+        return Plan(steps + lifted + grants + removals, last, blind, [])
+    return Plan(steps + grants, last, blind, lifted + removals)
+
+
+def _check_names(teams: Teams, accounts: Accounts, stored: dict[bytes, bytes], prune: bool) -> None:
+    """Refuse the name of a role or a user that will not exist, and a new user without a word on passwords."""
+    roles = {ROOT, *(teams.roles or ()), *(() if prune and teams.roles is not None else accounts.roles)}
+    users = {*(teams.users or ()), *(() if prune and teams.users is not None else accounts.users)}
+    for name, user in (teams.users or {}).items():
+        for role in user.roles:
+            if role not in roles:
+                raise refusal(role, f"the role {role!r} is not among the roles")
+        if name not in accounts.users and user.password is None and not user.no_password:
+            raise refusal(
+                name, f"the new user {name} needs password-file, password-env or `no-password: true`"
+            )
+    for limit, name in (teams.limits or {}).items():
+        if (
+            limit.kind is Kind.REQUEST_RATE
+            and limit.key not in stored
+            and limit.subject.decode() not in users
+        ):
+            raise refusal(name, f"the user {limit.subject.decode()!r} is not among the users")
+
+
+def _check_caller(teams: Teams, accounts: Accounts, caller: str) -> None:
+    if accounts.auth_enabled and teams.users is not None and caller in accounts.users and caller != ROOT:
+        name = next((name for name in teams.users if name == caller), caller)
+        if name not in teams.users or ROOT not in teams.users[name].roles:
+            raise refusal(
+                name, f"this would take the role root from {name}, who runs it; run it as another user"
+            )
+
+
+def _enabling(client: Client, teams: Teams, field: str) -> Step:
+    """Return the step that turns authentication on, such that root can certainly log in."""
+    root = (teams.users or {}).get(ROOT)
+    if root is None or root.password is None:
+        raise refusal(field, "to turn authentication on, give the user root a password-file or password-env")
+
+    def enable() -> None:
+        # A user that was added without a password ignores a new one, and nothing tells that yet.
+        roles = client.auth.roles_of(ROOT)
+        client.auth.delete_user(ROOT)
+        client.auth.add_user(ROOT, root.password)
+        for role in sorted({ROOT, *roles}):
+            client.auth.grant_role(ROOT, role)
+        client.auth.enable()
+
+    return Step("turn authentication on", enable)
+
+
+def _limit_steps(client: Client, teams: Teams, stored: dict[bytes, bytes]) -> tuple[list[Step], list[Step]]:
+    """Return the steps that set limits, and those that remove one."""
+    steps = []
+    for limit in teams.limits or ():
+        if stored.get(limit.key) != limit.value:
+            text = f"limit {limit.kind.value} of {key_text(limit.subject)} to {amount(limit)}"
+            text += ", only counting" if limit.count_only else ""
+            steps.append(Step(text, partial(client.put, limit.key, limit.value)))
+    lifted = []
+    for key in sorted(stored.keys() - {limit.key for limit in teams.limits or ()}):
+        words = key_text(key.removeprefix(RESERVED)).replace("/", " of ", 1)
+        lifted.append(Step(f"remove the limit {words}", partial(client.delete, key)))
+    return steps, lifted
+
+
+class Differences:
+    """The steps from a cluster's users and roles to those of a file."""
+
+    def __init__(self, client: Client, teams: Teams, accounts: Accounts) -> None:
+        self._client = client
+        self._auth = client.auth
+        self._teams = teams
+        self._accounts = accounts
+        self._roles = teams.roles or {}
+        self._users = teams.users or {}
+
+    def grants(self) -> Iterator[Step]:
+        auth, accounts = self._auth, self._accounts
+        for role, wanted in self._roles.items():
+            if role not in accounts.roles:
+                yield Step(f"add the role {_shown(role)}", partial(auth.add_role, role))
+            present = permissions_of(accounts.roles.get(role, ()))
+            for span, access in wanted.items():
+                both = union(access, present.get(span, access))  # a grant replaces the access
+                if both != present.get(span):
+                    text = f"grant {access} on {_keys(span)} to the role {_shown(role)}"
+                    yield Step(text, partial(self._grant, role, both, span))
+        for name, user in self._users.items():
+            if name not in accounts.users:
+                text = f"add the user {_shown(name)}" + (", without a password" if user.no_password else "")
+                yield Step(text, partial(auth.add_user, name, user.password))
+            for role in user.roles:
+                if role not in accounts.users.get(name, ()):
+                    text = f"grant the role {_shown(role)} to the user {_shown(name)}"
+                    yield Step(text, partial(auth.grant_role, name, role))
+
+    def passwords(self) -> dict[str, Step]:
+        """Return by user the steps that set a password which differs, or may differ."""
+        return {
+            name: Step(
+                f"set the password of {_shown(name)}", partial(self._auth.change_password, name, password)
+            )
+            for name, user in self._users.items()
+            if name in self._accounts.users and self._may_differ(name, user) and (password := user.password)
+        }
+
+    def _may_differ(self, name: str, user: User) -> bool:
+        """Log in as the user, the only way to compare. Raise Refused if no call can make it match."""
+        if not self._accounts.auth_enabled or (user.password is None and not user.no_password):
+            return True
+        request = lite.Message("etcdserverpb.AuthenticateRequest", name=name, password=user.password or "")
+        problem = ""
+        try:
+            self._client.call(AUTHENTICATE, request.encode(), repeatable=True)
+        except EtcdError as error:
+            problem = error.message
+            if problem != errors.AUTH_FAILED.message and _HAS_NO_PASSWORD not in problem:
+                raise
+        if (_HAS_NO_PASSWORD in problem) != user.no_password:
+            how = "with" if user.no_password else "without"
+            raise refusal(name, f"{name} was added {how} a password, which is final; delete that user first")
+        return bool(problem)
+
+    def removals(self) -> Iterator[Step]:
+        auth, accounts = self._auth, self._accounts
+        for role, wanted in self._roles.items():
+            for span, access in permissions_of(accounts.roles.get(role, ())).items():
+                if span not in wanted:
+                    text = f"revoke {access} on {_keys(span)} from the role {_shown(role)}"
+                    yield Step(text, partial(auth.revoke_permission, role, span.key, end=span.range_end))
+                elif wanted[span] not in (access, "readwrite"):
+                    lost = "write" if wanted[span] == "read" else "read"
+                    text = f"revoke {lost} on {_keys(span)} from the role {_shown(role)}"
+                    yield Step(text, partial(self._lower, role, wanted[span], span))
+        for name, roles in accounts.users.items():
+            if name in self._users:
+                for role in roles:
+                    if role not in self._users[name].roles and (name, role) != (ROOT, ROOT):
+                        text = f"revoke the role {_shown(role)} from the user {_shown(name)}"
+                        yield Step(text, partial(auth.revoke_role, name, role))
+            elif self._teams.users is not None and name != ROOT:
+                yield Step(f"delete the user {_shown(name)}", partial(auth.delete_user, name))
+        for role in accounts.roles:
+            if self._teams.roles is not None and role not in self._roles and role != ROOT:
+                yield Step(f"delete the role {_shown(role)}", partial(auth.delete_role, role))
+
+    def _grant(self, role: str, access: Access, span: Span) -> None:
+        self._auth.grant_permission(role, access, span.key, end=span.range_end)
+
+    def _lower(self, role: str, access: Access, span: Span) -> None:
+        """Replace a role's access to a span by a part of it.
+
+        A grant replaces only the first permission that begins at its key. With several, the span must be
+        revoked, so another role carries the access meanwhile. If it is left over, the next plan removes it.
+        """
+        auth = self._auth
+        if sum(each.key == span.key for each in auth.permissions(role)) == 1:
+            self._grant(role, access, span)
+            return
+        carrier = f"{role} (etcdctl apply)"
+        is_new = carrier not in self._accounts.roles
+        if is_new:
+            auth.add_role(carrier)
+        self._grant(carrier, access, span)
+        holders = [name for name, roles in self._accounts.users.items() if role in roles]
+        for name in sorted({*holders, *(name for name, user in self._users.items() if role in user.roles)}):
+            auth.grant_role(name, carrier)
+        auth.revoke_permission(role, span.key, end=span.range_end)
+        self._grant(role, access, span)
+        if is_new:
+            auth.delete_role(carrier)
+
+
+def _shown(name: str) -> str:
+    return key_text(name.encode())
+
+
+def _keys(span: Span) -> str:
+    words = " ".join(f"{field} {text}" for field, text in fields_of(span).items())
+    return "all keys" if span == Span.of_prefix(b"") else words
