@@ -61,6 +61,7 @@ nav:
           - Kubernetes: operations/kubernetes.md
           - kubeadm: operations/kubeadm.md
           - TLS and users: operations/security.md
+          - Several teams: operations/teams.md
           - Tuning and systemd: operations/tuning.md
       - Watch:
           - Monitoring: operations/monitoring.md

@@ -90,6 +90,11 @@ def test_pages_show_commands_only_where_they_are_run() -> None:
                 assert not any(part.startswith("$ ") for part in shown), f"{name_of(page)}:{line}"
 
 
+def test_the_page_on_teams_applies_the_example_file() -> None:
+    _, *lines = (ROOT / "examples/teams.yaml").read_text().splitlines()
+    assert any("\n".join(lines) in step.command for step in steps_of(OPERATIONS / "teams.md"))
+
+
 def test_readme_and_the_tour_show_commands() -> None:
     assert {name_of(page) for page in SHOWN} >= TOUR
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
@@ -149,7 +150,9 @@ def test_the_printed_file_changes_nothing(client: Client, server: Etcd) -> None:
     client.put(b".pyetcd/limits/requests-per-second/left", '{"max": 1000}')
     ctl = Etcdctl(server.client_url, PATIENT)
     printed = ctl("apply", "--print")
-    assert ctl("apply", "-", "--prune", stdin=printed.out).text == "Nothing to change.\n"
+    *notes, result = ctl("apply", "-", "--prune", stdin=printed.out).text.splitlines()
+    assert result == "Nothing to change."
+    assert ["enforce none" in note for note in notes] == [True] * isinstance(server, RealEtcd)
     assert sorted(team_file.read(printed.out, Path()).users) == sorted(names)
     cut = ctl("apply", "-", "--prune", stdin=printed.out[: printed.out.index(b"  '007':\n    roles")])
     assert b"--prune needs `...` as the last line" in cut.err
@@ -239,7 +242,7 @@ def test_passwords_are_set_only_if_they_differ(tmp_path: Path, kind: str, is_sig
             ctl = Etcdctl(server.client_url, {**PATIENT, **variables, "ETCDCTL_USER": f"admin:{login}"})
             ran = ctl("apply", "-", "--prune", stdin=text.encode())
             assert b"secret" not in ran.out + ran.err
-            return ran.text + ran.err.decode()
+            return re.sub(".*enforce none.*\n", "", ran.text) + ran.err.decode()
 
         with connect(server.client_url, timeout=60) as client:
             client.auth.add_user("root", None)  # it would ignore a new password

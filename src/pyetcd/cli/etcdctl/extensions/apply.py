@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import closing, contextmanager, redirect_stdout
 from pathlib import Path
 
 from pyetcd.base.gotext import os_error
@@ -21,6 +21,7 @@ from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, INVALID_INPUT, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore import Refused, accounts, key_text, rights
+from pyetcd.explore.observing.observer import Observer
 from pyetcd.proto import limits
 
 
@@ -44,7 +45,7 @@ def apply(call: Invocation) -> None:
     with connected(call, settings=_settings(call)) as (client, _):
         with _mistakes_in(path):
             planned = plan(client, teams, accounts(client), rights(client).user, prune=prune)
-        _show(planned)
+        _show(planned, _not_enforcing(client) if teams.limits else [])
         count = len(planned.steps) + len(planned.last)
         if call.on("dry-run"):
             emit(f"Dry run: {_changes(count)} would be made.\n")
@@ -86,11 +87,20 @@ def _stored_limits(client: Client) -> Iterator[limits.Limit]:
             print(f"Warning: left out {key_text(kv.key)}, which is no limit: {error}.", file=sys.stderr)
 
 
-def _show(planned: Plan) -> None:
+def _not_enforcing(client: Client) -> list[str]:
+    """Return the members that enforce no limits, as far as their metrics are at hand."""
+    with closing(Observer(client)) as observer:
+        known = [seen for seen in observer.glance().members if seen.is_go or seen.is_pyetcd]
+    return [seen.name for seen in known if not seen.metrics.series("pyetcd_limits_stored")]
+
+
+def _show(planned: Plan, not_enforcing: list[str]) -> None:
     emit("".join(f"{step.text}\n" for step in planned.steps + planned.last))
     emit("".join(f"only with --prune: {step.text}\n" for step in planned.kept))
     if planned.blind:
         emit("Passwords cannot be compared while authentication is off, so each run sets them again.\n")
+    if not_enforcing:
+        emit(f"These members only store the limits, and enforce none: {', '.join(not_enforcing)}.\n")
     flush()
 
 

@@ -111,9 +111,10 @@ class _Fields:
         return tree
 
     def flag(self, field: str) -> bool:
-        if field in self and self.text(field) not in ("true", "false"):
+        word = self.text(field).lower() if field in self else "false"
+        if word not in ("true", "false"):
             raise self.refusal(field, f"{field} must be true or false")
-        return self._trees.get(field) == "true"
+        return word == "true"
 
     def mapping(self, field: str) -> dict[str, Tree]:
         return _mapping(self.name(field), self._trees.get(field))
