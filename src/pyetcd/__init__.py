@@ -45,6 +45,7 @@ _EXPORTS = {
         "NoSpace",
         "OutcomeUnknown",
         "PermissionDenied",
+        "RateExceeded",
         "Unavailable",
     ),
     "mirrored": ("MirrorSnapshot",),

@@ -45,6 +45,7 @@ from pyetcd.client.errors import LockTimeout as LockTimeout
 from pyetcd.client.errors import NoSpace as NoSpace
 from pyetcd.client.errors import OutcomeUnknown as OutcomeUnknown
 from pyetcd.client.errors import PermissionDenied as PermissionDenied
+from pyetcd.client.errors import RateExceeded as RateExceeded
 from pyetcd.client.errors import Unavailable as Unavailable
 from pyetcd.client.mirrored import MirrorSnapshot as MirrorSnapshot
 from pyetcd.client.results import Change as Change

@@ -36,6 +36,10 @@ OF_REFUSALS = {
     "pyetcd_writes_refused_since_timestamp_seconds",
     "pyetcd_wire_refusals_total",
     "pyetcd_flow_control_total",
+    "pyetcd_limit_exceeded_total",
+    "pyetcd_limit_max",
+    "pyetcd_limit_use",
+    "pyetcd_limits_highest_use_ratio",
 }  # appear with their first row
 # These appear with TLS.
 OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds", "pyetcd_certificate_lifetime_seconds"}

@@ -32,7 +32,7 @@ def unpaired(promises: Collection[str], beginnings: Collection[str]) -> list[str
 
 def exists(test: str) -> bool:
     file, name = test.split("::")
-    return (ROOT / file).exists() and f"\ndef {name}(" in (ROOT / file).read_text()
+    return (ROOT / file).exists() and f"def {name}(" in (ROOT / file).read_text()
 
 
 def test_every_promise_has_tests_that_exist() -> None:

@@ -526,6 +526,13 @@ metric pyetcd_disk_free_bytes: gauge {directory}
 metric pyetcd_disk_stall_limit_seconds: gauge
 metric pyetcd_flow_control_total: counter {outcome} {reason}
 metric pyetcd_internal_errors_total: counter
+metric pyetcd_limit_exceeded_total: counter {kind} {mode} {source} {subject}
+metric pyetcd_limit_max: gauge {kind} {mode} {source} {subject}
+metric pyetcd_limit_use: gauge {kind} {mode} {source} {subject}
+metric pyetcd_limits_exceeded_total: counter {kind} {mode}
+metric pyetcd_limits_flag: gauge {flag}
+metric pyetcd_limits_highest_use_ratio: gauge {kind} {mode}
+metric pyetcd_limits_stored: gauge {state}
 metric pyetcd_log_stall_seconds: gauge
 metric pyetcd_loop_lag_seconds: histogram
 metric pyetcd_memory_bytes: gauge {part}
@@ -546,7 +553,7 @@ python pyetcd: connect(endpoints=,**options) connect_async(endpoints=,**options)
   KvHash(hash,revision,compact_revision) Lease LeaseInfo(id,ttl,granted_ttl,keys) LeaseLost LeaseNotFound Lock LockLost
   LockTimeout Member(id,name,peer_urls,client_urls,is_learner) Mirror MirrorSnapshot NoSpace Options OutcomeUnknown
   Permission(access,key,end) PermissionDenied PutResult(revision,previous) RangeResult(revision,items,total,more)
-  Registration Semaphore
+  RateExceeded Registration Semaphore
   Status(member_id,cluster_id,revision,version,leader,db_size,db_size_in_use,db_size_quota,raft_term,raft_index,raft_applied_index,is_learner,errors,storage_version)
   Transaction Txn TxnResult Unavailable Watch
 python pyetcd.client.txn: when(*conditions)

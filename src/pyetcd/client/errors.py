@@ -50,6 +50,10 @@ class InvalidRequest(EtcdError):
     """The server refused the request, for example because it is too large or names an unknown user."""
 
 
+class RateExceeded(InvalidRequest):
+    """The user, the connection or a prefix has exceeded its rate. Nothing was done, so try again later."""
+
+
 class AuthenticationFailed(EtcdError):
     """The credentials are missing, wrong or expired."""
 
@@ -120,6 +124,8 @@ _BY_CODE: dict[int, type[EtcdError]] = {
 
 def from_status(code: int, message: str) -> EtcdError:
     """Return the exception for a request that the server refused."""
+    if message.startswith(status.RATE_EXCEEDED):
+        return RateExceeded(message, code)
     return (_BY_MESSAGE.get(message) or _BY_CODE.get(code, EtcdError))(message, code)
 
 

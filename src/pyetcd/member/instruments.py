@@ -15,6 +15,7 @@ from pyetcd.base.metrics import Row
 from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.applying.quota import DEFAULT_BYTES
 from pyetcd.member.health.stranding import Cause
+from pyetcd.member.limiting.metrics import export_limits
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
@@ -45,6 +46,7 @@ def instrument(
     instruments = Instruments(metrics, member, log, clock, unix)
     metrics.gatherers += [instruments.gather, instruments.peers.gather]
     member.connect_metrics(instruments.committed, instruments.saved, instruments.lease_ttls.observe)
+    export_limits(metrics.registry, member.limits, member.config)
 
 
 class Instruments:

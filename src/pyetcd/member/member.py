@@ -206,6 +206,7 @@ class Member(ReactingParts):
             self.versions.end_downgrades(),
             self.retention.purge_for_ever(),
             self.upkeep.disk.measure_for_ever(),
+            self.limits.follow(),
             *hash_checks(config, asked=asked, unasked=self.self_check),
             *auto_compaction(config, self.state, self.consensus.node, self.writes, self.upkeep),
         ]

@@ -95,6 +95,7 @@ INVALID_SORT_OPTION = _known("INVALID_SORT_OPTION", INVALID_ARGUMENT, "etcdserve
 REQUEST_TOO_LARGE = _known("REQUEST_TOO_LARGE", INVALID_ARGUMENT, "etcdserver: request is too large")
 # rpctypes says ResourceExhausted, but the 3.7.4 server looks up the client-side error and so sends Unknown.
 TOO_MANY_REQUESTS = _known("TOO_MANY_REQUESTS", UNKNOWN, "etcdserver: too many requests")
+RATE_EXCEEDED = "etcdserver: too many requests of this "  # begins the text for a user, connection or prefix
 
 # The store.
 COMPACTED = _known("COMPACTED", OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")

@@ -56,12 +56,14 @@ class Limit(NamedTuple):
         return json.dumps(fields).encode()
 
 
-def decode(key: bytes, value: bytes) -> Limit:
+def decode(key: bytes, value: bytes, lease: int = 0) -> Limit:
     """Return the limit that a key under RESERVED holds. Raise LimitError.
 
     `decode(limit.key, limit.value)` checks a limit that was built from other input.
     """
     kind, subject = _decode_key(key)
+    if lease:
+        raise LimitError("the key must have no lease, whose end would lift the limit")
     fields = _decode_object(value)
     maximum, count_only = fields.pop("max", None), fields.pop("count_only", False)
     if fields:

@@ -219,7 +219,7 @@ def _build_member(
         on_failure=on_failure,
         on_removed=removed,
         tokens=tokens,
-        admit=pilot.admit if pilot is not None and (config.autopilot or config.prefix_quota) else None,
+        admit=pilot.admit if pilot is not None and config.autopilot else None,
     )
     return member
 

@@ -30,7 +30,7 @@ def test_puts_with_ignore_value_wait_for_a_full_write_buffer(
         async with serving(configured(tmp_path), UnsyncedFiles()) as member:
             await put(member, b"k", VALUE)
             between_commits: Counter[int] = Counter()
-            member.store.watch_puts(lambda *_: between_commits.update([member.backend.commits]))
+            member.store.watch_sizes(lambda *_: between_commits.update([member.backend.commits]))
             await asyncio.gather(*[ask(member, copy) for _ in range(COPIES)])
             assert max(between_commits.values()) <= 2 * BUFFERED  # one is committed while the next fills
             assert [(kv.value, kv.version) for kv in content(member)] == [(VALUE, 1 + COPIES)]

@@ -50,6 +50,8 @@ from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases, RaftView
 from pyetcd.member.leasing.predecessor import Predecessor
 from pyetcd.member.leasing.renewals import Renewals
+from pyetcd.member.limiting.limits import Limits
+from pyetcd.member.limiting.write_limits import WriteLimits
 from pyetcd.member.membership.reconfigure import Reconfiguration
 from pyetcd.member.membership.version_keeper import VersionKeeper
 from pyetcd.member.peer.announcement import Announcement
@@ -179,6 +181,8 @@ class Parts:
         self._position = state.position
         self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
         self.identity = Callers(self.auth, config.client_tls.client_cert_auth)
+        write_limits = WriteLimits(self.store, self.auth, self.flow_reasons.refusals)
+        self.limits = Limits(config, self.store, write_limits, self.jobs, clock)
         self.upkeep = Upkeep(
             config=config,
             opened=opened,
@@ -407,6 +411,7 @@ class Parts:
             identity=self.identity,
             rights=self._rights,
             quota=self.quota,
+            limits=self.limits.writes,
             pipeline=Pipeline(self._waiters, self.consensus, self.transport),
             turn=turn,
             meters=Meters(self.times, self.samples, self.flow_reasons),

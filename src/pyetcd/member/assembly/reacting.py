@@ -143,6 +143,7 @@ class ReactingParts(Parts):
         self._immediate_reads.decide()
         self.versions.cluster_changed()
         self.inquiries.skipped()
+        self.limits.measure_anew()
         self.consensus.resume()
 
     def _handle_effect(self, effect: Effect) -> None:

@@ -35,6 +35,7 @@ from pyetcd.member.client_requests.clients import REPEATING, classify, turned_aw
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
+from pyetcd.member.limiting.write_limits import WriteLimits
 from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
@@ -109,6 +110,7 @@ class Writes:
         identity: Callers,
         rights: Rights,
         quota: Quota,
+        limits: WriteLimits,
         pipeline: Pipeline,
         turn: _Turns,
         meters: Meters,
@@ -134,6 +136,7 @@ class Writes:
         self._rights = rights
         self._waiting_change: Message | None = None  # a follower's, whose sender cannot be judged yet
         self._quota = quota
+        self._limits = limits
         self._waiters = waiters
         self._consensus = consensus
         self._transport = transport
@@ -189,16 +192,19 @@ class Writes:
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
         if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
-        if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot or --prefix-quota
+        now = self._clock()
+        costs = self._limits.check(request, payload, caller, meta, now)
+        if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
                 self._quota.admit(request)
             except EtcdError:
                 self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
                 raise
+        if costs is not None:
+            done = self._limits.charge(costs, request, payload, done)
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
-        now = self._clock()
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )

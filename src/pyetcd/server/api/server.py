@@ -29,6 +29,8 @@ from pyetcd.server.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.server.api.interceptors.leader_interceptor import LeaderInterceptor
 from pyetcd.server.api.interceptors.leader_waits import LeaderWaits
 from pyetcd.server.api.interceptors.permissions import PermissionInterceptor
+from pyetcd.server.api.interceptors.request_limits import RequestLimits
+from pyetcd.server.api.interceptors.request_rates import RequestRates
 from pyetcd.server.api.listeners import Listeners, log_serving
 from pyetcd.server.api.local_client import LocalClient
 from pyetcd.server.api.locks.election import Election
@@ -234,17 +236,18 @@ class ClientServer:
         check_handlers([*unary, *coroutines], streams)
         audit, spans = self._observers.audit, self._observers.spans
         self._permissions = permissions = PermissionInterceptor(member.identity, outbox)
-        rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
-        limits = None
-        if any(rates):
-            from pyetcd.server.api.interceptors.request_limits import RequestLimits
-
-            limits = RequestLimits(
-                *rates, member.identity, outbox, self._loop.time, member.flow_reasons.refusals
-            )
+        rates = RequestRates(
+            member.config.max_requests_per_user,
+            member.config.max_requests_per_connection,
+            member.limits.users,
+            member.identity,
+            self._loop.time,
+            member.flow_reasons.refusals,
+        )
+        limits = RequestLimits(rates, outbox)
         for intercept in (  # innermost first
             self._new_calls.streams,
-            limits and limits.streams,
+            limits.streams,
             audit and audit.inside,
             LeaderInterceptor(self._admission, outbox).guarded,
             permissions.streams,

@@ -1,4 +1,4 @@
-"""Refuses writes before they are proposed: near the quota, and beyond a `--prefix-quota`.
+"""Refuses writes before they are proposed, near the quota. It also records what a `--prefix-quota` refuses.
 
 A refusal raises no alarm and never reaches the log, so members cannot differ by it. Each member judges only
 its own clients. It refuses only puts, so deletions, leases and compactions always pass.
@@ -13,8 +13,8 @@ from collections.abc import Callable, Coroutine, Iterator
 
 from pyetcd.base.gotext import decimal_size
 from pyetcd.base.logs import quote
-from pyetcd.config.checks import prefix_quotas
 from pyetcd.member.applying.quota import put_cost
+from pyetcd.member.limiting.meters import PrefixQuota, key_and_value_bytes
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -24,13 +24,12 @@ from pyetcd.proto.splice import view
 from pyetcd.server.autopilot import decisions
 from pyetcd.server.autopilot.decisions import Sample, Write
 from pyetcd.server.autopilot.logbook import Action, Logbook
-from pyetcd.server.autopilot.prefix_quota import STEP_KEYS, PrefixQuota, key_and_value_bytes
 from pyetcd.store.mvcc.answer import Job
 from pyetcd.store.mvcc.store import Store
 
 POLL_SECONDS = 0.1
 REST_FACTOR = 10  # reading keys takes at most a tenth of the time
-MEASURE_SECONDS = 60.0  # at the latest, because a snapshot changes the keys without any put
+STEP_KEYS = 32  # their values may be large
 SURVEYING_LEVEL = 0.5
 SURVEY_STEP = 0.01  # of the quota: the change that makes a new survey worthwhile
 ROOMY_BYTES = 256 << 20  # so much cannot be written between two commits
@@ -53,10 +52,9 @@ class Gate:
         self._logbook = logbook
         self._clock = clock
         self._random = chance
-        self._quota_bytes = 0  # then only prefix quotas are checked
+        self._quota_bytes = 0  # then it refuses nothing
         if member.config.autopilot:
             self._quota_bytes = member.config.quota_limit_bytes or 0
-        self._prefix_quotas = [PrefixQuota(*each) for each in prefix_quotas(member.config).items()]
         self._filling_prefix: bytes | None = None  # by the latest survey
         self._live_bytes = 0  # likewise
         # Writes that were admitted in the last two periods of POLL_SECONDS may not be committed yet.
@@ -67,13 +65,11 @@ class Gate:
         self._written: Counter[bytes] = Counter()  # by key, in that second
 
     def connect(self) -> None:
-        """Have the store report its puts, if a prefix has a quota."""
-        if self._prefix_quotas:
-            self._store.watch_puts(self._count_put)
+        """Have the member report what a `--prefix-quota` refuses."""
+        self._member.limits.writes.on_full = self._note_full
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        """Yield the background tasks that measure the prefixes and sample the keys."""
-        yield from map(self._measure_for_ever, self._prefix_quotas)
+        """Yield the background task that samples the keys."""
         if self._quota_bytes:
             yield self._survey_for_ever()
 
@@ -81,16 +77,8 @@ class Gate:
         """Raise NO_SPACE or TOO_MANY_REQUESTS unless the request may be proposed."""
         quota = self._quota_bytes
         is_near = quota > 0 and self._backend.size_bytes > min(quota - ROOMY_BYTES, quota * SURVEYING_LEVEL)
-        if not is_near and not self._prefix_quotas:
-            return
-        puts = list(_puts(request))
-        if not puts:
-            return
-        growths = [(bound, self._checked_growth(bound, puts)) for bound in self._prefix_quotas]
-        if is_near:
+        if is_near and (puts := list(_puts(request))):
             self._check_space(puts)
-        for bound, growth in growths:
-            bound.note_admitted(growth)
 
     def _describe_put(self, put: Put) -> Write:
         """Work out how much a put would add to the live data."""
@@ -105,55 +93,14 @@ class Gate:
             growth = max(size - key_and_value_bytes(record), 0)
         return Write(key=put.key, growth_bytes=growth, is_new=record is None, is_leased=bool(put.lease))
 
-    # Prefix quotas
-
-    def _checked_growth(self, bound: PrefixQuota, puts: list[Put]) -> dict[bytes, int]:
-        """Return the bytes that the puts add to each key under a prefix. Raise NO_SPACE beyond its quota."""
-        # Both branches of a transaction may put the same key. Sorting lets the larger growth count.
-        under = [put for put in puts if put.key.startswith(bound.prefix)]
-        growths = dict(sorted((put.key, self._growth_at_most(put)) for put in under))
-        growth = sum(growths.values())
-        if growth and bound.forbids(growth):
-            bound.has_refused = True
-            self._logbook.refusals.note("prefix-quota", _quoted(bound.prefix), lambda: bound.forbids(growth))
-            self._logbook.note_lasting(
-                Action.REFUSE,
-                f"refusing growth under the prefix {_quoted(bound.prefix)}, because it would exceed its "
-                f"--prefix-quota of {decimal_size(bound.limit_bytes)}",
-            )
-            raise errors.NO_SPACE
-        return growths
-
-    def _growth_at_most(self, put: Put) -> int:
-        """Return a put's growth. Its whole value counts while the one that it replaces is on the disk."""
-        return len(put.value) if self._store.waits_for(put) else self._describe_put(put).growth_bytes
-
-    def _count_put(self, key: bytes, before: bytes, record: bytes) -> None:
-        for bound in self._prefix_quotas:
-            if key.startswith(bound.prefix):
-                bound.note_applied(key, key_and_value_bytes(record) - key_and_value_bytes(before))
-
-    async def _measure_for_ever(self, bound: PrefixQuota) -> None:
-        """Keep the size of a prefix up to date: often while it changes near its quota, otherwise rarely."""
-        store = self._store
-        while True:
-            began = self._clock()
-            revision = store.revision
-            try:
-                await self._member.jobs.run(bound.measure(store))
-            except EtcdError:  # a snapshot has replaced the database
-                began -= MEASURE_SECONDS
-            else:
-                await asyncio.sleep(REST_FACTOR * (self._clock() - began))
-            await asyncio.sleep(POLL_SECONDS)
-            while self._clock() < began + MEASURE_SECONDS:
-                is_stale = store.revision != revision or bound.admitted_bytes
-                is_crowded = (
-                    bound.held_bytes + bound.admitted_bytes > decisions.CROWDED_LEVEL * bound.limit_bytes
-                )
-                if is_stale and (is_crowded or bound.has_refused):
-                    break
-                await asyncio.sleep(POLL_SECONDS)
+    def _note_full(self, quota: PrefixQuota, growth: int) -> None:
+        label = _quoted(quota.limit.subject)
+        self._logbook.refusals.note("prefix-quota", label, lambda: quota.forbids(growth))
+        self._logbook.note_lasting(
+            Action.REFUSE,
+            f"refusing growth under the prefix {label}, because it would exceed its "
+            f"--prefix-quota of {decimal_size(quota.limit.maximum)}",
+        )
 
     # Near the quota
 

@@ -45,6 +45,3 @@ OnBulk: TypeAlias = Callable[[int, Sequence[Span]], None]
 It receives the main revision and the affected spans. `Store.events` returns the changes once they are
 settled.
 """
-
-OnPut: TypeAlias = Callable[[bytes, bytes, bytes], None]
-"""`(key, before, record)`: a put has replaced the record `before`, which is empty for a new key."""

@@ -26,7 +26,7 @@ Rules that hold here:
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 
 from pyetcd._native import sharded_values
 from pyetcd.base.containers.key_list import Block, KeyList
@@ -41,7 +41,18 @@ from pyetcd.store.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 class KeyIndex:
     """The index of one store. Its callers, not its methods, check for pending deletions."""
 
-    __slots__ = ("births_and_deaths", "dead", "history", "keys", "large", "live", "origins", "records", "top")
+    __slots__ = (
+        "births_and_deaths",
+        "dead",
+        "history",
+        "keys",
+        "large",
+        "live",
+        "on_size",
+        "origins",
+        "records",
+        "top",
+    )
 
     def __init__(self, top: int = 0) -> None:
         self.live: Shards[bytes, int] = Shards()
@@ -51,6 +62,7 @@ class KeyIndex:
         self.keys = KeyList()
         self.dead = KeyList()
         self.births_and_deaths = BirthsAndDeaths(top)
+        self.on_size: Callable[[bytes, int], None] | None = None  # see `Store.watch_sizes`
         self.records = 0
         self.top = top
 
@@ -94,6 +106,8 @@ class KeyIndex:
         push(history, key, old)
         push(history, key, tombstone)
         self.records += 1
+        if self.on_size is not None:
+            self.on_size(key, 0)
         return old
 
     def bury_cut(self, keys: list[bytes], tombstones: range) -> None:

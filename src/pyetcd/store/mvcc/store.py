@@ -19,7 +19,7 @@ from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate, R
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
 from pyetcd.store.mvcc.answer import Answer, Applied, Job, Work, ended, started
-from pyetcd.store.mvcc.change import UNKNOWN, Change, OnBulk, OnChange, OnPut
+from pyetcd.store.mvcc.change import UNKNOWN, Change, OnBulk, OnChange
 from pyetcd.store.mvcc.compaction import CompactionConfig, CompactionTimes, Compactor
 from pyetcd.store.mvcc.deletion import Deletions
 from pyetcd.store.mvcc.events import EventReader
@@ -30,7 +30,7 @@ from pyetcd.store.mvcc.large_records import SLICE_BYTES
 from pyetcd.store.mvcc.left_out import LeftOut
 from pyetcd.store.mvcc.needs import needs
 from pyetcd.store.mvcc.ranges import Ranges, as_answer, has_filters, resolve
-from pyetcd.store.mvcc.reader import Reader
+from pyetcd.store.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.store.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.store.mvcc.record_cache import RecordCache
 from pyetcd.store.mvcc.restore import Restored
@@ -106,6 +106,7 @@ class Store:
         self._compactor.stop()
         self._reader.is_replaced = True
         writer, transactions, compactor = self._writer, self._transactions, self._compactor
+        restored.index.on_size = self._index.on_size
         self._background(self._index.drop())
         self._begin(restored)
         self._writer.inherit_from(writer)
@@ -189,9 +190,12 @@ class Store:
         self._writer.on_bulk = on_bulk
         self._on_replaced = on_replaced
 
-    def watch_puts(self, on_put: OnPut) -> None:
-        """Set the callback for each single put."""
-        self._writer.on_put = on_put
+    def watch_sizes(self, on_size: Callable[[bytes, int], None] | None) -> None:
+        """Set the callback that gets each written key, with the size of key and value, or 0 for a deletion.
+
+        A large deletion reports a key when it settles that.
+        """
+        self._index.on_size = on_size
 
     def keep_history_for(self, watchers: Watchers) -> None:
         """Make compactions wait for these watchers."""
@@ -306,6 +310,16 @@ class Store:
             revisions = self._index.now([key for key in keys if key in self._index.keys])
             if self._reader.has(revisions):
                 return self._reader.records(revisions)
+            yield
+
+    def first_records(self, start: bytes, end: bytes | None) -> Job[tuple[list[bytes], list[bytes]]]:
+        """Return one slice of the first live keys in [start, end), and their records."""
+        while True:
+            keys = self._index.keys.slice(start, end, SLICE_KEYS)
+            revisions = self._index.now(keys)
+            count = self._index.large.slice_end(revisions, 0)
+            if self._reader.has(revisions[:count]):
+                return keys[:count], self._reader.records(revisions[:count])
             yield
 
     def previous_record(self, change: Change) -> bytes | None:

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from pyetcd.base.containers.key_list import Block, KeyList
 from pyetcd.proto.splice import varint
 from pyetcd.store.mvcc.answer import Job
-from pyetcd.store.mvcc.change import Change, OnBulk, OnChange, OnPut, Span
+from pyetcd.store.mvcc.change import Change, OnBulk, OnChange, Span
 from pyetcd.store.mvcc.deletion import Deletions
 from pyetcd.store.mvcc.index import KeyIndex
 from pyetcd.store.mvcc.reader import Reader
@@ -41,7 +41,6 @@ class Writer:
         self.revision = revision  # the last finished main revision
         self.on_change: OnChange | None = None
         self.on_bulk: OnBulk | None = None
-        self.on_put: OnPut | None = None
         self.puts = 0
         self.deletes = 0
         self.put_bytes = 0
@@ -57,7 +56,7 @@ class Writer:
 
     def inherit_from(self, before: Writer) -> None:
         """Take over the callbacks and counters of the previous writer."""
-        self.on_change, self.on_bulk, self.on_put = before.on_change, before.on_bulk, before.on_put
+        self.on_change, self.on_bulk = before.on_change, before.on_bulk
         self.puts, self.deletes, self.put_bytes = before.puts, before.deletes, before.put_bytes
 
     @property
@@ -79,7 +78,6 @@ class Writer:
         old = self._index.live.get(key)
         if old is None:
             record = first_record(key, varint(main), value, lease)
-            before = b""
             old = 0
             old_lease = 0
         else:
@@ -98,8 +96,8 @@ class Writer:
         self._sub += 1
         self.puts += 1
         self.put_bytes += len(key) + len(value)
-        if self.on_put is not None:
-            self.on_put(key, before, record)
+        if self._index.on_size is not None:
+            self._index.on_size(key, len(key) + len(value))
         if self.on_change is not None:
             self._changes.append(Change(main, False, key, record, old))
 

@@ -1,0 +1,156 @@
+"""Judges a write by the limits of its prefixes.
+
+* Only puts cost anything. A transaction costs each limit what its dearer branch would, because nobody knows
+  yet which one will run.
+* A put that its user may not make costs nothing, and is refused when it is applied. So nobody uses up the
+  allowance of others, or learns of their limits.
+* `check` takes nothing. `charge` follows once nothing else can refuse the write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, TypeAlias
+
+from pyetcd._native import Meta
+from pyetcd.member.limiting.meters import Meter, PrefixQuota, Rate
+from pyetcd.member.limiting.prefixes import Prefixes
+from pyetcd.member.limiting.reserved import RESERVED, ReservedKeys
+from pyetcd.member.requests import Done
+from pyetcd.member.telemetry.flow_reasons import Reasons
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
+from pyetcd.proto.rpc_pb2 import PutRequest, RequestOp, TxnRequest
+from pyetcd.store.auth.caller import Caller
+from pyetcd.store.auth.store import AuthStore
+from pyetcd.store.mvcc.answer import Answer
+from pyetcd.store.mvcc.store import Store
+
+Costs: TypeAlias = dict[Meter, int]
+
+
+class WriteLimits:
+    """The limits of prefixes. `on_full` hears of each growth that a `--prefix-quota` refuses."""
+
+    def __init__(self, store: Store, auth: AuthStore, refusals: Reasons) -> None:
+        self.on_full: Callable[[PrefixQuota, int], None] | None = None
+        self._store = store
+        self._auth = auth
+        self._refusals = refusals
+        self._reserved = ReservedKeys(store, auth)
+        self._prefixes = Prefixes([])
+        self._has_limits = False
+
+    def enforce(self, meters: list[Meter]) -> None:
+        """Replace the limits."""
+        self._prefixes = Prefixes(meters)
+        self._has_limits = bool(meters)
+        has_quota = any(isinstance(meter, PrefixQuota) for meter in meters)
+        self._store.watch_sizes(self._note_size if has_quota else None)
+
+    def _note_size(self, key: bytes, size: int) -> None:
+        for meter in self._prefixes.covering(key):
+            if isinstance(meter, PrefixQuota):
+                meter.note_size(key, size)
+
+    def check(
+        self, request: Request, payload: bytes, caller: Caller | None, meta: Meta | None, now: float
+    ) -> Costs | None:
+        """Return what the write costs, or None if no limit concerns it. Raise EtcdError to refuse it."""
+        self._reserved.check(request, payload, caller)
+        if not self._has_limits:
+            return None
+        costs: Costs = {}
+        self._add(costs, request, caller)
+        for meter, cost in costs.items():
+            if meter.refuses(cost, now):
+                self._note_refusal(meter, cost, meta)
+                raise meter.error()
+        return costs if costs else None
+
+    def _note_refusal(self, meter: Meter, cost: int, meta: Meta | None) -> None:
+        if meter.is_stored:
+            self._refusals.note("a stored limit of a prefix", meta)
+            return
+        self._refusals.note("the autopilot or a prefix quota bounds the growth", meta)
+        if self.on_full is not None and isinstance(meter, PrefixQuota):
+            self.on_full(meter, cost)
+
+    def _add(self, costs: Costs, request: Request, caller: Caller | None) -> None:
+        if isinstance(request, PlainPut):
+            self._add_put(costs, request.key, len(request.key) + len(request.value), caller)
+        elif isinstance(request, PlainUpdate):
+            self._add(costs, request.put, caller)
+        elif isinstance(request, PlainPuts):
+            for put in request.puts:
+                self._add(costs, put, caller)
+        elif isinstance(request, PutRequest):
+            if request.ignore_value:  # the store writes the present value once more
+                self._add_put(costs, request.key, self._store.record_bytes(request.key), caller, False)
+            else:
+                self._add_put(costs, request.key, len(request.key) + len(request.value), caller)
+        elif isinstance(request, TxnRequest):
+            dearer = self._branch_costs(request.success, caller)
+            for meter, cost in self._branch_costs(request.failure, caller).items():
+                dearer[meter] = max(cost, dearer.get(meter, 0))
+            for meter, cost in dearer.items():
+                costs[meter] = costs.get(meter, 0) + cost
+
+    def _branch_costs(self, operations: Sequence[RequestOp], caller: Caller | None) -> Costs:
+        costs: Costs = {}
+        for operation in operations:
+            kind = operation.WhichOneof("request")
+            if kind is not None:
+                self._add(costs, getattr(operation, kind), caller)
+        return costs
+
+    def _add_put(
+        self, costs: Costs, key: bytes, size: int, caller: Caller | None, may_grow: bool = True
+    ) -> None:
+        meters = self._prefixes.covering(key)
+        if not meters or key.startswith(RESERVED):  # no limit may stand in the way of its own change
+            return
+        is_root = False
+        if self._auth.enabled:
+            access = None if caller is None else self._auth.access_of(caller.name)
+            if access is None or not (access.is_root or access.writes.has_key(key)):
+                return
+            is_root = access.is_root
+        for meter in meters:
+            if not (is_root and meter.is_stored) and (may_grow or isinstance(meter, Rate)):
+                cost = meter.cost(key, size)
+                if cost:
+                    costs[meter] = costs.get(meter, 0) + cost
+
+    def charge(self, costs: Costs, request: Request, payload: bytes, done: Done[Any]) -> Done[Any]:
+        """Take a write's costs. Return `done`, or a callback in its place that also releases the claims."""
+        for meter, cost in costs.items():
+            if isinstance(meter, Rate):
+                meter.take(cost)
+            elif isinstance(meter, PrefixQuota):
+                name = _claim_name(request, payload)
+                meter.claim(name, cost)
+                done = partial(_release, meter, name, cost, done)
+        return done
+
+
+def _claim_name(request: Request, payload: bytes) -> bytes:
+    """Return what writes have in common if they overwrite each other: their one key, or else all of them."""
+    if isinstance(request, PlainUpdate):
+        return request.put.key
+    if isinstance(request, PlainPut):
+        return request.key
+    return request.key if isinstance(request, PutRequest) else payload
+
+
+def _release(
+    quota: PrefixQuota,
+    name: bytes,
+    growth: int,
+    done: Done[Any],
+    token: object,
+    answer: Answer | None,
+    error: Exception | None,
+) -> None:
+    quota.release(name, growth)
+    done(token, answer, error)
