@@ -51,9 +51,10 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     pod = site.pod("store-0")
     site.until(lambda: "round_trip_time" in pod.get("metrics", "/metrics"), "its first probe")
     exported = pod.get("metrics", "/metrics")
-    # The first comes from Prometheus, and the others with a refusal.
+    # The first comes from Prometheus, and the others with a refusal or a limit.
     later = {"up", "pyetcd_wire_refusals_total", "pyetcd_writes_refused_since_timestamp_seconds"}
-    for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text()).values():
+    later.add("pyetcd_limits_highest_use_ratio")
+    for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]:
         for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - later:
             assert f"# TYPE {metric.removesuffix('_bucket')} " in exported
 

@@ -1,5 +1,10 @@
 {{- if .Values.prometheusRule.enabled }}
-{{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
+{{- $alerts := dict }}
+{{- range $file := list "files/alerts.yaml" "files/pod-alerts.yaml" }}
+{{- range (first ($.Files.Get $file | fromYaml).groups).rules }}
+{{- $_ := set $alerts .alert . }}
+{{- end }}
+{{- end }}
 {{- $ours := printf "{namespace=%q,job=%q," .Release.Namespace (include "pyetcd.name" .) }}
 {{- range .Values.prometheusRule.without }}
 {{- if not (hasKey $alerts .) }}
@@ -18,10 +23,10 @@ spec:
       rules:
         {{- range $name, $alert := $alerts }}
         - alert: {{ $name }}
-          expr: {{ $alert.expr | replace "{" $ours | replace ",}" "}" | replace "REPLICAS" (int $.Values.replicas | toString) | quote }}
+          expr: {{ $alert.expr | replace `job=~".*etcd.*"` "" | replace "{" $ours | replace ",}" "}" | replace "REPLICAS" (int $.Values.replicas | toString) | quote }}
           for: {{ $alert.for }}
-          labels: {severity: {{ $alert.severity }}}
+          labels: {severity: {{ $alert.labels.severity }}}
           annotations:
-            summary: {{ printf "{{ $labels.namespace }}/{{ or $labels.pod $labels.job }}: %s" $alert.summary | quote }}
+            summary: {{ printf "{{ $labels.namespace }}/{{ or $labels.pod $labels.job }}: %s" $alert.annotations.summary | quote }}
         {{- end }}
 {{- end }}
