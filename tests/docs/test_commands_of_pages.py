@@ -54,7 +54,8 @@ def steps_of(page: Path) -> list[Step]:
         return [STEADY_LEADER, *EXAMPLE_CLUSTER, *with_incident(text, INCIDENTS[page].read_text())]
     before, link, _ = text.partition(LINK_TO_EXAMPLE)
     at = len(steps(before))
-    return [*own[:at], *EXAMPLE_CLUSTER, *own[at:]] if link else own
+    steady = [STEADY_LEADER] if page.name == "teams.md" else []  # it promises that no call fails
+    return [*own[:at], *steady, *EXAMPLE_CLUSTER, *own[at:]] if link else own
 
 
 def case_of(page: Path) -> object:

@@ -14,10 +14,12 @@ from pyetcd.member.limiting.meters import PrefixQuota, Rate
 from pyetcd.member.limiting.prefixes import Prefixes
 from pyetcd.proto import rpc_pb2 as rpc
 from pyetcd.proto.limits import Kind, Limit
+from pyetcd.proto.splice import varint
 from pyetcd.store.mvcc.answer import finish
 from pyetcd.store.mvcc.store import Store
 from tests.member.limiting.teams import DENIED, FULL, PROMISED_SECONDS, Teams, sized, teams, txn
 from tests.member.virtual_time import run
+from tests.member.whole_members import KINDS
 from tests.store.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 QUOTA = Limit(Kind.LIVE_BYTES, b"/a/", 1000)
@@ -244,6 +246,24 @@ async def test_only_root_touches_the_keys_of_limits(t: Teams) -> None:
     assert await t.at_once("wide", deletions) == [DENIED] * 3
     assert not await t.ask("wide", rpc.DeleteRangeRequest(key=b"/", range_end=b"\0"))
     assert not await t.ask("wide", rpc.DeleteRangeRequest(key=b"\0", range_end=QUOTA.key))
+
+
+@with_teams()
+async def test_a_repeated_write_is_charged_once_and_needs_root_anew(t: Teams) -> None:
+    await t.limit(Limit(Kind.LIVE_BYTES, b"/a/", 100))
+    grant = rpc.AuthUserGrantRoleRequest(user="wide", role="root")
+    revoke = rpc.AuthUserRevokeRoleRequest(name="wide", role="root")
+    for change, user, put, error in (
+        (grant, "a", sized(b"/a/1", 100), ""),
+        (revoke, "wide", rpc.PutRequest(key=QUOTA.key, value=QUOTA.value), DENIED),
+    ):
+        kind, root = KINDS[change.DESCRIPTOR.name], t.member.auth.root()
+        data = t.member._waiters.add(
+            kind, varint(kind << 3 | 2), change.SerializeToString(), change, lambda *_: None, None, 0.0, root
+        )
+        t.member.consensus.propose(data)  # just ahead of the put, in the same batch
+        assert await t.ask(user, put) == error
+        assert t.member.outdated_writes.pause_seconds(), "the put was not outdated"
 
 
 @with_teams(has_users=False)

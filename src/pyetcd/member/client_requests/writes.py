@@ -216,8 +216,13 @@ class Writes:
         return data
 
     def queue(self, waiter: Waiter[Any]) -> None:
-        """Queue a write that `OutdatedWrites` has kept back."""
-        self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
+        """Queue a write that `OutdatedWrites` has kept back, unless the keys of limits forbid that now."""
+        try:
+            self._limits.check_again(waiter.request, waiter.data, waiter.caller)
+        except EtcdError as error:
+            self._waiters.drop(waiter.data, error)
+        else:
+            self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
 
     def _queue(self, data: bytes, call: int | None, meta: Meta | None, sender: int) -> None:
         if self._consensus.contact.is_lost and self._can_go_elsewhere(call, meta):

@@ -68,6 +68,10 @@ class WriteLimits:
                 raise meter.error()
         return costs if costs else None
 
+    def check_again(self, request: Request, payload: bytes, caller: Caller | None) -> None:
+        """Raise EtcdError if a write that has been charged must be refused, now that roles have changed."""
+        self._reserved.check(request, payload, caller)
+
     def _note_refusal(self, meter: Meter, cost: int, meta: Meta | None) -> None:
         if meter.is_stored:
             self._refusals.note("a stored limit of a prefix", meta)
