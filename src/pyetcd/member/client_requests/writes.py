@@ -32,9 +32,11 @@ from pyetcd.member.applying.quota import Quota
 from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.callers import Callers
 from pyetcd.member.client_requests.clients import REPEATING, classify, turned_away
+from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
+from pyetcd.member.limiting.write_limits import WriteLimits
 from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
@@ -89,6 +91,7 @@ class Pipeline(NamedTuple):
     waiters: Waiters
     consensus: Consensus
     transport: Transport
+    outdated: OutdatedWrites
 
 
 class Meters(NamedTuple):
@@ -109,13 +112,14 @@ class Writes:
         identity: Callers,
         rights: Rights,
         quota: Quota,
+        limits: WriteLimits,
         pipeline: Pipeline,
         turn: _Turns,
         meters: Meters,
         background: Background,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
-        waiters, consensus, transport = pipeline
+        waiters, consensus, transport, outdated = pipeline
         self.leads_since = -math.inf  # loop time at which this member last became leader
         self._config = config
         self._max_request_bytes = config.max_request_bytes
@@ -134,9 +138,11 @@ class Writes:
         self._rights = rights
         self._waiting_change: Message | None = None  # a follower's, whose sender cannot be judged yet
         self._quota = quota
+        self._limits = limits
         self._waiters = waiters
         self._consensus = consensus
         self._transport = transport
+        self._outdated = outdated
         self._turn = turn
         self._times = meters.times
         self._samples = meters.samples
@@ -189,24 +195,40 @@ class Writes:
         sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
         if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
-        if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot or --prefix-quota
+        now = self._clock()
+        costs = self._limits.check(request, payload, caller, meta, now)
+        if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
                 self._quota.admit(request)
             except EtcdError:
                 self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
                 raise
+        if costs is not None:
+            done = self._limits.charge(costs, request, payload, done)
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
-        now = self._clock()
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
+        if caller is None or meta is None or not self._outdated.holds(data, meta):
+            self._queue(data, call, meta, sender)
+        return data
+
+    def queue(self, waiter: Waiter[Any]) -> None:
+        """Queue a write that `OutdatedWrites` has kept back, unless the keys of limits forbid that now."""
+        try:
+            self._limits.check_again(waiter.request, waiter.data, waiter.caller)
+        except EtcdError as error:
+            self._waiters.drop(waiter.data, error)
+        else:
+            self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
+
+    def _queue(self, data: bytes, call: int | None, meta: Meta | None, sender: int) -> None:
         if self._consensus.contact.is_lost and self._can_go_elsewhere(call, meta):
             self._held.append(data)
         else:
             self._consensus.propose(data, sender)
-        return data
 
     def _can_go_elsewhere(self, call: int | None, meta: Meta | None) -> bool:
         if not self._may_hold or self._is_full():  # only the queue refuses a sender's surplus
@@ -363,11 +385,13 @@ class Writes:
         """`propose` for coroutines."""
         outcome: Outcome[Answer] = Outcome(self._loop)
         data = self.propose(kind, payload, request, partial(_settle, outcome), None, cost, meta)
+        waiter = self._waiters.find(data)  # its data changes if it is repeated
+        assert waiter is not None, "nothing is answered before the turn"
         self._turn.soon()
         try:
             return await outcome.wait()
         except asyncio.CancelledError:
-            self._give_up({data})
+            self._give_up({waiter.data})
             raise
 
     def proposal_failed(self, waiter: Waiter[Any]) -> None:
