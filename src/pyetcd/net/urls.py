@@ -154,7 +154,7 @@ def check_bindable(urls: Iterable[Url]) -> None:
         if url.is_unix:
             continue
         name, _ = split_host_port(url.host)
-        if name != "localhost" and not _is_ip(name):
+        if name != "localhost" and not is_ip(name):
             raise UrlError(f"expected IP in URL for binding ({url.text})")
 
 
@@ -165,7 +165,8 @@ def check_has_host(urls: Iterable[Url]) -> None:
             raise UrlError(f"unexpected empty host ({url.text})")
 
 
-def _is_ip(name: str) -> bool:
+def is_ip(name: str) -> bool:
+    """Return whether a host is an IP address without brackets or a zone."""
     if "%" in name:
         return False
     try:

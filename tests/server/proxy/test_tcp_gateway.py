@@ -9,9 +9,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import Mock, call
 
 import pytest
 
+from pyetcd.server.proxy.tcp import Side
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, Server, free_port
@@ -114,6 +116,15 @@ def test_all_bytes_pass_and_a_reader_that_is_slow_stops_its_writer(
         slow.settimeout(SECONDS)
         while sent:
             sent -= len(slow.recv(min(sent, 1 << 20)))
+
+
+def test_bytes_that_wait_to_be_sent_survive_the_next_read() -> None:
+    receiver, sender = Side(), Side()
+    receiver.transport, sender.other = Mock(), receiver
+    for data in (b"first", b"second"):
+        sender.get_buffer(-1)[: len(data)] = data
+        sender.buffer_updated(len(data))
+    assert receiver.transport.write.mock_calls == [call(b"first"), call(b"second")]
 
 
 def test_both_ends_learn_that_one_is_gone(servers: list[Named], tmp_path: Path) -> None:

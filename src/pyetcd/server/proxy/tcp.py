@@ -17,10 +17,12 @@ from datetime import timedelta
 from pyetcd.base import logs
 from pyetcd.net.connecting import ATTEMPT_DELAY_SECONDS
 from pyetcd.net.listen import BACKLOG
+from pyetcd.net.urls import is_ip
 from pyetcd.server.proxy.dial_errors import dial_error
 from pyetcd.server.proxy.remotes import Remote, Remotes
 
 WRITE_BUFFER_BYTES = 256 << 10  # reading pauses while the other side has more unsent
+READ_BYTES = 256 << 10
 KEEPALIVE = (  # probe after 20 idle seconds, every 10 seconds, 3 times
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 20),
@@ -29,9 +31,11 @@ KEEPALIVE = (  # probe after 20 idle seconds, every 10 seconds, 3 times
 )
 
 _log = logs.get("tcpproxy")
+# All sockets read into this. asyncio would map and unmap as much for each read, a third of the CPU per call.
+_buffer = memoryview(bytearray(READ_BYTES))
 
 
-class Side(asyncio.Protocol):
+class Side(asyncio.BufferedProtocol):
     """One of the two sockets of a relayed connection. It forwards its bytes to `other`.
 
     Until both are paired, it keeps the first bytes and stops reading. It cannot pause earlier, because
@@ -51,7 +55,13 @@ class Side(asyncio.Protocol):
         for level, name, value in KEEPALIVE:
             transport.get_extra_info("socket").setsockopt(level, name, value)
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return _buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._forward(bytes(_buffer[:nbytes]))  # a copy, because a transport keeps what it cannot send yet
+
+    def _forward(self, data: bytes) -> None:
         if self.other is None:
             assert self.transport is not None
             self._early += data
@@ -66,7 +76,7 @@ class Side(asyncio.Protocol):
         early, self._early = self._early, b""
         if early:
             self.transport.resume_reading()  # first, because the write may pause it again
-            self.data_received(early)
+            self._forward(early)
 
     def pause_writing(self) -> None:
         if self.other is not None and self.other.transport is not None and not self.other.is_closed:
@@ -175,9 +185,11 @@ class TcpProxy:
 
     async def _dial(self, remote: Remote) -> EndpointSide:
         """Connect to the first of the endpoint's addresses that accepts, or raise OSError in Go's wording."""
+        # An address has nothing to race with, and a race's tasks cost a quarter of a connection's CPU.
+        delay = None if is_ip(remote.host) else ATTEMPT_DELAY_SECONDS
         try:
             _, side = await self._loop.create_connection(
-                EndpointSide, remote.host, remote.port, happy_eyeballs_delay=ATTEMPT_DELAY_SECONDS
+                EndpointSide, remote.host, remote.port, happy_eyeballs_delay=delay
             )
         except OSError as error:
             raise OSError(dial_error(remote.host, remote.port, error)) from None
