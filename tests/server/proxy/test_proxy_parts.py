@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from itertools import product
 from unittest.mock import Mock
 
 import pytest
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 
 from pyetcd.proto.errors import COMPACTED
 from pyetcd.proto.key_ranges import prefix_end
+from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.namespace import prefixed_span, remove_prefix
 from pyetcd.proto.rpc_pb2 import RangeRequest, TxnResponse, WatchCreateRequest, WatchResponse
 from pyetcd.server.proxy.cache import ENTRIES_MAX, RangeCache
@@ -18,6 +20,7 @@ from pyetcd.server.proxy.kv import RANGE, TXN
 from pyetcd.server.proxy.namespace import NamespaceKv
 from pyetcd.server.proxy.remotes import Remote, Remotes
 from pyetcd.server.proxy.watch_line import WatchLine
+from pyetcd.server.proxy.watch_news import NO_DELETES, NO_PUTS, News
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENDS = st.one_of(st.just(b""), st.just(b"\0"), st.binary(min_size=1, max_size=2))
@@ -133,6 +136,31 @@ def test_the_proxy_and_the_client_hide_a_prefix_alike() -> None:
     NamespaceKv(upstream, b"in/").begin(TXN, b"", Mock(), done)
     upstream.begin.call_args.args[3](answer(b"in/k"), 0, "")
     assert done.call_args.args[0] == remove_prefix(b"in/", TXN, answer(b"in/k")) == answer(b"k")
+
+
+@pytest.mark.parametrize("unknown", [b"", b"\x38\x01"])
+def test_each_watcher_gets_only_the_events_and_fields_that_it_asked_for(unknown: bytes) -> None:
+    def events(prefix: bytes, previous: bool) -> list[Event]:
+        key = prefix + b"k"
+        before = {"key": key, "value": b"old"} if previous else None
+        return [
+            Event(kv={"key": key, "mod_revision": 2, "value": b"old"}),
+            Event(kv={"key": key, "mod_revision": 3, "value": bytes(200)}, prev_kv=before),
+            Event(type=Event.DELETE, kv={"key": key, "mod_revision": 4}, prev_kv=before),
+        ]
+
+    response = WatchResponse(events=events(b"in/", True))
+    response.events[1].MergeFromString(unknown)
+    news = News(response, len(b"in/"))
+    kinds = {0: (Event.PUT, Event.DELETE), NO_PUTS: (Event.DELETE,), NO_DELETES: (Event.PUT,), 3: ()}
+    for previous, filters, first in product((False, True), kinds, range(1, 6)):
+        told = WatchResponse.FromString(news.form(previous, filters, first))
+        told.DiscardUnknownFields()
+        assert list(told.events) == [
+            event
+            for event in events(b"", previous)
+            if event.type in kinds[filters] and event.kv.mod_revision >= first
+        ]
 
 
 def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyetcd._native import delimited, delimited_without
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proto.splice import field_bytes, field_varint, varint
@@ -15,6 +16,9 @@ from pyetcd.proto.splice import field_bytes, field_varint, varint
 NO_PUTS: Final = 1
 NO_DELETES: Final = 2
 NO_WATCH_ID: Final = -1
+_EVENTS_TAG: Final = b"\x5a"  # in a WatchResponse
+_EVENT_TAGS: Final = b"\x08\x12\x1a"  # of `type`, `kv` and `prev_kv`
+_PREV_KV_TAG: Final = 0x1A
 
 
 def filters_of(request: WatchCreateRequest) -> int:
@@ -55,9 +59,10 @@ class News:
         self.events: list[Event] = list(response.events)
         if hidden:
             for event in self.events:
-                event.kv.key = event.kv.key[hidden:]
+                kv = event.kv
+                kv.key = kv.key[hidden:]
                 if event.HasField("prev_kv"):
-                    event.prev_kv.key = event.kv.key
+                    event.prev_kv.key = kv.key
         self.last_revision = self.events[-1].kv.mod_revision if self.events else 0
         self._forms: dict[tuple[bool, int, int], bytes] = {}
 
@@ -74,11 +79,12 @@ class News:
         key = (previous, filters, max(first_revision, oldest))
         known = self._forms.get(key)
         if known is None:
-            known = self._forms[key] = b"".join(
-                field_bytes(11, _encoded(event, previous))
-                for event in self.events
-                if event.kv.mod_revision >= first_revision and not _is_filtered(event, filters)
-            )
+            events = self.events
+            if first_revision > oldest:
+                events = [event for event in events if event.kv.mod_revision >= first_revision]
+            if filters:
+                events = [event for event in events if not _is_filtered(event, filters)]
+            known = self._forms[key] = _encoded(events, previous)
         return known
 
 
@@ -110,7 +116,15 @@ def _is_filtered(event: Event, filters: int) -> bool:
     return bool(filters & (NO_DELETES if event.type == Event.DELETE else NO_PUTS))
 
 
-def _encoded(event: Event, previous: bool) -> bytes:
-    if previous or not event.HasField("prev_kv"):
-        return event.SerializeToString()
-    return Event(type=event.type, kv=event.kv).SerializeToString()
+def _encoded(events: list[Event], previous: bool) -> bytes:
+    whole = [event.SerializeToString() for event in events]
+    if previous:
+        return delimited(_EVENTS_TAG, whole)
+    stripped = delimited_without(_EVENTS_TAG, whole, _EVENT_TAGS, _PREV_KV_TAG)
+    if stripped is None:  # an event has a field of a newer etcd
+        return delimited(_EVENTS_TAG, [_without_previous(event).SerializeToString() for event in events])
+    return stripped
+
+
+def _without_previous(event: Event) -> Event:
+    return Event(type=event.type, kv=event.kv) if event.HasField("prev_kv") else event
