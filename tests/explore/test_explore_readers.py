@@ -26,10 +26,11 @@ TEXTS = {
 }
 
 
-def exported(format: str, texts: dict[str, str]) -> tuple[bytes, list[str]]:
+def exported(format: str, texts: dict[str, str], page_keys: int = 256) -> tuple[bytes, list[str]]:
     report = explore.ExportReport()
     writer = _Writer(format, 1, b"", False, report)
-    pieces = [writer.add(KeyValue(key.encode(), text.encode(), 1, 1, 1, 0)) for key, text in texts.items()]
+    kvs = [KeyValue(key.encode(), text.encode(), 1, 1, 1, 0) for key, text in texts.items()]
+    pieces = [writer.add(kvs[at : at + page_keys]) for at in range(0, len(kvs), page_keys)]
     return b"".join(pieces) + writer.finish(), report.warnings
 
 
@@ -83,3 +84,13 @@ def test_yaml_is_read_back_and_takes_no_call_for_each_character() -> None:
     with (work := Work()).step():
         exported("yaml", {"k": "a b\n" * 10_000})
     assert work.calls < 1000
+
+
+@pytest.mark.parametrize("format", explore.FORMATS)
+@pytest.mark.parametrize("first", ["a", "a=b", "a:"])
+def test_the_size_of_the_pages_does_not_change_a_file(format: str, first: str) -> None:
+    odd = ("", "no", "1e3", "...", "\n...\n", "a\n", "a\n\n", "\n", " a\nb", "😀", "\x85", "k" * 200)
+    texts = {first: "v"} | {f"{name}{at}{name}": text for name in odd for at, text in enumerate(odd)}
+    if format == "env":
+        texts = accepted_in_env(texts)
+    assert exported(format, texts, 1) == exported(format, texts, 7) == exported(format, texts)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass, field
 
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.results import KeyValue
 from pyetcd.explore.cursor import Cursor
-from pyetcd.explore.documents import to_json
 from pyetcd.explore.files import env_files, yaml_files
 from pyetcd.explore.files.importing import IMPORT_BYTES_MAX, IMPORT_KEYS_MAX, check_format, guess_format
 from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE, Remarks
@@ -64,7 +64,7 @@ def export(
     )
     for page in cursor.pages():
         if page:
-            yield cursor.progress(b"".join(map(writer.add, page)))
+            yield cursor.progress(writer.add(page))
     yield cursor.progress(writer.finish())
 
 
@@ -85,20 +85,14 @@ class _Writer:
             "json": ("{", ","),
         }.get(format, ("", ""))
 
-    def add(self, kv: KeyValue) -> bytes:
-        if is_contender(kv) and (self._format != "etcd" or self._stripped):
-            self._remarks.add("left out {}: an imported lock or election would never be released", kv.key)
+    def add(self, page: list[KeyValue]) -> bytes:
+        """Return the piece for the next keys."""
+        named = [(kv.key.removeprefix(self._stripped), kv) for kv in page if self._takes(kv)]
+        if not named:
             return b""
-        if kv.lease and self._skip_leased:
-            self._remarks.add("left out {}, which had a lease; " + KEEP_ADVICE, kv.key)
-            return b""
-        name = kv.key.removeprefix(self._stripped)
-        self._remark_on(name, kv)
-        text = (self._comma if self._count else self._opening) + _record(name, kv, self._format)
-        if not self._count and self._format in _FORMAT_MARKS and guess_format(text) != self._format:
-            text = _FORMAT_MARKS[self._format] + text
-        piece = text.encode()
-        self._count += 1
+        start = self._comma if self._count else self._opening + self._mark(*named[0])
+        piece = (start + _records(named, self._format)).encode()
+        self._count += len(named)
         self._size += len(piece)
         return piece
 
@@ -119,8 +113,16 @@ class _Writer:
             report.warnings.append(f"import reads at most {limits} in this format; choose the format etcd")
         return piece
 
-    def _remark_on(self, name: bytes, kv: KeyValue) -> None:
+    def _takes(self, kv: KeyValue) -> bool:
+        """Return whether the key goes into the file, and note what the user must know about it."""
         add = self._remarks.add
+        if is_contender(kv) and (self._format != "etcd" or self._stripped):
+            add("left out {}: an imported lock or election would never be released", kv.key)
+            return False
+        if kv.lease and self._skip_leased:
+            add("left out {}, which had a lease; " + KEEP_ADVICE, kv.key)
+            return False
+        name = kv.key.removeprefix(self._stripped)
         if not name:
             add("{} has an empty name in the file, so an import must add a prefix", kv.key)
         if is_kubernetes(kv.key, kv.value):
@@ -130,20 +132,40 @@ class _Writer:
         if self._format == "env" and not _SHELL_NAME.fullmatch(name):
             advice = "" if self._stripped else "; " + STRIP_ADVICE
             add("a shell cannot source {}: its names have only letters, digits and _" + advice, name)
+        return True
+
+    def _mark(self, name: bytes, kv: KeyValue) -> str:
+        """Return what must precede the first key, so that an import recognises the format."""
+        format = self._format
+        if format in _FORMAT_MARKS and guess_format(_records([(name, kv)], format)) != format:
+            return _FORMAT_MARKS[format]
+        return ""
 
 
-def _record(name: bytes, kv: KeyValue, format: str) -> str:
+def _records(named: list[tuple[bytes, KeyValue]], format: str) -> str:
     if format == "etcd":
-        fields = {label: content for label, content in kv._asdict().items() if content}
-        return "\n" + json_text.dumps(fields | {"key": name})
+        return ",".join([_etcd_record(name, kv) for name, kv in named])
+    pairs = (_texts(name, kv, format) for name, kv in named)
+    if format == "json":
+        return "\n  " + json.dumps(dict(pairs), ensure_ascii=False, separators=(",\n  ", ": "))[1:-1]
+    if format == "yaml":
+        return yaml_files.entries(pairs)
+    return "".join([env_files.line(key, value) for key, value in pairs])
+
+
+def _etcd_record(name: bytes, kv: KeyValue) -> str:
+    fields = {label: content for label, content in kv._asdict().items() if content}
+    return "\n" + json_text.dumps(fields | {"key": name})
+
+
+def _texts(name: bytes, kv: KeyValue, format: str) -> tuple[str, str]:
+    """Return the name and the value as text. Raise Refused if the format cannot hold them."""
     key, value = _text(name), _text(kv.value)
     if key is None or value is None:
         raise Refused(f"{key_text(kv.key)} holds bytes that are not text; choose the format etcd")
     if format == "env" and not key:
         raise Refused(f"{key_text(kv.key)} has no name without the prefix; choose another format")
-    if format == "json":
-        return f"\n  {to_json(key)}: {to_json(value)}"
-    return yaml_files.entry(key, value) if format == "yaml" else env_files.line(key, value)
+    return key, value
 
 
 def _text(data: bytes) -> str | None:
