@@ -189,8 +189,8 @@ def quote(text: str | bytes) -> str:
     """Format as Go's `%q` does. Bytes that are not UTF-8 appear as `\\xff`."""
     if isinstance(text, bytes):
         text = text.decode("utf-8", "surrogateescape")
-    if text.isprintable() and "\\" not in text and '"' not in text:
-        return f'"{text}"'
+    if text.isprintable():
+        return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
     return '"' + "".join(_ESCAPES.get(rune) or _rune(rune) for rune in text) + '"'
 
 

@@ -50,6 +50,9 @@ def etcd() -> int:
 
 def etcdctl() -> int:
     prepare("etcdctl")
+    from pyetcd.base.runtime.collector import COLLECTED_AFTER
+
+    gc.set_threshold(COLLECTED_AFTER)
     from pyetcd.cli.etcdctl import main
 
     return main()

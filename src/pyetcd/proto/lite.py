@@ -5,22 +5,29 @@ message's table in `lite_tables` on first use. The printers also take field name
 
 Only proto3 is supported. An unset field reads as zero or as an empty message, and unknown fields are dropped.
 `encode` matches Go: it omits zero values and writes fields by number, with oneof fields last.
+
+A list of keys or events may have millions of items. So the crate decodes it, and its items are *rows*: tuples
+that cost a fraction of a `Message`'s time and memory.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
+from functools import cache
+from itertools import repeat
+from typing import NamedTuple, TypeAlias, cast
 
 from pyetcd.proto.lite_tables import ENUMS, MESSAGES
 
-Scalar: TypeAlias = "int | bytes | str | Message"
-Items: TypeAlias = "list[int] | list[bytes] | list[str] | list[Message]"
+Scalar: TypeAlias = "int | bytes | str | Message | KeyValue | Event"
+Items: TypeAlias = "list[int] | list[bytes] | list[str] | list[Message] | list[KeyValue] | list[Event]"
 Value: TypeAlias = "Scalar | Items"
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5  # wire types
 
 _U64 = 0xFFFFFFFFFFFFFFFF
+_KEY_VALUE, _EVENT = "mvccpb.KeyValue", "mvccpb.Event"
+_TAGS = {_KEY_VALUE: b"\x0a\x10\x18\x20\x2a\x30", _EVENT: b"\x08\x12\x1a"}  # of the fields of each row
 
 
 class Malformed(ValueError):
@@ -64,6 +71,7 @@ def fields(message_type: str) -> tuple[Field, ...]:
     return known
 
 
+@cache
 def enum_name(enum: str, number: int) -> str:
     """The name of an enum's value, or its number where it has none."""
     for text in ENUMS[enum].split(" "):
@@ -73,14 +81,40 @@ def enum_name(enum: str, number: int) -> str:
     return str(number)
 
 
-class Message:
-    """A message of the named type, with the fields given. The accessors name the type a field must have."""
+class KeyValue(NamedTuple):
+    """A `mvccpb.KeyValue` as a row."""
 
-    __slots__ = ("type", "values")
+    key: bytes = b""
+    create_revision: int = 0
+    mod_revision: int = 0
+    version: int = 0
+    value: bytes = b""
+    lease: int = 0
+
+
+NO_KEY = KeyValue()
+
+
+class Event(NamedTuple):
+    """A `mvccpb.Event` as a row. A key that it lacks equals NO_KEY."""
+
+    type: int = 0
+    kv: KeyValue = NO_KEY
+    prev_kv: KeyValue = NO_KEY
+
+
+class Message:
+    """A message of the named type, with the fields given. The accessors name the type a field must have.
+
+    `received` is the encoding that the message came in, if its receiver has kept that.
+    """
+
+    __slots__ = ("received", "type", "values")
 
     def __init__(self, message_type: str, **values: Value) -> None:
         self.type = message_type
         self.values: dict[str, Value] = values
+        self.received = b""
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Message) and (self.type, self.values) == (other.type, other.values)
@@ -122,7 +156,16 @@ class Message:
         return value
 
     def children(self, field: str) -> list[Message]:
-        return [item for item in self._list(field) if isinstance(item, Message)]
+        return [as_message(item) for item in self._list(field) if isinstance(item, Message | tuple)]
+
+    def key_value(self, field: str) -> KeyValue:
+        return _key_value(self.child(field))
+
+    def key_values(self, field: str) -> list[KeyValue]:
+        return [item if isinstance(item, KeyValue) else _key_value(item) for item in self._list(field)]
+
+    def events(self) -> list[Event]:
+        return [item if isinstance(item, Event) else _event(item) for item in self._list("events")]
 
     def datas(self, field: str) -> list[bytes]:
         return [item for item in self._list(field) if isinstance(item, bytes)]
@@ -158,6 +201,26 @@ class Message:
         return b"".join(out)
 
 
+def as_message(item: Message | KeyValue | Event) -> Message:
+    """Return a row as a message of its non-zero fields, and a message as it is."""
+    if isinstance(item, Message):
+        return item
+    if isinstance(item, KeyValue):
+        return Message(_KEY_VALUE, **{name: value for name, value in item._asdict().items() if value})
+    keys = {name: as_message(kv) for name, kv in (("kv", item.kv), ("prev_kv", item.prev_kv)) if kv != NO_KEY}
+    return Message(_EVENT, type=item.type, **keys)
+
+
+def _key_value(kv: Scalar) -> KeyValue:
+    assert isinstance(kv, Message), f"{kv!r} is no key"
+    return KeyValue._make(map(kv.values.get, KeyValue._fields, NO_KEY))
+
+
+def _event(event: Scalar) -> Event:
+    assert isinstance(event, Message), f"{event!r} is no event"
+    return Event(event.number("type"), event.key_value("kv"), event.key_value("prev_kv"))
+
+
 def _varint(n: int) -> bytes:
     n &= _U64
     out = bytearray()
@@ -172,6 +235,8 @@ def _encode_one(out: list[bytes], field: Field, value: Scalar) -> None:
     if isinstance(value, int):
         out += (_varint(field.number << 3), _varint(value))
         return
+    if isinstance(value, tuple):
+        value = as_message(value)
     data = value if isinstance(value, bytes) else value.encode()
     out += (_varint(field.number << 3 | 2), _varint(len(data)), data)
 
@@ -192,7 +257,9 @@ def decode(message_type: str, data: bytes) -> Message:
     known = _by_number[message_type]
     message = Message(message_type)
     values = message.values
-    for number, kind, start, end, n in scan(data):
+    unread = scan(data)
+    while found := next(unread, None):
+        number, kind, start, end, n = found
         field = known.get(number)
         if field is None:
             continue
@@ -202,9 +269,41 @@ def decode(message_type: str, data: bytes) -> Message:
                 _append(values, field.name, [_typed(field, n) for n in numbers])
             elif kind == VARINT:
                 values[field.name] = _typed(field, n)
-        elif kind != VARINT:
+        elif kind == VARINT:
+            continue
+        elif field.repeated and field.target in _TAGS:
+            rows, end = _rows(field, data, start, end)
+            _append(values, field.name, rows)
+            unread = scan(data, end)
+        else:
             _take(values, field, data[start:end])
     return message
+
+
+def _rows(field: Field, data: bytes, start: int, end: int) -> tuple[Sequence[KeyValue | Event], int]:
+    """Decode the item at `data[start:end]`, and as many of the next as the crate can. Also return their end.
+
+    The crate stops before an item with an unknown or malformed field, which thus becomes a first item.
+    """
+    from pyetcd._native import flat_messages  # a command that makes no call does not load the crate
+
+    first = decode(field.target, data[start:end])
+    cells, end = flat_messages(data, end, field.number << 3 | BYTES, _TAGS[field.target])
+    if field.target == _KEY_VALUE:
+        return [_key_value(first), *map(tuple.__new__, repeat(KeyValue), cells)], end
+    flat = cast("list[tuple[int, bytes, bytes]]", cells)
+    kvs, prev_kvs = _nested([kv for _, kv, _ in flat]), _nested([prev_kv for _, _, prev_kv in flat])
+    events = zip([kind for kind, _, _ in flat], kvs, prev_kvs, strict=True)
+    return [_event(first), *map(tuple.__new__, repeat(Event), events)], end
+
+
+def _nested(encoded: list[bytes]) -> list[KeyValue]:
+    """Decode the keys that events hold, as if they were the list of one response."""
+    from pyetcd._native import delimited
+
+    if not any(encoded):
+        return [NO_KEY] * len(encoded)
+    return decode("etcdserverpb.RangeResponse", delimited(b"\x12", encoded)).key_values("kvs")
 
 
 def _take(values: dict[str, Value], field: Field, data: bytes) -> None:
@@ -253,10 +352,9 @@ def _packed(data: bytes) -> list[int]:
     return numbers
 
 
-def scan(data: bytes) -> Iterator[tuple[int, int, int, int, int]]:
-    """Yield `(number, wire type, start, end, n)` for each field, or raise Malformed. A varint has its value
-    in `n`; other types have their payload in `data[start:end]`."""
-    at = 0
+def scan(data: bytes, at: int = 0) -> Iterator[tuple[int, int, int, int, int]]:
+    """Yield `(number, wire type, start, end, n)` for each field from `at` on, or raise Malformed. A varint
+    has its value in `n`; other types have their payload in `data[start:end]`."""
     stop = len(data)
     while at < stop:
         tag, at = _read_varint(data, at)

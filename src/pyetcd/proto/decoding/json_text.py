@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 from pyetcd.base.gotext import json_string
-from pyetcd.proto.lite import Message, fields
+from pyetcd.proto.lite import NO_KEY, Event, KeyValue, Message, fields
 
 Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None"
 
@@ -20,6 +20,10 @@ class Number(str):
 
 def dumps(value: Json) -> str:
     """Encode a value as encoding/json does."""
+    if isinstance(value, KeyValue):
+        return _key_value(value)
+    if isinstance(value, Event):
+        return _event(value)
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -35,8 +39,35 @@ def dumps(value: Json) -> str:
     if isinstance(value, Message):
         value = as_object(value)
     if hasattr(value, "items"):
-        return "{" + ",".join([f"{json_string(name)}:{dumps(item)}" for name, item in value.items()]) + "}"
-    return "[" + ",".join([dumps(item) for item in value]) + "]"
+        members = [
+            part for name, item in value.items() for part in (",", json_string(name), ":", dumps(item))
+        ]
+        return "".join(["{", *members[1:], "}"])  # in one step, because a member may be huge
+    return f"[{','.join(map(dumps, value))}]"
+
+
+def _key_value(kv: KeyValue) -> str:
+    """Encode a row as its message would be. Going by the message's table takes several times as long."""
+    key, created, modified, version, value, lease = kv
+    shown = (
+        f',"key":"{b2a_base64(key, newline=False).decode()}"' if key else "",
+        f',"create_revision":{created}' if created else "",
+        f',"mod_revision":{modified}' if modified else "",
+        f',"version":{version}' if version else "",
+        f',"value":"{b2a_base64(value, newline=False).decode()}"' if value else "",
+        f',"lease":{lease}' if lease else "",
+    )
+    return f"{{{''.join(shown)[1:]}}}"
+
+
+def _event(event: Event) -> str:
+    kind, kv, prev_kv = event
+    shown = (
+        f',"type":{kind}' if kind else "",
+        f',"kv":{_key_value(kv)}' if kv != NO_KEY else "",
+        f',"prev_kv":{_key_value(prev_kv)}' if prev_kv != NO_KEY else "",
+    )
+    return f"{{{''.join(shown)[1:]}}}"
 
 
 def as_object(message: Message) -> dict[str, Json]:

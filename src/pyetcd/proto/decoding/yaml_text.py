@@ -12,11 +12,10 @@ from binascii import b2a_base64
 import yaml
 
 from pyetcd.proto.decoding.json_text import Json, Number, as_object
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Event, KeyValue, Message, as_message
 
 NUMBER_BEGINS = tuple("0123456789+-.")
 TRUTHS = ("y", "Y", "n", "N")  # booleans in YAML 1.1; PyYAML quotes the longer ones itself
-BREAKS = frozenset("\x85\u2028\u2029")  # line breaks in YAML 1.1
 ENDLESS = 1 << 30  # columns
 _NO_TEXT = dict.fromkeys(range(0xD800, 0xE000), "\ufffd")  # surrogates stand for invalid UTF-8
 
@@ -27,7 +26,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def style_of(text: str) -> str | None:
-    if any(rune in text for rune in BREAKS):
+    if "\x85" in text or "\u2028" in text or "\u2029" in text:  # line breaks in YAML 1.1
         return '"'
     if "\n" in text:
         return "|"
@@ -70,8 +69,8 @@ def _plain(value: Json) -> object:
         return value if value.isascii() else value.translate(_NO_TEXT)
     if value is None or isinstance(value, int):
         return value
-    if isinstance(value, Message):
-        value = as_object(value)
+    if isinstance(value, Message | KeyValue | Event):
+        value = as_object(as_message(value))
     if hasattr(value, "items"):
         return {_plain(name): _plain(item) for name, item in value.items()}
     return [_plain(item) for item in value]

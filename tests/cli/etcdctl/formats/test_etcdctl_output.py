@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from pyetcd.cli.etcdctl.formats.fields import FieldsPrinter
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
-from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
+from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.cli.etcdctl.formats.protobuf import ProtobufPrinter
 from pyetcd.cli.etcdctl.formats.simple import SimplePrinter
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import Exit
 from pyetcd.cli.table import table
-from pyetcd.proto.lite import Message, decode
+from pyetcd.proto.lite import Event, KeyValue, Message, decode
 
 HEADER = Message(
     "etcdserverpb.ResponseHeader",
@@ -21,7 +23,7 @@ HEADER = Message(
     revision=56,
     raft_term=2,
 )
-FOO = Message("mvccpb.KeyValue", key=b"foo", create_revision=2, mod_revision=56, version=9, value=b"new")
+FOO = KeyValue(key=b"foo", create_revision=2, mod_revision=56, version=9, value=b"new")
 RANGE = Message("etcdserverpb.RangeResponse", header=HEADER, kvs=[FOO], count=1)
 MEMBER = Message(
     "etcdserverpb.Member",
@@ -157,7 +159,7 @@ def test_a_table_is_drawn_in_boxes(out: Capture) -> None:
 
 
 def test_a_watch_in_json_keeps_its_zeros(out: Capture) -> None:
-    event = Message("mvccpb.Event", type=1, kv=Message("mvccpb.KeyValue", key=b"a", mod_revision=3))
+    event = Event(1, KeyValue(b"a", mod_revision=3))
     JsonPrinter("json", False).watch(WatchAnswer(HEADER, [event]))
     JsonPrinter("json", False).watch(
         WatchAnswer(Message("etcdserverpb.ResponseHeader"), [], canceled=True, reason="why")
@@ -170,6 +172,18 @@ def test_a_watch_in_json_keeps_its_zeros(out: Capture) -> None:
     assert canceled == (
         '{"Header":{},"Events":null,"CompactRevision":0,"Canceled":true,"Created":false,"CancelReason":"why"}'
     )
+
+
+def test_a_write_that_ends_early_is_continued(monkeypatch: pytest.MonkeyPatch) -> None:
+    written = bytearray()
+
+    def write(data: bytes) -> int:
+        written.extend(data[:3])
+        return len(data[:3])
+
+    monkeypatch.setattr("sys.stdout", Mock(buffer=Mock(write=write)))
+    emit("0123456789")
+    assert written == b"0123456789"
 
 
 def test_json_escapes_what_go_escapes(out: Capture) -> None:

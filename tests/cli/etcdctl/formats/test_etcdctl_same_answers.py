@@ -9,7 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
+    DeleteRangeResponse,
     DowngradeInfo,
     HashKVResponse,
     Member,
@@ -19,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveResponse,
     MemberUpdateResponse,
     MoveLeaderResponse,
+    RangeResponse,
     StatusResponse,
 )
 from tests.cli.etcdctl.both import Both
@@ -35,7 +38,16 @@ MEMBERS = [
     Member(ID=0x11, peerURLs=["http://d:1"], isLearner=True),
     Member(ID=2**64 - 1, peerURLs=["http://e:1", "http://e:11"]),
 ]
+KEYS = [
+    KeyValue(key=b"a", create_revision=2, mod_revision=300, version=1, value=b'{"a": "\\ \xc3\xa9"}'),
+    KeyValue(key=b"\xff\0 \n", create_revision=2**63 - 1, value=bytes(range(256)) * 80, lease=-(2**63)),
+    KeyValue.FromString(b"\x0a\x01b\x30\x07\x38\x01"),  # with a field of a later etcd
+    KeyValue(key=b"c", mod_revision=-1, lease=2**63 - 1),
+    KeyValue(),
+]
 ANSWERS = {
+    "Range": RangeResponse(header=header(), kvs=KEYS, more=True, count=9),
+    "DeleteRange": DeleteRangeResponse(header=header(), deleted=2, prev_kvs=KEYS[:2]),
     "MemberAdd": MemberAddResponse(header=header(), member=MEMBERS[4], members=MEMBERS),
     "MemberRemove": MemberRemoveResponse(header=header(), members=MEMBERS[:2]),
     "MemberUpdate": MemberUpdateResponse(header=header(), members=MEMBERS),
@@ -96,6 +108,12 @@ def test_changes_and_lists_of_members(
     both: Both, leader: Scripted, command: list[str], format: list[str]
 ) -> None:
     same(both, ["member", *command, *format], leader)
+
+
+@every_format
+def test_lists_of_unusual_keys(both: Both, leader: Scripted, format: list[str]) -> None:
+    same(both, ["get", "a", "--prefix", *format], leader)
+    same(both, ["del", "a", "--prefix", "--prev-kv", *format], leader)
 
 
 def test_a_learner_that_is_added_is_called_so(both: Both) -> None:

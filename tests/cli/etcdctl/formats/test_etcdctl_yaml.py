@@ -15,14 +15,15 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter, dumps
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
 from pyetcd.cli.etcdctl.formats.yaml import YamlPrinter, document
 from pyetcd.proto.decoding.json_text import Number
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Event, KeyValue, Message
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 HEADER = Message("etcdserverpb.ResponseHeader", cluster_id=2**64 - 1, member_id=7, revision=56, raft_term=2)
 KV = Message("mvccpb.KeyValue", key=b"foo", create_revision=2, mod_revision=56, version=9, value=b"1e3")
+ROW = KeyValue(b"foo", 2, 56, 9, b"1e3", -1)
 MEMBER = Message("etcdserverpb.Member", ID=7, name="1e3", peerURLs=["http://a:1"], clientURLs=["http://a:2"])
 ANSWERS: list[Callable[[Printer], None]] = [
-    lambda p: p.get(Message("etcdserverpb.RangeResponse", header=HEADER, kvs=[KV, KV], count=2)),
+    lambda p: p.get(Message("etcdserverpb.RangeResponse", header=HEADER, kvs=[ROW, KeyValue()], count=2)),
     lambda p: p.get(Message("etcdserverpb.RangeResponse")),
     lambda p: p.put(Message("etcdserverpb.PutResponse", header=HEADER, prev_kv=KV)),
     lambda p: p.delete(Message("etcdserverpb.DeleteRangeResponse", header=HEADER, deleted=1, prev_kvs=[KV])),
@@ -36,7 +37,7 @@ ANSWERS: list[Callable[[Printer], None]] = [
             ],
         )
     ),
-    lambda p: p.watch(WatchAnswer(HEADER, [Message("mvccpb.Event", type=1, kv=KV)])),
+    lambda p: p.watch(WatchAnswer(HEADER, [Event(1, KeyValue(b"a")), Event(0, ROW, ROW)])),
     lambda p: p.watch(WatchAnswer(None, [], canceled=True, reason="why")),
     lambda p: p.lease_grant(Message("etcdserverpb.LeaseGrantResponse", header=HEADER, ID=7, TTL=5)),
     lambda p: p.lease_time_to_live(

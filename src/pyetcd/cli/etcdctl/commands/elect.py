@@ -13,7 +13,7 @@ from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import KeyValue, Message
 
 SESSION_TTL_SECONDS = 60
 LOST = "elect: observer lost"
@@ -90,26 +90,26 @@ def _observe(session: Session, prefix: bytes, interrupts: Interrupts) -> None:
             while True:
                 header, leader = _leader(session.client, prefix)
                 _show(session, header, leader)
-                _follow(session, leader.data("key"), header.number("revision") + 1)
+                _follow(session, leader.key, header.number("revision") + 1)
     except Canceled:
         return
     except CallError:
         raise line.LineBroken(LOST) from None
 
 
-def _show(session: Session, header: Message, kv: Message) -> None:
+def _show(session: Session, header: Message, kv: KeyValue) -> None:
     session.printer.get(Message("etcdserverpb.RangeResponse", header=header, kvs=[kv]))
     flush()
 
 
-def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
+def _leader(client: Client, prefix: bytes) -> tuple[Message, KeyValue]:
     """Return a header and the leader's KeyValue, waiting for a leader if there is none.
 
     The header has the revision of the read or, after a wait, that of the key's change. Raises CallError or
     LineBroken.
     """
     answer = line.get(client, line.first_created(prefix))
-    header, kvs = answer.child("header"), answer.children("kvs")
+    header, kvs = answer.child("header"), answer.key_values("kvs")
     if kvs:
         return header, kvs[0]
     request = Message(
@@ -124,10 +124,9 @@ def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
             if response.error:
                 break
             for event in response.events:
-                if not event.number("type") and response.header is not None:
-                    kv = event.child("kv")
-                    response.header.values["revision"] = kv.number("mod_revision")
-                    return response.header, kv
+                if not event.type and response.header is not None:
+                    response.header.values["revision"] = event.kv.mod_revision
+                    return response.header, event.kv
     finally:
         watcher.close()
     raise line.LineBroken(LOST)
@@ -140,10 +139,10 @@ def _follow(session: Session, key: bytes, revision: int) -> None:
     try:
         for response in watcher.answers():
             for event in response.events:
-                if event.number("type") == line.DELETED:
+                if event.type == line.DELETED:
                     return
                 if response.header is not None:
-                    _show(session, response.header, event.child("kv"))
+                    _show(session, response.header, event.kv)
     finally:
         watcher.close()
     raise line.LineBroken(LOST)

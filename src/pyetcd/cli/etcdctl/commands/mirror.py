@@ -20,8 +20,9 @@ from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.net.dialing import Deadline
+from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import KeyValue, Message
 
 PUT = "/etcdserverpb.KV/Put"
 PAGE = 1000
@@ -95,7 +96,7 @@ class Mirror:
         request = Message("etcdserverpb.RangeRequest", key=self._prefix or b"foo")
         return line.get(self._source, request).child("header").number("revision")
 
-    def _keys(self) -> Iterator[Message]:
+    def _keys(self) -> Iterator[KeyValue]:
         """Yield all keys with the prefix, at the revision after which the watch starts."""
         key = self._prefix or NOTHING
         end = prefix_end(self._prefix) if self._prefix else NOTHING
@@ -104,14 +105,14 @@ class Mirror:
                 "etcdserverpb.RangeRequest", key=key, range_end=end, limit=PAGE, revision=self._revision
             )
             answer = line.get(self._source, request)
-            kvs = answer.children("kvs")
+            kvs = answer.key_values("kvs")
             yield from kvs
             if not answer.flag("more"):
                 return
-            key = kvs[-1].data("key") + b"\0"
+            key = kvs[-1].key + b"\0"
 
-    def _put(self, kv: Message) -> None:
-        request = Message("etcdserverpb.PutRequest", key=self._renamed(kv), value=kv.data("value"))
+    def _put(self, kv: KeyValue) -> None:
+        request = Message("etcdserverpb.PutRequest", key=self._renamed(kv), value=kv.value)
         self._destination.call(PUT, request, "etcdserverpb.PutResponse", Deadline(), reads=False)
         self.total += 1
 
@@ -131,30 +132,29 @@ class Mirror:
         finally:
             watcher.close()
 
-    def _apply(self, events: list[Message]) -> None:
+    def _apply(self, events: list[lite.Event]) -> None:
         """Apply the events at the destination. No transaction spans two revisions."""
         operations: list[Message] = []
         last = 0
         for event in events:
-            kv = event.child("kv")
-            revision = kv.number("mod_revision")
+            revision = event.kv.mod_revision
             if 0 < last < revision or len(operations) == self._ops_max:
                 self._commit(operations)
                 operations = []
             last = revision
-            operations.append(self._operation(event, kv))
+            operations.append(self._operation(event))
             self.total += 1
         if operations:
             self._commit(operations)
 
-    def _operation(self, event: Message, kv: Message) -> Message:
-        if event.number("type") == line.DELETED:
-            deletion = Message("etcdserverpb.DeleteRangeRequest", key=self._renamed(kv))
+    def _operation(self, event: lite.Event) -> Message:
+        if event.type == line.DELETED:
+            deletion = Message("etcdserverpb.DeleteRangeRequest", key=self._renamed(event.kv))
             return line.operation("request_delete_range", deletion)
-        return line.put(self._renamed(kv), kv.data("value"), 0)
+        return line.put(self._renamed(event.kv), event.kv.value, 0)
 
     def _commit(self, operations: list[Message]) -> None:
         line.txn(self._destination, Message("etcdserverpb.TxnRequest", success=operations))
 
-    def _renamed(self, kv: Message) -> bytes:
-        return kv.data("key").replace(self._prefix, self._replaced_by, 1)
+    def _renamed(self, kv: KeyValue) -> bytes:
+        return kv.key.replace(self._prefix, self._replaced_by, 1)

@@ -105,13 +105,12 @@ def _run(program: list[str], answer: WatchAnswer) -> None:
     """Start the program once for each event, without an input, and wait for it."""
     revision = answer.header.number("revision") if answer.header is not None else 0
     for event in answer.events:
-        kv = event.child("kv")
-        kind = lite.enum_name("mvccpb.Event.EventType", event.number("type"))
+        kind = lite.enum_name("mvccpb.Event.EventType", event.type)
         variables = {
             "ETCD_WATCH_REVISION": str(revision),
             "ETCD_WATCH_EVENT_TYPE": gotext.quote(kind),
-            "ETCD_WATCH_KEY": gotext.quote(kv.data("key")),
-            "ETCD_WATCH_VALUE": gotext.quote(kv.data("value")),
+            "ETCD_WATCH_KEY": gotext.quote(event.kv.key),
+            "ETCD_WATCH_VALUE": gotext.quote(event.kv.value),
         }
         try:
             programs.run(program, {**os.environ, **variables})

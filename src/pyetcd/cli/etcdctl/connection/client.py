@@ -50,7 +50,11 @@ class Client:
         self, path: str, request: lite.Message, answer_type: str, deadline: Deadline, *, reads: bool
     ) -> lite.Message:
         """Call the method at `path`, with retries. Raise CallError if it finally fails."""
-        return lite.decode(answer_type, self._call(path, _encoded(request), deadline, reads))
+        data = self._call(path, _encoded(request), deadline, reads)
+        answer = lite.decode(answer_type, data)
+        if self.settings.format == "protobuf":  # for any other format, it would only take memory
+            answer.received = data
+        return answer
 
     def stream(
         self, path: str, deadline: Deadline, *, has_leader: bool = False, opening: Deadline | None = None

@@ -103,7 +103,7 @@ def _wait_for_deletion(client: Client, key: bytes, revision: int) -> bool:
     watcher = WatchRunner(client, request, has_leader=client.has_others)
     try:
         for answer in watcher.answers():
-            if answer.compact_revision or any(event.number("type") == DELETED for event in answer.events):
+            if answer.compact_revision or any(event.type == DELETED for event in answer.events):
                 return True
             if answer.error == NO_LEADER:
                 return False

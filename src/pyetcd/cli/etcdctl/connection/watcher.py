@@ -87,13 +87,13 @@ class WatchRunner:
                 return
             self._note_progress(answer)
             if not answer.flag("created"):
-                yield WatchAnswer(answer.child("header"), answer.children("events"))
+                yield WatchAnswer(answer.child("header"), answer.events())
 
     def _note_progress(self, answer: Message) -> None:
         """Remember the revision at which a new stream must resume."""
-        events = answer.children("events")
+        events = answer.events()
         if events:
-            reached = events[-1].child("kv").number("mod_revision")
+            reached = events[-1].kv.mod_revision
         elif answer.flag("created") and self._request.number("start_revision"):
             return
         else:
@@ -114,7 +114,7 @@ def _cancellation(answer: Message) -> Iterator[WatchAnswer]:
     elif compacted:
         yield WatchAnswer(
             answer.child("header"),
-            answer.children("events"),
+            answer.events(),
             compact_revision=compacted,
             canceled=True,
             error=COMPACTED,

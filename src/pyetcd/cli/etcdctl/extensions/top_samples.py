@@ -58,7 +58,7 @@ class ChangeWatch(Worker):
             client = Client(self._settings, logger="")
             for answer in WatchRunner(client, request, has_leader=False).answers():
                 self.failure = answer.error
-                self.prefixes.count([event.child("kv").data("key") for event in answer.events])
+                self.prefixes.count([event.kv.key for event in answer.events])
             client.close()
         except Exit as refused:
             self.failure = refused.message or ""

@@ -6,7 +6,7 @@ from pyetcd.base.gotext import quote
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.cli.etcdctl.formats.rows import boolean
 from pyetcd.proto import lite
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import NO_KEY, KeyValue, Message
 
 PERMISSION = "authpb.Permission.Type"
 
@@ -20,7 +20,10 @@ class FieldsPrinter(Printer):
         field(name, f"{value:x}" if self.hex else value)
 
     def _lease(self, name: str, value: int) -> None:
-        field(name, f"{value:016x}" if self.hex else value)
+        field(name, self._lease_id(value))
+
+    def _lease_id(self, value: int) -> str:
+        return f"{value:016x}" if self.hex else str(value)
 
     def _header(self, answer: Message | None) -> None:
         """Print a response's header. The revision is omitted if the response has none."""
@@ -34,17 +37,19 @@ class FieldsPrinter(Printer):
             field("Revision", header.number("revision"))
         field("RaftTerm", header.number("raft_term"))
 
-    def _key_value(self, kv: Message, prefix: str = "") -> None:
-        field(f"{prefix}Key", quote(kv.data("key")))
-        field(f"{prefix}CreateRevision", kv.number("create_revision"))
-        field(f"{prefix}ModRevision", kv.number("mod_revision"))
-        field(f"{prefix}Version", kv.number("version"))
-        field(f"{prefix}Value", quote(kv.data("value")))
-        self._lease(f"{prefix}Lease", kv.number("lease"))
+    def _key_value(self, kv: KeyValue, prefix: str = "") -> None:
+        emit(
+            f'"{prefix}Key" : {quote(kv.key)}\n'
+            f'"{prefix}CreateRevision" : {kv.create_revision}\n'
+            f'"{prefix}ModRevision" : {kv.mod_revision}\n'
+            f'"{prefix}Version" : {kv.version}\n'
+            f'"{prefix}Value" : {quote(kv.value)}\n'
+            f'"{prefix}Lease" : {self._lease_id(kv.lease)}\n'
+        )
 
     def get(self, answer: Message) -> None:
         self._header(answer)
-        for kv in answer.children("kvs"):
+        for kv in answer.key_values("kvs"):
             self._key_value(kv)
         field("More", boolean(answer.flag("more")))
         field("Count", answer.number("count"))
@@ -52,7 +57,7 @@ class FieldsPrinter(Printer):
     def put(self, answer: Message) -> None:
         self._header(answer)
         if answer.has("prev_kv"):
-            self._key_value(answer.child("prev_kv"), "Prev")
+            self._key_value(answer.key_value("prev_kv"), "Prev")
 
     def done(self, name: str, answer: Message) -> None:
         self._header(answer)
@@ -71,7 +76,7 @@ class FieldsPrinter(Printer):
     def delete(self, answer: Message) -> None:
         self._header(answer)
         field("Deleted", answer.number("deleted"))
-        for kv in answer.children("prev_kvs"):
+        for kv in answer.key_values("prev_kvs"):
             self._key_value(kv, "Prev")
 
     def txn(self, answer: Message) -> None:
@@ -90,10 +95,10 @@ class FieldsPrinter(Printer):
     def watch(self, answer: WatchAnswer) -> None:
         self._header_fields(answer.header or lite.Message("etcdserverpb.ResponseHeader"))
         for event in answer.events:
-            field("Type", lite.enum_name("mvccpb.Event.EventType", event.number("type")))
-            if event.has("prev_kv"):
-                self._key_value(event.child("prev_kv"), "Prev")
-            self._key_value(event.child("kv"))
+            field("Type", lite.enum_name("mvccpb.Event.EventType", event.type))
+            if event.prev_kv != NO_KEY:
+                self._key_value(event.prev_kv, "Prev")
+            self._key_value(event.kv)
 
     def lease_grant(self, answer: Message) -> None:
         self._header(answer)

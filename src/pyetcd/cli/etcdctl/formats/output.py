@@ -9,16 +9,19 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Event, Message
 
 
 def emit(text: str) -> None:
     """Print without a newline. Surrogates are written as the bytes that they represent."""
-    sys.stdout.buffer.write(text.encode("utf-8", "surrogateescape"))
+    emit_bytes(text.encode("utf-8", "surrogateescape"))
 
 
 def emit_bytes(data: bytes) -> None:
-    sys.stdout.buffer.write(data)
+    """Print all of the data. With PYTHONUNBUFFERED, a write ends early at a signal or after 2 GiB."""
+    written = sys.stdout.buffer.write(data) or 0
+    while written < len(data):
+        written += sys.stdout.buffer.write(memoryview(data)[written:]) or 0
 
 
 def flush() -> None:
@@ -49,7 +52,7 @@ class WatchAnswer:
     def __init__(
         self,
         header: Message | None,
-        events: list[Message],
+        events: list[Event],
         *,
         compact_revision: int = 0,
         canceled: bool = False,

@@ -9,9 +9,12 @@ from pyetcd.proto.lite import Message
 
 class ProtobufPrinter(Printer):
     def get(self, answer: Message) -> None:
+        emit_bytes(answer.received or answer.encode())  # encoding a long list anew takes seconds
+
+    def put(self, answer: Message) -> None:
         emit_bytes(answer.encode())
 
-    put = delete = txn = member_list = alarms = auth_status = user_list = role_list = get
+    delete = txn = member_list = alarms = auth_status = user_list = role_list = put
 
     def done(self, name: str, answer: Message) -> None:
         emit_bytes(answer.encode())

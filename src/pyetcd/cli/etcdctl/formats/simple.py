@@ -8,7 +8,7 @@ from pyetcd.cli.etcdctl.formats import rows
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit, emit_bytes
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
-from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import NO_KEY, KeyValue, Message
 
 EVENT_TYPE = "mvccpb.Event.EventType"
 ALARM_TYPE = "etcdserverpb.AlarmType"
@@ -20,7 +20,7 @@ ROOT = "root"
 
 def hex_bytes(data: bytes) -> bytes:
     """Format a key or value for `--hex`: `\\x66\\x6f`."""
-    return b"".join(b"\\x%02x" % byte for byte in data)
+    return b"\\x" + data.hex(" ").encode().replace(b" ", b"\\x") if data else b""
 
 
 def lease_id(lease: int) -> str:
@@ -31,26 +31,24 @@ def lease_id(lease: int) -> str:
 class SimplePrinter(Printer):
     values_only = False
 
-    def _key_values(self, kvs: list[Message]) -> None:
-        show = hex_bytes if self.hex else bytes
-        parts: list[bytes] = []
-        for kv in kvs:
-            if not self.values_only:
-                parts += (show(kv.data("key")), b"\n")
-            parts += (show(kv.data("value")), b"\n")
-        emit_bytes(b"".join(parts))
+    def _lines(self, kv: KeyValue) -> tuple[bytes, ...]:
+        lines = (kv.value,) if self.values_only else (kv.key, kv.value)
+        return tuple(map(hex_bytes, lines)) if self.hex else lines
+
+    def _key_values(self, kvs: list[KeyValue]) -> None:
+        _emit_lines([line for kv in kvs for line in self._lines(kv)])
 
     def get(self, answer: Message) -> None:
-        self._key_values(answer.children("kvs"))
+        self._key_values(answer.key_values("kvs"))
 
     def put(self, answer: Message) -> None:
         emit("OK\n")
         if answer.has("prev_kv"):
-            self._key_values([answer.child("prev_kv")])
+            self._key_values([answer.key_value("prev_kv")])
 
     def delete(self, answer: Message) -> None:
         emit(f"{answer.number('deleted')}\n")
-        self._key_values(answer.children("prev_kvs"))
+        self._key_values(answer.key_values("prev_kvs"))
 
     def txn(self, answer: Message) -> None:
         emit("SUCCESS\n" if answer.flag("succeeded") else "FAILURE\n")
@@ -66,10 +64,13 @@ class SimplePrinter(Printer):
                 emit(f"unexpected response {response!r}\n")
 
     def watch(self, answer: WatchAnswer) -> None:
-        for event in answer.events:
-            emit(lite.enum_name(EVENT_TYPE, event.number("type")) + "\n")
-            before = [event.child("prev_kv")] if event.has("prev_kv") else []
-            self._key_values([*before, event.child("kv")])
+        lines: list[bytes] = []
+        for kind, kv, prev_kv in answer.events:
+            lines.append(lite.enum_name(EVENT_TYPE, kind).encode())
+            if prev_kv != NO_KEY:
+                lines += self._lines(prev_kv)
+            lines += self._lines(kv)
+        _emit_lines(lines)
 
     def lease_grant(self, answer: Message) -> None:
         emit(f"lease {lease_id(answer.number('ID'))} granted with TTL({answer.number('TTL')}s)\n")
@@ -176,6 +177,10 @@ class SimplePrinter(Printer):
     def _rows(lines: list[list[str]]) -> None:
         for line in lines:
             emit(", ".join(line) + "\n")
+
+
+def _emit_lines(lines: list[bytes]) -> None:
+    emit_bytes(b"\n".join([*lines, b""]))
 
 
 def _span_shown(key: bytes, end: bytes) -> bytes:
