@@ -1,7 +1,7 @@
 """Encodes and decodes the frequent messages by their field numbers in `proto/rpc.proto`.
 
 Importing protobuf takes longer than importing the whole client. `proto.lite`, which serves the rare messages,
-takes 8 us for each key of a listing, and this module 0.4 us.
+looks up each field in a table, and so takes longer for a call than this module.
 """
 
 from __future__ import annotations
