@@ -104,6 +104,7 @@ class Audited:
         assert str(line.pop("ts")).endswith("Z")
         assert isinstance(line.pop("seconds"), float)
         del line["rpc"]
+        line.pop("revision", None)
         return line
 
 
@@ -155,13 +156,36 @@ def test_a_transaction_is_audited_with_all_its_operations_at_any_depth(server: A
     server.ask("KV/Txn", outer, "low")
     assert server.of("KV/Txn")["operations"] == [
         {"operation": "compare", "key": "own-c"},
-        {"operation": "put", "key": "own-p"},
-        {"operation": "delete", "key_base64": "b3duLf8="},
+        {"operation": "put", "key": "own-p", "ran": False},
+        {"operation": "delete", "key_base64": "b3duLf8=", "ran": True},
     ]
     many = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=b"own"))] * 100)
     server.ask("KV/Txn", many, "low")
     line = server.of("KV/Txn", operations_left_out=36)
     assert len(line["operations"]) == 64
+
+
+def test_a_line_has_the_revision_and_the_branch_that_a_transaction_took(server: Audited) -> None:
+    put = PutRequest(key=b"own-b", value=b"x" * 1000)
+    made = server.etcd.channel.unary_unary("/etcdserverpb.KV/Put")(
+        put.SerializeToString(), metadata=server.metadata("low")
+    )
+    revision = rpc_pb2.PutResponse.FromString(made).header.revision
+    assert server.found(lambda line: line.get("request") == {"key": "own-b"})["revision"] == revision
+    delete = RequestOp(request_delete_range=rpc_pb2.DeleteRangeRequest(key=b"own-b", prev_kv=True))
+    for version, held in (2, False), (1, True):
+        txn = TxnRequest(compare=[Compare(key=b"own-b", version=version)], success=[delete])
+        server.ask("KV/Txn", txn, "low")
+        operations = [
+            {"operation": "compare", "key": "own-b"},
+            {"operation": "delete", "key": "own-b", "ran": held},
+        ]
+        line = server.found(lambda line, wanted={"operations": operations}: line.get("request") == wanted)
+        assert (line["succeeded"], line["revision"]) == (held, revision + held)
+    server.ask("KV/Txn", txn, None)
+    refused = server.of("KV/Txn", code="InvalidArgument")
+    assert "succeeded" not in refused
+    assert refused["operations"][1] == {"operation": "delete", "key": "own-b"}
 
 
 def test_a_long_key_is_cut_and_its_length_logged(server: Audited) -> None:

@@ -6,7 +6,8 @@ name in the client's certificate. A caller refused for lack of credentials has n
 are logged like any other. Requests that never reach an RPC (an unknown method, an oversized message, invalid
 JSON) are not logged.
 
-* A unary call is logged when it ends. The wire is set to report every call through `Outbox.on_slow`.
+* A unary call is logged when it ends, with the revision of its response. The wire is set to report every call
+  through `Outbox.on_slow`.
 * A stream is logged when it ends or is refused on opening, with the keys of its first message and the number
   of messages.
 * A watch is logged when it is requested, permitted or not, because watch streams stay open for days.
@@ -29,7 +30,7 @@ from pyetcd.member.client_requests.callers import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 from pyetcd.server.api.stream_interceptor import StreamInterceptor
-from pyetcd.server.api.telemetry.audit_fields import Fields, fields_of, range_fields
+from pyetcd.server.api.telemetry.audit_fields import Fields, fields_of, range_fields, result_of
 from pyetcd.server.port.dispatch import Body, Event, OpenStream, Stream
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
@@ -103,7 +104,8 @@ class Audit:
             return
         assert not isinstance(payload, HttpRequest | HttpResponse | None)
         assert meta is not None
-        self._say(path, is_local(call), meta, seconds, fields_of(path, payload), code, message)
+        fields = fields_of(path, payload, body)
+        self._say(path, is_local(call), meta, seconds, fields, code, message, result_of(path, body))
 
     def outside(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         """Wrap streams to record their opening. Install it outside all interceptors that may refuse them."""
@@ -188,6 +190,7 @@ class Audit:
         fields: Fields,
         code: int,
         message: str,
+        result: Fields | None = None,
     ) -> None:
         line: Fields = {"ts": logs.ago(seconds)}
         user = self.names.of(meta)
@@ -204,6 +207,7 @@ class Audit:
         line["code"] = CODE_NAMES[code] if 0 <= code < len(CODE_NAMES) else str(code)
         if message:
             line["error"] = message
+        line |= result or {}
         line["seconds"] = round(seconds, 6)
         self._lines.write(json.dumps(line, separators=(",", ":")).encode())
 

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
 from google.protobuf.message import DecodeError, Message
 
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
-from pyetcd.proto.rpc_pb2 import RequestOp, TxnRequest
+from pyetcd.proto.rpc_pb2 import TxnRequest, TxnResponse
+from pyetcd.server.api.telemetry.request_stats import Abridged
+from pyetcd.server.port.dispatch import Body
 
 KEY_BYTES_MAX: Final = 1024
 OPERATIONS_MAX: Final = 64  # per transaction, nested ones included
@@ -76,17 +79,36 @@ _OPERATIONS: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     "request_delete_range": ("delete", _RANGE),
 }
 _TXN: Final = "/etcdserverpb.KV/Txn"
+_HEADER: Final = b"\x0a"  # field 1 of any response; one byte of length follows
+_SUCCEEDED: Final = b"\x10\x01"
+_START_BYTES: Final = 64  # more than those two take
 
 
-def fields_of(path: str, payload: bytes) -> Fields:
-    """Return the fields to log for a request to the method `path`."""
+def fields_of(path: str, payload: bytes, body: Body | None = None) -> Fields:
+    """Return the fields to log for a request to the method `path`. `body` is its response, if it has one."""
     try:
         if path == _TXN:
-            return _txn(TxnRequest.FromString(payload))
+            return _txn(TxnRequest.FromString(payload), body)
         known = _SHOWN.get(path)
         return {} if known is None else _shown(known[0].FromString(payload), known[1])
     except DecodeError:
         return dict(MALFORMED)
+
+
+def result_of(path: str, body: Body | None) -> Fields:
+    """Return a response's revision, and for a transaction whether its conditions held."""
+    if body is None:
+        return {}
+    start = _start_of(body)
+    result: Fields = {"revision": start.header.revision} if start.header.revision else {}
+    return result | {"succeeded": start.succeeded} if path == _TXN else result
+
+
+def _start_of(body: Body) -> TxnResponse:
+    """Parse only the header, with which every response begins, and a transaction's `succeeded` after it."""
+    start = b"".join(part[:_START_BYTES] for part in ([body] if isinstance(body, bytes) else body[:2]))
+    end = 2 + start[1] if start[:1] == _HEADER else 0
+    return TxnResponse.FromString(start[: end + len(_SUCCEEDED) * start.startswith(_SUCCEEDED, end)])
 
 
 def range_fields(key: bytes, range_end: bytes) -> Fields:
@@ -137,10 +159,15 @@ def _is_text(value: bytes) -> bool:
     return True
 
 
-def _txn(txn: TxnRequest) -> Fields:
+def _txn(txn: TxnRequest, body: Body | None) -> Fields:
+    response = None if body is None else _start_of(body)
+    is_nested = any(each.HasField("request_txn") for each in (*txn.success, *txn.failure))
+    if is_nested and body is not None and not isinstance(body, Abridged):
+        with suppress(DecodeError):  # it is nested too deeply
+            response = TxnResponse.FromString(body if isinstance(body, bytes) else b"".join(body))
     listed: list[Fields] = []
     count = 0
-    for operation in _operations(txn):
+    for operation in _operations(txn, response):
         count += 1
         if len(listed) < OPERATIONS_MAX:
             listed.append(operation)
@@ -150,19 +177,23 @@ def _txn(txn: TxnRequest) -> Fields:
     return fields
 
 
-def _operations(txn: TxnRequest) -> Iterator[Fields]:
-    """Yield the comparisons and the operations of both branches, at any depth."""
+def _operations(txn: TxnRequest, response: TxnResponse | None, is_reached: bool = True) -> Iterator[Fields]:
+    """Yield the comparisons and the operations of both branches, at any depth.
+
+    An operation has `ran` if that is known: from the `response`, or because the transaction is not reached.
+    """
     for compare in txn.compare:
         yield {"operation": "compare", **range_fields(compare.key, compare.range_end)}
-    for branch in (txn.success, txn.failure):
-        for operation in branch:
-            yield from _operation(operation)
-
-
-def _operation(operation: RequestOp) -> Iterator[Fields]:
-    kind = operation.WhichOneof("request")
-    if kind == "request_txn":
-        yield from _operations(operation.request_txn)
-    elif kind is not None:
-        name, shown = _OPERATIONS[kind]
-        yield {"operation": name, **_shown(getattr(operation, kind), shown)}
+    for succeeded, branch in ((True, txn.success), (False, txn.failure)):
+        may_run = is_reached and (response is None or response.succeeded == succeeded)
+        ran = {} if may_run and response is None else {"ran": may_run}
+        answers = response.responses if may_run and response is not None else ()
+        for at, operation in enumerate(branch):
+            kind = operation.WhichOneof("request")
+            if kind == "request_txn":
+                yield from _operations(
+                    operation.request_txn, answers[at].response_txn if answers else None, may_run
+                )
+            elif kind is not None:
+                name, shown = _OPERATIONS[kind]
+                yield {"operation": name, **_shown(getattr(operation, kind), shown), **ran}
