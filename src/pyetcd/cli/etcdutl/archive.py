@@ -6,6 +6,7 @@ import json
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -151,29 +152,56 @@ def _as_json(catalog: Catalog) -> dict[str, object]:
 
 @_exit_on_error()
 def verify(call: Invocation) -> None:
-    _output_format(call, "simple")
+    as_json = _output_format(call, "simple", "json") == "json"
+    if call.flags["max-age"].changed and call.number("max-age") <= 0:
+        raise Exit(BAD_ARGS, "--max-age must be positive")
+    if not as_json:
+        _verify(call, None)
+        print("The archive is sound.")
+        return
+    reports: list[dict[str, object]] = []
+    try:
+        _verify(call, reports)
+    except ArchiveError as error:
+        print(json.dumps({"sound": False, "error": str(error), "timelines": reports}, separators=(",", ":")))
+        raise
+    print(json.dumps({"sound": True, "timelines": reports}, separators=(",", ":")))
+
+
+def _verify(call: Invocation, reports: list[dict[str, object]] | None) -> None:
+    """Print what each timeline has, or add that to `reports`. Raise ArchiveError unless all is sound."""
+    now_ms = int(time.time() * 1000)  # before the listing, because reading everything may take hours
     catalogs = _catalogs(call)
     for catalog in catalogs:
         log_setup.to_console()
         _read_all(catalog)
-        _describe(catalog)
-        if call.on("restore") and (windows := catalog.windows()):
-            log_setup.to_nowhere()
-            with scratch_database() as path:
-                rebuild(
-                    [catalog], Wish(windows[-1].end.revision, compares_hashes=True), path, _describe_rebuilt
-                )
-    if any(catalog.damage for catalog in catalogs):
-        raise Exit(ERROR, "the archive is damaged; the moments listed as restorable are not affected")
-    if any(catalog.cold for catalog in catalogs):
-        raise Exit(ERROR, "cold objects were not verified; the moments listed as restorable are not affected")
-    if not any(catalog.windows() for catalog in catalogs):
-        raise Exit(ERROR, "the archive has no complete base, so nothing can be restored")
-    for catalog in clusters(catalogs):  # a retired timeline may have ended before its next base
         windows = catalog.windows()
+        if reports is None:
+            _describe(catalog)
+        else:
+            age = {"age_seconds": (now_ms - windows[-1].end.unix_ms) / 1000} if windows else {}
+            reports.append({**_as_json(catalog), **age})
+        if call.on("restore") and windows:
+            log_setup.to_nowhere()
+            look = _describe_rebuilt if reports is None else partial(_report_rebuilt, reports[-1])
+            with scratch_database() as path:
+                rebuild([catalog], Wish(windows[-1].end.revision, compares_hashes=True), path, look)
+    if any(catalog.damage for catalog in catalogs):
+        raise ArchiveError("the archive is damaged; the moments listed as restorable are not affected")
+    if any(catalog.cold for catalog in catalogs):
+        raise ArchiveError(
+            "cold objects were not verified; the moments listed as restorable are not affected"
+        )
+    if not any(catalog.windows() for catalog in catalogs):
+        raise ArchiveError("the archive has no complete base, so nothing can be restored")
+    for catalog in clusters(catalogs):  # a retired timeline may have ended before its next base
+        windows, name = catalog.windows(), catalog.timeline.name
         if not windows or catalog.may_go_beyond(windows[-1]):
-            raise Exit(ERROR, f"no complete base leads to the end of timeline {catalog.timeline.name}")
-    print("The archive is sound.")
+            raise ArchiveError(f"no complete base leads to the end of timeline {name}")
+        if 0 < call.number("max-age") < (now_ms - windows[-1].end.unix_ms) * 1_000_000:
+            raise ArchiveError(
+                f"timeline {name} is older than --max-age: it ends with {described(windows[-1].end)}"
+            )
 
 
 def _read_all(catalog: Catalog) -> None:
@@ -208,6 +236,12 @@ def _describe_rebuilt(replay: ArchiveReplay) -> None:
         print(f"  hashes      {len(compared)} compared and equal, the last at revision {compared[-1]}")
     else:
         print("  hashes      none compared, because no member has recorded one since the last base")
+
+
+def _report_rebuilt(report: dict[str, object], replay: ArchiveReplay) -> None:
+    store = replay.store
+    found = {"revision": store.revision, "hash": finish(store.hash_kv(0)).hash}
+    report["rebuilt"] = {**found, "hashes_compared": len(replay.compared)}
 
 
 @_exit_on_error()

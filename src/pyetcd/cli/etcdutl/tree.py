@@ -107,6 +107,7 @@ def _archive() -> Command:
                 "verify",
                 "Read every object and report damage",
                 switch("restore", "also rebuild the newest state, and compare hashes with the members'"),
+                span("max-age", 0, "fail if the newest restorable moment is older than this", with_days=True),
             ),
             command(
                 "expire",
