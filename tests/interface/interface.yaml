@@ -78,9 +78,9 @@ command etcdctl endpoint hashkv: --help --rev -h=help
 command etcdctl endpoint health: --help -h=help
 command etcdctl endpoint status: --help -h=help
 command etcdctl export: --dry-run --format --help --skip-leased --strip-prefix -h=help
-command etcdctl get: --consistency --count-only --decode --from-key --help --history --keys-only --limit
-  --max-create-rev --max-mod-rev --min-create-rev --min-mod-rev --order --prefix --print-value-only --rev --sort-by
-  --stream -h=help
+command etcdctl get: --archive-key-file --consistency --count-only --decode --from --from-key --help --history
+  --keys-only --limit --max-create-rev --max-mod-rev --min-create-rev --min-mod-rev --order --prefix --print-value-only
+  --rev --sort-by --stream --timeline -h=help
 command etcdctl help: --help -h=help
 command etcdctl import: --allow-kubernetes --diff --dry-run --format --help --prefix --separator --skip-leased
   --strip-prefix -h=help
@@ -105,8 +105,8 @@ command etcdctl member update: --help --peer-urls -h=help
 command etcdctl move-leader: --help -h=help
 command etcdctl options: --help -h=help
 command etcdctl put: --help --ignore-lease --ignore-value --lease --prev-kv --ttl -h=help
-command etcdctl revert: --archive-key-file --diff --dry-run --from --help --restore-expired --timeline --to-revision
-  --to-time -h=help
+command etcdctl revert: --archive-key-file --by-user --diff --dry-run --from --help --restore-expired --timeline
+  --to-revision --to-time -h=help
 command etcdctl role: --help -h=help
 command etcdctl role add: --help -h=help
 command etcdctl role delete: --help -h=help
@@ -134,7 +134,7 @@ command etcdutl: --help --timeout --write-out -h=help -w=write-out
 command etcdutl archive: --help -h=help
 command etcdutl archive expire: --archive-key-file --dry-run --help --retention --timeline -h=help
 command etcdutl archive info: --archive-key-file --at --help --timeline -h=help
-command etcdutl archive verify: --archive-key-file --help --restore --timeline -h=help
+command etcdutl archive verify: --archive-key-file --help --max-age --restore --timeline -h=help
 command etcdutl bbolt: --help -h=help
 command etcdutl bbolt bench: --batch-size --blockprofile --count --cpuprofile --fill-percent --gobench-output --help
   --initial-mmap-size --key-size --memprofile --no-sync --page-size --path --profile-mode --read-mode --value-size

@@ -30,6 +30,16 @@ class ProgressBar:
         self._bar.total = self.total
         self._bar.update(min(units, self.total - self._bar.n))
 
+    def reached(self, done: int, total: int) -> None:
+        """Like `advance`, for work that may start again with another total."""
+        self.total = total
+        self.advance(done - (0 if self._bar is None else self._bar.n))
+
+    def clear(self) -> None:
+        """Erase it until it advances again, so that another line can take its place."""
+        if self._bar is not None:
+            self._bar.clear()
+
     def close(self) -> None:
         """Draw it for the last time, and go to the next line."""
         self.is_shown = False

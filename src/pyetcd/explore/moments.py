@@ -7,7 +7,7 @@ even if other folders were written meanwhile.
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from heapq import nlargest
 from itertools import groupby
@@ -37,6 +37,7 @@ class Moment:
     created: int
     changed: int
     deleted: int
+    first_key: bytes = field(default=b"", compare=False)  # one that revision `first` has changed
 
     @property
     def kinds(self) -> tuple[bool, ...]:
@@ -51,6 +52,7 @@ class Moment:
             self.created + later.created,
             self.changed + later.changed,
             self.deleted + later.deleted,
+            self.first_key,
         )
 
 
@@ -138,9 +140,8 @@ def change_of(event: Event) -> str:
 def _moment(events: list[Event]) -> Moment:
     counts, revision = Counter(map(change_of, events)), events[0].revision
     keys = _common_start([event.key for event in events])
-    return Moment(
-        revision, revision, keys, len(events) == 1, counts["create"], counts["put"], counts["delete"]
-    )
+    created, changed, deleted = counts["create"], counts["put"], counts["delete"]
+    return Moment(revision, revision, keys, len(events) == 1, created, changed, deleted, events[-1].key)
 
 
 def _common_start(keys: list[bytes]) -> bytes:

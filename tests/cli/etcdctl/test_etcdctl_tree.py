@@ -23,6 +23,7 @@ HEADLINE = re.compile(r"^(Usage|Flags|Global Flags|Available Commands):|^\S.*com
 
 BEYOND = frozenset({"top", "keys", "space", "revert", "ui", "archive", "--history", "--decode"})
 BEYOND |= {"doctor", "replace", "export", "import"}
+BEYOND |= {"--from", "--archive-key-file", "--timeline"}
 PUT_TTL = "      --ttl string"  # also ours, unlike the --ttl of `lock`
 
 

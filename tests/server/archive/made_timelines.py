@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest
-from pyetcd.server.archive.batches import Moment, batch_of
+from pyetcd.server.archive.batches import AppliedEntries, Moment, batch_of
 from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.layout import Origin, SegmentHeader, Timeline, part_names, timeline_name
 from pyetcd.server.archive.objects import Objects, open_objects
@@ -55,8 +55,12 @@ class Made:
 
     def segment(self, entries: Sequence[bytes] = (), seconds: float = 10, doubt_ms: int = 0) -> None:
         """Each entry must make a revision."""
-        start, unix_ms = self.end, self.end.unix_ms + int(seconds * 1000)
-        self.end = Moment(start.entry + len(entries), start.revision + len(entries), unix_ms)
+        unix_ms = self.end.unix_ms + int(seconds * 1000)
+        end = Moment(self.end.entry + len(entries), self.end.revision + len(entries), unix_ms)
+        self.write([batch_of(*end, list(entries), doubt_ms)] if entries else [], end)
+
+    def write(self, batches: Sequence[AppliedEntries], end: Moment) -> None:
+        start, self.end = self.end, end
         self.number += 1
-        header = SegmentHeader(self.number, self._origin, self.run, start, self.end, "f", 0)
-        self.timeline.write_segment(header, [batch_of(*self.end, list(entries), doubt_ms)] if entries else [])
+        header = SegmentHeader(self.number, self._origin, self.run, start, end, "f", 0)
+        self.timeline.write_segment(header, batches)

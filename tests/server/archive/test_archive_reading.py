@@ -108,11 +108,13 @@ def made(tmp_path: Path) -> Made:
 
 
 def log(location: Path, made: Made, *arguments: str, end: int = 39, error: str = "") -> list[str]:
-    """Return the lines before the one that must say where the answer ends. Only an `error` may follow it."""
+    """Return the lines before the one that must say where the answer ends. A hint and `error` may follow."""
     source = "--from", location, "--timeline", made.name
     said = tool("etcdctl", "archive", "log", *source, *arguments, code=int(bool(error))).splitlines()
     if error:
         assert error in said.pop()
+    if said[-1].startswith("These changes name no user."):
+        said.pop()
     *lines, last = said
     assert last.startswith(f"This holds up to revision {end} at 1970-")
     return lines
@@ -124,7 +126,7 @@ def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_p
     assert lines[24:27] == [
         "1970-01-01T00:17:00.000Z  revision 26  put /odd/\\x1b\\x0a",
         "1970-01-01T00:17:00.000Z  revision 27  delete /job/00",
-        "1970-01-01T00:17:10.000Z  revision 28  delete 12 keys under /app/"
+        "1970-01-01T00:17:10.000Z  revision 28  delete 12 keys under /app/  (deletion of a range)"
         "  <- LARGE DELETION; the revision before it is 27",
     ]
     assert [line.partition("  ")[2] for line in lines[27:] if "LARGE" in line] == [

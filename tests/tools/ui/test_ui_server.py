@@ -101,7 +101,7 @@ def test_without_write_the_process_refuses_all_but_these_reads(flags: list[str],
         allowed = [action for action in READS | WRITES if ui.act(action, **SAVE).status != 403]
         assert "--write" in ui.act("save", **SAVE).text
     assert " ".join(sorted(allowed)) == (
-        "about accounts change_diff changes check compare compared_diff conflict convert count_keys "
+        "about accounts authors change_diff changes check compare compared_diff conflict convert count_keys "
         "deleted_keys export findings follow get history lease leases list_keys locks moments overview "
         "plan_undo reports rights search show snapshot space tidy undo_diff undo_rows who_may"
     )

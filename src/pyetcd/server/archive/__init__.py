@@ -9,7 +9,8 @@ specifies the format.
 * In a member: `backlog` keeps applied entries, `tips` finds the archive's end, `archiver` continues it,
   `logins` leaves tokens out, `bases` copies the database, `inspection` reads it back, `twins` notices a
   second timeline, and `status` reports.
-* In the tools: `catalog` finds moments, `fetching` reads ahead, `replay` rebuilds, `history` lists changes.
+* In the tools: `catalog` finds moments, `fetching` reads ahead, `replay` rebuilds. `history` lists changes
+  with the help of `skimming`, `writes` names their authors, and `by_user` follows one of them.
 * In both: `lineage` tells clusters apart, and `expiry` removes old objects.
 
 Start at `archiver` for writing, and at `replay` for restoring.

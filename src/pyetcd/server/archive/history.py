@@ -1,32 +1,29 @@
-"""Lists what each revision has changed, and when.
+"""Lists what each revision has changed, when, and who asked for it.
 
-The entries do not tell that: a deletion names a range, a transaction has two branches, and a lease takes its
-keys with it. So the archive is replayed, and the changes are read from the rebuilt database.
+The entries alone do not tell that: a deletion names a range, a transaction has two branches, and a lease
+takes its keys with it. So the archive is replayed, and the changes are read from the rebuilt database. For a
+few keys, `skimming` usually spares that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from functools import partial
-from itertools import groupby
-from typing import NamedTuple
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
-from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.proto.key_ranges import prefix_end
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.server.archive.batches import Moment
 from pyetcd.server.archive.catalog import Catalog, RestorePoint, Window
 from pyetcd.server.archive.errors import ArchiveError, Unusable
-from pyetcd.server.archive.replay import replay_from, scratch_database
-from pyetcd.store.storage import schema
-from pyetcd.store.storage.backend import Backend
+from pyetcd.server.archive.fetching import Advance, Fetch
+from pyetcd.server.archive.layout import Base
+from pyetcd.server.archive.replay import ArchiveReplay, Wish, replay_from, scratch_database
+from pyetcd.server.archive.skimming import KEYS_MAX, Changes, Skim, is_elsewhere
+from pyetcd.server.archive.writes import write_in
+from pyetcd.store.mvcc.answer import Answer, finish
+from pyetcd.store.mvcc.store import Store
 
-
-class Changes(NamedTuple):
-    """The keys that one revision has put and deleted."""
-
-    revision: int
-    unix_ms: int
-    put: list[bytes]
-    deleted: list[bytes]
+SLICE_CHANGES: Final = 1000
 
 
 class Gap(NamedTuple):
@@ -40,12 +37,18 @@ class History:
     """Calls `show` for each revision that changed a key under `prefix`, and for each gap, oldest first."""
 
     def __init__(
-        self, catalog: Catalog, prefix: bytes, since_ms: int, show: Callable[[Changes | Gap], None]
+        self,
+        catalog: Catalog,
+        prefix: bytes,
+        since_ms: int,
+        show: Callable[[Changes | Gap], None],
+        advance: Advance,
     ) -> None:
         self._catalog = catalog
         self._prefix = prefix
         self._since_ms = since_ms
         self._show = show
+        self._advance = advance
         self._shown_until: Moment | None = None  # nothing up to this moment is shown again
 
     def run(self) -> None:
@@ -63,51 +66,79 @@ class History:
             refusal = "the archive has no complete base, so its changes cannot be listed"
             raise ArchiveError("\n".join([refusal, *self._catalog.problems]))
         for window in windows:
-            if self._shown_until is None or window.end.entry > self._shown_until.entry:
-                self._replay_window(window, path)
+            if self._shown_until is None or window.end > self._shown_until:
+                self._show_window(window, path)
         if self._catalog.may_go_beyond(windows[-1]):
             self._show(Gap(windows[-1].end, None))
 
-    def _replay_window(self, window: Window, path: str) -> None:
-        """Show the gap before a window, and replay it from the last base that skips no wanted change."""
+    def _show_window(self, window: Window, path: str) -> None:
+        """Show the gap before a window, and its changes."""
         passed = self._shown_until
         if passed and passed.revision < window.start.revision and window.start.unix_ms >= self._since_ms:
             self._show(Gap(passed, window.start))
             self._shown_until = window.start
         if window.end.unix_ms >= self._since_ms:
-            base = window.bases[0]
-            for later in window.bases:
-                if later.moment.unix_ms < self._since_ms or (passed and later.moment.entry <= passed.entry):
-                    base = later
             target = RestorePoint(window, window.end.entry, window.end.revision)
-            replay_from(base, target, path, partial(self._show_batch, base.moment))
+            if not (self._prefix and self._skim(target, path)):
+                wish = Wish(changed=self._show_entry)
+                replay_from(self._base_in(window), target, path, wish, lambda replay: None, self._advance)
         self._shown_until = window.end
 
-    def _show_batch(self, base: Moment, backend: Backend, moment: Moment) -> None:
-        """Show the revisions up to `moment` that are wanted and have not been shown."""
-        passed = max(base, self._shown_until or base)
-        if moment.revision > passed.revision and moment.unix_ms >= self._since_ms:
-            rows = backend.scan(schema.KEY, schema.revision_key(passed.revision + 1))
-            for revision, group in groupby(rows, _revision_of):
-                self._show_revision(revision, moment.unix_ms, group)
-        self._shown_until = max(passed, moment)
+    def _base_in(self, window: Window) -> Base:
+        """Return the last base that skips no wanted change."""
+        base, passed = window.bases[0], self._shown_until
+        for later in window.bases:
+            if later.moment.unix_ms < self._since_ms or (passed and later.moment.revision <= passed.revision):
+                base = later
+        return base
 
-    def _show_revision(self, revision: int, unix_ms: int, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        changes = Changes(revision, unix_ms, put=[], deleted=[])
-        for revision_key, record in rows:
-            key = KeyValue.FromString(record).key
-            _, _, is_tombstone = schema.parse_revision_key(revision_key)
-            if not key.startswith(self._prefix):
-                continue
-            if is_tombstone:
-                changes.deleted.append(key)
-            else:
-                changes.put.append(key)
-        if changes.put or changes.deleted:
-            self._show(changes)
+    def _skim(self, target: RestorePoint, path: str) -> bool:
+        """Show the changes that need no replay, and return whether those were all."""
+        base = self._base_in(target.window)
+        start = RestorePoint(target.window, base.moment.entry, base.moment.revision)
+        leases = replay_from(base, start, path, Wish(), self._leases_in, self._advance)
+        if len(leases) > KEYS_MAX:
+            return False
+        skim = Skim(base, self._prefix, leases)
+        fetch = Fetch(
+            target, base._replace(size=0), self._advance, with_empty=False
+        )  # the base has been read
+        for changes in skim.changes(fetch.segments()):
+            if self._is_wanted(changes.moment):
+                self._show_changes(changes)
+        self._shown_until = max(skim.reached, self._shown_until or skim.reached)
+        return skim.reached.revision == target.revision
+
+    def _leases_in(self, replay: ArchiveReplay) -> dict[bytes, int]:
+        request = RangeRequest(key=self._prefix, range_end=prefix_end(self._prefix), limit=KEYS_MAX + 1)
+        work = replay.store.range(request)
+        answer = work if isinstance(work, Answer) else finish(work)
+        return {kv.key: kv.lease for kv in RangeResponse.FromString(b"".join(answer.body)).kvs}
+
+    def _is_wanted(self, moment: Moment) -> bool:
+        passed = self._shown_until
+        return moment.unix_ms >= self._since_ms and (passed is None or moment.revision > passed.revision)
+
+    def _show_entry(self, store: Store, entry: bytes, moment: Moment) -> None:
+        if self._is_wanted(moment) and (changes := changes_made(store, entry, moment, self._prefix)):
+            self._show_changes(changes)
+
+    def _show_changes(self, changes: Changes) -> None:
+        self._show(changes)
+        self._shown_until = changes.moment
 
 
-def _revision_of(row: tuple[bytes, bytes]) -> int:
-    revision_key, _ = row
-    revision, _, _ = schema.parse_revision_key(revision_key)
-    return revision
+def changes_made(store: Store, entry: bytes, moment: Moment, prefix: bytes) -> Changes | None:
+    """Return what the entry that has made a store's latest revision did under a prefix, if anything."""
+    if is_elsewhere(entry, prefix):
+        return None
+    finish(store.settle())  # until then, a large deletion has no events
+    put: list[bytes] = []
+    deleted: list[bytes] = []
+    events = store.events(moment.revision)
+    while events.next_revision <= moment.revision:
+        for change in events.read(moment.revision, SLICE_CHANGES):
+            if change.key.startswith(prefix):
+                (deleted if change.deleted else put).append(change.key)
+    write = write_in(entry) if put or deleted else None
+    return write and Changes(moment, write.author, put, deleted)

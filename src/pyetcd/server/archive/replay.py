@@ -33,6 +33,7 @@ from pyetcd.server.archive.objects import open_objects
 from pyetcd.store.auth.simple_tokens import SimpleTokens
 from pyetcd.store.cluster.membership import Membership
 from pyetcd.store.mvcc.answer import Answer, Job, Unfinished, finish
+from pyetcd.store.mvcc.store import Store
 from pyetcd.store.storage.backend import Backend, BackendFailed
 from pyetcd.store.storage.bolt import DatabaseError
 from pyetcd.store.storage.files import OsFiles
@@ -49,7 +50,7 @@ class Wish(NamedTuple):
     revision: int | None = None
     unix_ms: int | None = None
     compares_hashes: bool = False
-    applied: Callable[[Backend, Moment], None] | None = None  # is called after each batch
+    changed: Callable[[Store, bytes, Moment], None] | None = None  # gets each entry that has made a revision
 
 
 class _Parts(NamedTuple):
@@ -137,17 +138,18 @@ class ArchiveReplay:
                 return False
             if may_end and self.store.revision == target.revision:
                 await self._commit()  # only applying shows whether this entry goes too far
+            before = self.store.revision
             self._apply(index, data)
             if self.store.revision > target.revision:
                 self._backend.pause_commits()
                 self._rest = batch, index
                 return False
+            if self._wish.changed and self.store.revision > before:
+                self._wish.changed(self.store, data, Moment(index, self.store.revision, batch.unix_ms))
             if self.store.revision == target.revision:
                 self.reached = batch.end._replace(entry=index, revision=self.store.revision)
         self.reached = batch.end
         self._check_revision(batch.end)
-        if self._wish.applied:
-            self._wish.applied(self._backend, batch.end)
         return True
 
     def check_rest(self) -> None:
@@ -247,20 +249,16 @@ def rebuild(
 
 
 def replay_from(
-    base: Base, target: RestorePoint, path: str, applied: Callable[[Backend, Moment], None]
-) -> None:
-    """Call `applied` after each batch between a base and the target. Raises Unusable and ArchiveError."""
+    base: Base,
+    target: RestorePoint,
+    path: str,
+    wish: Wish,
+    look: Callable[[ArchiveReplay], Result],
+    advance: Advance = _ignore_progress,
+) -> Result:
+    """Like `rebuild`, from a given base. Raises Unusable and ArchiveError."""
     with _database_errors(path):
-        asyncio.run(
-            _rebuild(
-                base=base,
-                target=target,
-                wish=Wish(applied=applied),
-                path=path,
-                look=lambda replay: None,
-                advance=_ignore_progress,
-            )
-        )
+        return asyncio.run(_rebuild(base, target, wish, path, look, advance))
 
 
 @contextmanager

@@ -57,6 +57,7 @@ READS: Final = _by_name(
     keys.get,
     keys.show,
     keys.history,
+    keys.authors,
     keys.deleted_keys,
     keys.space,
     reports.findings,

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from threading import Lock
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, TypeVar
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
@@ -40,6 +40,16 @@ class Recent(Generic[T]):
             return self._outcome
 
 
+class Lookups(Protocol):
+    """Asks an archive who put a value or, for None, deleted a key. `note` says what it could not tell."""
+
+    @property
+    def is_open(self) -> bool: ...
+    @property
+    def note(self) -> str: ...
+    def of(self, revision: int, key: bytes, value: bytes | None) -> dict[str, str]: ...
+
+
 @dataclass(slots=True)
 class Context:
     """Actions run in several threads, so they replace a field's value and never change it in place."""
@@ -49,6 +59,7 @@ class Context:
     may_write: bool
     compared: dict[str, list[explore.Change]] = field(default_factory=dict)  # the latest import, by plan ID
     archived: Archived | None = None  # serves the revisions that the cluster has compacted
+    lookups: Callable[[], Lookups] | None = None
     undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
     is_root: bool | None = None  # as last asked; asking adds an entry to the cluster's log
     has_archive: bool = False  # a flag names one, or a member keeps one

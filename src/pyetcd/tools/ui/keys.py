@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import islice
 from typing import Final
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import PermissionDenied
+from pyetcd.client.errors import Compacted, PermissionDenied
 from pyetcd.explore import past
 from pyetcd.tools.ui.cluster import latest
 from pyetcd.tools.ui.context import Context
@@ -83,6 +84,23 @@ def history(context: Context, *, key: bytes, before: int, limit: int, whole: boo
             before = revision.number
     except past.NeedsScan:
         yield {"needs_scan": True}
+
+
+def authors(context: Context, *, keys: list[bytes], revisions: list[int]) -> object:
+    """Say who changed each key at its revision. The cluster must show that change to the page's user."""
+    if context.lookups is None:
+        raise explore.Refused("This session cannot read an archive.")
+    lookups = context.lookups()
+
+    def text(key: bytes, revision: int) -> str:
+        with suppress(Compacted):
+            kv = context.client.get(key, revision=revision)
+            if kv.mod_revision == revision if kv else context.client.get(key, revision=revision - 1):
+                return lookups.of(revision, key, kv and kv.value).get("text", "")
+        return ""
+
+    texts = [text(*each) for each in zip(keys, revisions, strict=True)] if lookups.is_open else []
+    return {"texts": texts, "note": lookups.note}
 
 
 def _is_scan_harmless(context: Context) -> bool:

@@ -100,6 +100,9 @@ def _sorting(call: Invocation) -> tuple[int, int]:
 
 def get(call: Invocation) -> None:
     request = get_request(call)
+    for flag in ("from", "archive-key-file", "timeline"):
+        if call.on(flag) and not call.on("history"):  # --from may be a slip for --from-key
+            raise Exit(BAD_ARGS, f"`--{flag}` is only for `--history`")
     session = Session(call)
     if call.on("history"):
         from pyetcd.cli.etcdctl.extensions import history

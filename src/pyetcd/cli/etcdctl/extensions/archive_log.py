@@ -1,25 +1,36 @@
-"""`archive log`: lists what each revision has changed and when, and marks large deletions."""
+"""`archive log`: lists what each revision has changed, who did it and when, and marks large deletions."""
 
 from __future__ import annotations
 
 import sys
+from contextlib import closing
 from itertools import takewhile
 from typing import Final
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import reading, time_flag
-from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argument
+from pyetcd.cli.etcdctl.extensions.authors import author_fields, name_text, users_note
+from pyetcd.cli.etcdctl.extensions.exploring import (
+    connected,
+    fail_if_restricted,
+    keys_counted,
+    prefix_argument,
+)
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
-from pyetcd.explore import key_text
+from pyetcd.cli.progress_bar import ProgressBar
+from pyetcd.client.errors import PermissionDenied
+from pyetcd.explore import Span, key_text, readable
 from pyetcd.server.archive.catalog import Catalog, described, read_catalogs
-from pyetcd.server.archive.history import Changes, Gap, History
+from pyetcd.server.archive.history import Gap, History
 from pyetcd.server.archive.layout import timelines
 from pyetcd.server.archive.lineage import left_out
 from pyetcd.server.archive.objects import open_objects
+from pyetcd.server.archive.skimming import Changes
 from pyetcd.server.archive.times import shown
+from pyetcd.server.archive.writes import HOWS, Author
 
 DAY_MS: Final = 86_400_000
 LARGE_KEYS: Final = 10
@@ -31,12 +42,15 @@ def log(call: Invocation) -> None:
     prefix, since_ms, form = prefix_argument(call), _since_ms(call), settings.format
     if form not in ("simple", "json"):
         raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
-    listing = Listing(form == "json", call.on("deletions"))
-    with reading(call, settings) as source:
+    bar = ProgressBar(0, in_bytes=True, label="reading the archive")
+    listing = Listing(form == "json", call.on("deletions"), bar)
+    with closing(bar), reading(call, settings) as source:
+        if not (source.reported or call.text("timeline")):  # a member reports only to root
+            listing.only = _readable_part(call, settings, prefix)
         objects = open_objects(source.location, source.key_file, waits=True)
         [catalog] = read_catalogs(objects, source.timeline)
         since_ms = _last_day_ms(catalog) if since_ms is None else since_ms
-        History(catalog, prefix, since_ms, listing.show).run()
+        History(catalog, prefix, since_ms, listing.show, bar.reached).run()
         others = [] if call.text("timeline") else left_out(catalog, timelines(objects), since_ms)
     flush()
     for line in (*catalog.problems, *map(_omission, others)):
@@ -50,10 +64,24 @@ def log(call: Invocation) -> None:
         flush()
     end = described(catalog.windows()[-1].end)
     print(f"This holds up to {end}. Later changes may not be archived yet.", file=sys.stderr)
+    if form == "simple" and (note := users_note(listing.authors)):
+        print(note, file=sys.stderr)
+    fail_if_restricted(listing.only is not None)
     if listing.has_gap:
         raise Exit(ERROR, "the list is incomplete, because the archive has a gap")
     if lacks_start:
         raise Exit(ERROR, f"the list is incomplete, because it can begin only after {described(start)}")
+
+
+def _readable_part(call: Invocation, settings: Settings, prefix: bytes) -> list[Span] | None:
+    """Return what the user may read under a prefix, or None for all of it. Only a part needs a quorum."""
+    key, end = Span.of_prefix(prefix)
+    with connected(call, settings=settings) as (client, _):
+        try:
+            client.range(key, end=end, count_only=True, serializable=True)
+        except PermissionDenied:
+            return readable(client, prefix)
+    return None
 
 
 def _omission(other: Catalog) -> str:
@@ -76,9 +104,13 @@ def _last_day_ms(catalog: Catalog) -> int:
 
 
 class Listing:
-    def __init__(self, as_json: bool, only_deletions: bool) -> None:
+    def __init__(self, as_json: bool, only_deletions: bool, bar: ProgressBar) -> None:
         self.count = 0
         self.has_gap = False
+        self.authors: set[Author] = set()
+        self.only: list[Span] | None = None  # what the user may read, if that is not all
+        self._bar = bar
+        self._shares_terminal = bar.is_shown and sys.stdout.isatty()
         self._json = JsonPrinter("json", False) if as_json else None
         self._only_deletions = only_deletions
         self._series_keys = 0
@@ -86,23 +118,40 @@ class Listing:
         self._before_series = 0  # a revision
 
     def show(self, item: Changes | Gap) -> None:
+        if self._shares_terminal:
+            self._bar.clear()
         if isinstance(item, Gap):
             self.has_gap = True
             self._show_gap(item)
-            return
+        else:
+            self._show_changes(item._replace(put=self._seen(item.put), deleted=self._seen(item.deleted)))
+        if self._shares_terminal:
+            flush()
+
+    def _seen(self, keys: list[bytes]) -> list[bytes]:
+        only = self.only
+        return keys if only is None else [key for key in keys if any(span.holds(key) for span in only)]
+
+    def _show_changes(self, item: Changes) -> None:
         before = self._before_large_deletion(item)
-        if self._only_deletions and not item.deleted:
+        if not item.deleted and (self._only_deletions or not item.put):
             return
+        author, revision, time = item.author, item.moment.revision, shown(item.moment.unix_ms)
         self.count += 1
+        self.authors.add(author)
         if self._json:
             mark = {"large_deletion_after_revision": before} if before else {}
             keys = {"put": item.put, "deleted": item.deleted}
-            self._json.show({"revision": item.revision, "time": shown(item.unix_ms), **keys, **mark})
+            self._json.show({"revision": revision, "time": time, **author_fields(author), **keys, **mark})
         else:
             kinds = (("put", item.put), ("delete", item.deleted))
             text = ", ".join(f"{verb} {_named(keys)}" for verb, keys in kinds if keys)
             warning = f"  <- LARGE DELETION; the revision before it is {before}" if before else ""
-            emit(f"{shown(item.unix_ms)}  revision {item.revision}  {text}{warning}\n")
+            who = (
+                f"by {name_text(author.user)}  " if author.user else ""
+            )  # before the keys, which could fake it
+            how = "" if author.how in ("put", "delete") else f"  ({HOWS[author.how]})"
+            emit(f"{time}  revision {revision}  {who}{text}{how}{warning}\n")
 
     def _show_gap(self, gap: Gap) -> None:
         if self._json:
@@ -113,12 +162,12 @@ class Listing:
 
     def _before_large_deletion(self, changes: Changes) -> int:
         """Return the revision before a large deletion, or a series that has just become one. Otherwise 0."""
-        count = len(changes.deleted)
+        count, moment = len(changes.deleted), changes.moment
         if not count:
             return 0
-        if count >= LARGE_KEYS or abs(changes.unix_ms - self._series_ms) > SERIES_PAUSE_MS:
-            self._series_keys, self._before_series = 0, changes.revision - 1
-        self._series_keys, self._series_ms = self._series_keys + count, changes.unix_ms
+        if count >= LARGE_KEYS or abs(moment.unix_ms - self._series_ms) > SERIES_PAUSE_MS:
+            self._series_keys, self._before_series = 0, moment.revision - 1
+        self._series_keys, self._series_ms = self._series_keys + count, moment.unix_ms
         return self._before_series if self._series_keys - count < LARGE_KEYS <= self._series_keys else 0
 
 

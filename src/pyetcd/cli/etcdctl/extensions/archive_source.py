@@ -1,4 +1,4 @@
-"""Chooses what `revert` and `archive log` read: the archive, its timeline and the moment.
+"""Chooses what etcdctl's commands read: the archive, its timeline and the moment.
 
 The timeline is the cluster's own, unless `--timeline` names one.
 
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -22,7 +22,9 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
+from pyetcd.client.results import KeyValue
 from pyetcd.explore.fetching import Unknown
+from pyetcd.proto import kv_pb2
 from pyetcd.server.archive.catalog import Catalog, find, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.layout import Timeline, timelines
@@ -37,10 +39,13 @@ class Source(NamedTuple):
     location: str
     key_file: str
     timeline: str
+    reported: str  # the timeline that a member continues, if one was asked and has told
 
 
 @contextmanager
-def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator[Source]:
+def reading(
+    call: Invocation, settings: Settings, revision: int = 0, *, waits: bool = True
+) -> Iterator[Source]:
     """Provide what to read, and turn the archive's errors in the block into Exit.
 
     A `revision` that the cluster's timeline never had is refused with the name of a retired one that has it.
@@ -48,20 +53,21 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
     logs.setup("info", "console", [])  # a replay would log as a member does
     location, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
     others: list[str] = []
+    reported = ""
     try:
         if not location or not timeline:
             report, causes = _archiving_member(settings)
-            location = location or str(report.get("place", ""))
+            location, reported = location or str(report.get("place", "")), str(report.get("timeline", ""))
             if not location:
                 raise ArchiveError(
                     f"no member has reported where its archive is{causes}; give its location with --from"
                 )
-            if not timeline and (found := timelines(open_objects(location, key_file, waits=True))):
-                chosen = _own(found, str(report.get("timeline", "")), settings)
+            if not timeline and (found := timelines(open_objects(location, key_file, waits=waits))):
+                chosen = _own(found, reported, settings)
                 if revision and len(found) > 1:
                     _refuse_retired(revision, chosen, found, settings)
                 timeline, others = chosen.name, [each.name for each in found if each is not chosen]
-        yield Source(location, key_file, timeline)
+        yield Source(location, key_file, timeline, reported)
     except ArchiveError as error:
         hint = f"\n--timeline can name another timeline: {', '.join(others)}" if others else ""
         raise Exit(ERROR, f"{error}{hint}") from None
@@ -85,33 +91,50 @@ def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int
     If none does, the cluster may have been restored, and mean another state by that number. Raises Exit.
     """
     with reading(call, settings) as source:
-        revision = find(_catalogs_reaching(unix_ms, source, settings), unix_ms=unix_ms).revision
+        revision = find(catalogs_reaching(source, settings, unix_ms=unix_ms), unix_ms=unix_ms).revision
     print(f"That is revision {revision} in timeline {source.timeline}.", file=sys.stderr)
+    return revision, is_continued(source, settings)
+
+
+def is_continued(source: Source, settings: Settings) -> bool:
+    """Return whether a member says that it continues the source's timeline."""
     report, _ = _archiving_member(settings)
-    return revision, report.get("timeline") == source.timeline
+    return report.get("timeline") == source.timeline
 
 
-def _catalogs_reaching(unix_ms: int, source: Source, settings: Settings) -> list[Catalog]:
-    """Read the catalogs. Wait a while for a past time that a member has yet to archive.
+def catalogs_reaching(
+    source: Source, settings: Settings, *, unix_ms: int = 0, revision: int = 0
+) -> list[Catalog]:
+    """Read the catalogs. Wait a while for a past time or a revision that a member has yet to archive.
 
-    One that is `failing` may archive well, and only be unable to expire a locked object.
+    One that is `failing` may archive well, and only be unable to expire a locked object. A revision is the
+    cluster's own, so a member that is not among the endpoints may archive it.
     """
     objects = open_objects(source.location, source.key_file, waits=True)
     catalogs = read_catalogs(objects, source.timeline)
     for waited in range(_WAIT_SECONDS):
-        ends = (window.end.unix_ms for catalog in catalogs for window in catalog.windows())
-        if not max(ends, default=unix_ms) < unix_ms <= time.time() * 1000:
+        ends = [window.end for catalog in catalogs for window in catalog.windows()]
+        is_beyond = all(end.revision < revision or end.unix_ms < unix_ms for end in ends)
+        if not (ends and is_beyond and unix_ms <= time.time() * 1000):
             break
         report, _ = _archiving_member(settings)
-        if report.get("state") == "stalled" or report.get("timeline") != source.timeline:
+        may_grow = report.get("timeline") == source.timeline or (report is OFF and revision)
+        if report.get("state") == "stalled" or not may_grow:
             break
         if not waited:
+            wanted = f"revision {revision}" if revision else "that time"
             print(
-                f"Waiting up to {_WAIT_SECONDS} seconds for the archive to reach that time.", file=sys.stderr
+                f"Waiting up to {_WAIT_SECONDS} seconds for the archive to reach {wanted}.", file=sys.stderr
             )
         time.sleep(1)
         catalogs = read_catalogs(objects, source.timeline)
     return catalogs
+
+
+def key_values(records: Iterable[bytes]) -> Iterator[KeyValue]:
+    """Decode an archive's records into the client's type."""
+    kvs = map(kv_pb2.KeyValue.FromString, records)
+    return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
 
 
 def _archiving_member(settings: Settings) -> tuple[dict[str, object], str]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.authors import Lookups
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
-from pyetcd.cli.etcdctl.formats.output import Printer, emit
+from pyetcd.cli.etcdctl.formats.output import Printer, emit, flush
 from pyetcd.cli.etcdctl.formats.simple import SimplePrinter, lease_id
 from pyetcd.cli.etcdctl.session import Session, typed_client
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
@@ -17,7 +19,7 @@ from pyetcd.proto.decoding import differences
 from pyetcd.proto.decoding.json_text import Json, as_object
 from pyetcd.proto.lite import Message
 
-GOES_WITH = frozenset({"history", "decode", "consistency"})
+GOES_WITH = frozenset({"history", "decode", "consistency", "from", "archive-key-file", "timeline"})
 _CHANGES = {"create": "created", "put": "put", "delete": "deleted"}
 
 
@@ -29,11 +31,13 @@ def show(call: Invocation, session: Session, request: Message) -> None:
     if others:
         raise Exit(BAD_ARGS, f"`--history` and `--{min(others)}` cannot be set at the same time, choose one")
     view = _view(session.printer, call.text("decode"))
+    key, lookups = request.data("key"), None
     try:
         with typed_client(session.settings) as client:
-            past = Past(client, request.data("key"), serializable=request.flag("serializable"))
+            past = Past(client, key, serializable=request.flag("serializable"))
             for revision in past.revisions():
-                view.revision(revision)
+                lookups = lookups or Lookups(call, session.settings)
+                view.revision(revision, lookups.of(revision.number, key, revision.kv and revision.kv.value))
             compacted = past.compacted()
     except EtcdError as error:
         raise Exit(ERROR, error.message) from None
@@ -41,6 +45,9 @@ def show(call: Invocation, session: Session, request: Message) -> None:
         raise Exit(ERROR, str(error)) from None
     if compacted:
         view.compacted(compacted)
+    if lookups and lookups.note:
+        flush()
+        print(lookups.note, file=sys.stderr)
 
 
 def _view(printer: Printer, decoding: str) -> _Text | _Records:
@@ -61,10 +68,12 @@ class _Text:
     def __init__(self, decoding: str) -> None:
         self._forms = differences.forms(decoding)
 
-    def revision(self, revision: Revision) -> None:
+    def revision(self, revision: Revision, author: dict[str, str]) -> None:
         words = [f"revision {revision.number}", _CHANGES[revision.change]]
         if revision.kv is not None:
             words += _about(revision.kv, revision.before)
+        if author:
+            words.append(author["text"])
         emit(", ".join(words) + "\n")
         old, new = (None if kv is None else kv.value for kv in (revision.before, revision.kv))
         if revision.cut and revision.change == "put":
@@ -100,8 +109,9 @@ class _Records:
 
             self._key_value = decoded.key_value
 
-    def revision(self, revision: Revision) -> None:
+    def revision(self, revision: Revision, author: dict[str, str]) -> None:
         record: dict[str, Json] = {"revision": revision.number, "change": revision.change}
+        record |= {name: value for name, value in author.items() if name != "text"}
         if revision.kv is not None:
             record["kv"] = self._key_value(Message("mvccpb.KeyValue", **revision.kv._asdict()))
         self._printer.show(record)

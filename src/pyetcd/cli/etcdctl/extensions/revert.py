@@ -26,21 +26,29 @@ from pyetcd.explore.cursor import Cursor
 def revert(call: Invocation) -> None:
     prefix, revision = _arguments(call)
     settings = Settings(call)
-    only_archived = bool(call.text("timeline"))
+    only_archived, by_user = bool(call.text("timeline")), bool(call.text("by-user"))
+    left: dict[bytes, str] = {}
     if call.flags["to-time"].changed:
         from pyetcd.cli.etcdctl.extensions.archive_source import revision_at, time_flag
 
         revision, is_continued = revision_at(call, settings, time_flag(call, "to-time"))
         only_archived |= not is_continued
     with connected(call, settings=settings) as (client, printer):
-        plan = _plan(call, settings, client, prefix=prefix, revision=revision, only_archived=only_archived)
+        if by_user:
+            from pyetcd.cli.etcdctl.extensions.revert_by_user import plan_by_user
+
+            plan, left = plan_by_user(call, settings, client, prefix, revision)
+        else:
+            plan = _plan(
+                call, settings, client, prefix=prefix, revision=revision, only_archived=only_archived
+            )
         if call.on("restore-expired"):
             plan = explore.with_expired(plan)
         changes, expired = plan.changes, plan.expired
-        if not (changes or expired or Cursor(client, prefix).total):
+        if not (by_user or changes or expired or Cursor(client, prefix).total):
             raise Exit(ERROR, f'no key starts with "{key_text(prefix)}", now or then; nothing was reverted')
         if not isinstance(printer, JsonPrinter):
-            _show(changes, expired, call.on("diff"))
+            _show(changes, expired, left, call.on("diff"))
         written = Written(0, [], 0) if call.on("dry-run") else _write(client, plan)
     if isinstance(printer, JsonPrinter):
         printer.show(
@@ -49,6 +57,7 @@ def revert(call: Invocation) -> None:
                 "to_revision": revision,
                 "changes": [{"key": change.key, "action": change.action} for change in changes],
                 "expired": [change.key for change in expired],
+                **({"left": list(left)} if by_user else {}),
                 "written": written.count,
                 "conflicts": written.conflicts,
             }
@@ -59,15 +68,19 @@ def revert(call: Invocation) -> None:
         emit(f"Dry run: {keys_counted(len(changes))} would change.\n")
     else:
         emit("".join(f"conflict {key_text(key)}\n" for key in written.conflicts))
-        emit(f"Reverted {keys_counted(written.count)} to revision {revision}. {_undo(plan.revision)}\n")
+        how_far = "that this user had changed" if by_user else f"to revision {revision}"
+        emit(f"Reverted {keys_counted(written.count)} {how_far}. {_undo(plan.revision)}\n")
     if written.conflicts:
         skipped = keys_counted(len(written.conflicts))
-        raise Exit(ERROR, f"skipped {skipped} that changed during the revert; run it again to overwrite")
+        advice = "" if by_user else "; run it again to overwrite"
+        raise Exit(ERROR, f"skipped {skipped} that changed during the revert{advice}")
 
 
 def _arguments(call: Invocation) -> tuple[bytes, int]:
     if not call.args:
         raise Exit(BAD_ARGS, 'revert command needs a prefix ("" for all keys)')
+    if call.flags["by-user"].changed and not call.text("by-user"):
+        raise Exit(BAD_ARGS, "--by-user must not be empty")
     has_time = call.flags["to-time"].changed
     if has_time and call.flags["to-revision"].changed:
         raise Exit(BAD_ARGS, "give either --to-revision or --to-time, not both")
@@ -95,25 +108,25 @@ def _plan(
 
 def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision: int) -> Iterator[KeyValue]:
     """Read a prefix from the archive that the flags or the members name. Raises Exit."""
-    from pyetcd.cli.etcdctl.extensions.archive_source import reading
+    from pyetcd.cli.etcdctl.extensions.archive_source import key_values, reading
     from pyetcd.cli.etcdutl.progress import advancing
-    from pyetcd.proto import kv_pb2
     from pyetcd.server.archive.replay import read_range
 
     key, end = Span.of_prefix(prefix)
     with reading(call, settings, revision) as source, advancing("reading the archive") as advance:
-        location, key_file, timeline = source
+        location, key_file, timeline, _ = source
         records = read_range(
             location, key, end, revision, key_file=key_file, timeline=timeline, advance=advance
         )
-    kvs = map(kv_pb2.KeyValue.FromString, records)
-    return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
+    return key_values(records)
 
 
-def _show(changes: list[Change], expired: list[Change], with_diff: bool) -> None:
+def _show(changes: list[Change], expired: list[Change], left: dict[bytes, str], with_diff: bool) -> None:
     show_changes(changes, with_diff=with_diff)
     for change in expired:
         emit(f"skip   {key_text(change.key)} (its lease has ended; see --restore-expired)\n")
+    for key, when in left.items():
+        emit(f"leave  {key_text(key)}, changed {when}\n")
     flush()
 
 

@@ -16,6 +16,7 @@ from tempfile import NamedTemporaryFile
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.authors import Lookups
 from pyetcd.cli.etcdctl.extensions.doctor import connection_variables
 from pyetcd.cli.etcdctl.extensions.revert import archived_keys
 from pyetcd.cli.etcdctl.session import typed_client
@@ -44,6 +45,7 @@ def ui(call: Invocation) -> None:
     context = Context(client, explore.Monitor(client), may_write, archived=partial(_archived, call, settings))
     _check_connection(client, context.monitor)
     context.has_archive = bool(call.text("from") or call.text("timeline"))
+    context.lookups = partial(Lookups, call, settings, doubts_timeline=call.on("timeline"))
     context.variables = connection_variables(call)
     try:
         server = PageServer(port, partial(start_action, context))

@@ -146,6 +146,9 @@ def get_command() -> Command:
                 "show the key's revisions, as far back as they are kept, newest first; "
                 "a Go member stalls while it scans its history",
             ),
+            text("from", "", "archive that tells --history who wrote (default: the members' --archive)"),
+            text("archive-key-file", "", "file with the archive's encryption key"),
+            text("timeline", "", "the cluster's timeline in the archive, if it is ambiguous"),
             text("decode", "", "show values as the objects they hold: k8s (Kubernetes)", choices=("k8s",)),
         ],
     )
@@ -294,7 +297,7 @@ def archive_command() -> Command:
     base = Command("base", "Copy the database into the archive now", later("extensions.archive", "base"))
     log = Command(
         "log [options] [prefix]",
-        "List what changed and when, and mark large deletions",
+        "List who changed what and when, and mark large deletions",
         later("extensions.archive_log", "log"),
         flags=[
             text(

@@ -66,6 +66,7 @@ $ revert /app/ --to-revision 1200 --dry-run --diff
         flags=[
             number("to-revision", "the revision to go back to"),
             text("to-time", "", "the time to go back to, as '1h' or '14:05 UTC'; this needs an archive"),
+            text("by-user", "", "undo only this user's changes; this needs an archive"),
             switch("dry-run", "only show what would change"),
             switch("diff", "show how each value changes"),
             switch("restore-expired", "also restore keys whose leases have ended, without a lease"),
@@ -87,7 +88,7 @@ def ui_command() -> Command:
             switch("write", "allow changes; without it, the page only reads"),
             number("port", "listen on this port of 127.0.0.1; 0 takes a free one"),
             switch("no-browser", "only print the address"),
-            text("from", "", "archive that Undo reads (default: the members' --archive)"),
+            text("from", "", "archive that History and Undo read (default: the members' --archive)"),
             text("archive-key-file", "", "file with the archive's encryption key"),
             text("timeline", "", "read this timeline of the archive, not the cluster's own"),
         ],

@@ -4,7 +4,7 @@ import { call, steps } from "../api.js";
 import { fill, h } from "../dom.js";
 import { putBack } from "../editing.js";
 import { size } from "../format.js";
-import { COST } from "../past.js";
+import { COST, authorsOf } from "../past.js";
 import { diffBlock } from "../values.js";
 import { badge, button, card, changeBadge, empty, notice, writeButton } from "../widgets.js";
 import { loader } from "../work.js";
@@ -13,7 +13,7 @@ const VERSIONS_PER_LOAD = 20;
 const UNREAD = `The history may have versions from before a deletion of this key. ${COST}`;
 
 export function historyList(key, current, signal) {
-  const [list, rest] = [h("div.stack"), h("div")];
+  const [list, rest, note] = [h("div.stack"), h("div"), h("small")];
   let before = 0;
   let whole = false;
 
@@ -23,22 +23,30 @@ export function historyList(key, current, signal) {
   }
 
   async function load({ signal }) {
-    let count = 0;
-    for await (const version of steps("history", { key, before, limit: VERSIONS_PER_LOAD, whole }, signal)) {
-      if (version.needs_scan) return void fill(rest, notice("plain", UNREAD, button("Read all history", readAll)));
-      list.append(versionCard(key, version, current));
-      if (version.cut) return void list.append(notice("plain", "Older versions have been compacted."));
-      before = version.revision;
-      count++;
-    }
-    if (!before) list.append(h("div.card", empty("The cluster has no version of this key.")));
-    return count === VERSIONS_PER_LOAD;
+    const places = new Map(); // for the author of each revision
+    const hasMore = await loadVersions(places, signal);
+    const changes = [...places.keys()].map((revision) => [key, revision]);
+    const texts = changes.length ? await authorsOf(changes, note, signal) : [];
+    [...places.values()].forEach((place, at) => fill(place, texts[at]));
+    return hasMore;
   }
 
-  return [list, fill(rest, loader(signal, load))];
+  async function loadVersions(places, signal) {
+    for await (const version of steps("history", { key, before, limit: VERSIONS_PER_LOAD, whole }, signal)) {
+      if (version.needs_scan) return void fill(rest, notice("plain", UNREAD, button("Read all history", readAll)));
+      places.set(version.revision, h("small"));
+      list.append(versionCard(key, version, current, places.get(version.revision)));
+      if (version.cut) return void list.append(notice("plain", "Older versions have been compacted."));
+      before = version.revision;
+    }
+    if (!before) list.append(h("div.card", empty("The cluster has no version of this key.")));
+    return places.size === VERSIONS_PER_LOAD;
+  }
+
+  return [list, fill(rest, loader(signal, load)), note];
 }
 
-function versionCard(key, version, current) {
+function versionCard(key, version, current, author) {
   const { revision } = version;
   const ask = async () => putBack(await call("get", { key, revision: version.read_at }), current);
   const restore = version.restorable && writeButton("Put back", ask, { label: `Put back revision ${revision}` });
@@ -48,6 +56,7 @@ function versionCard(key, version, current) {
       `Revision ${revision}`,
       changeBadge(version.change),
       version.size !== null && h("small.optional", size(version.size)),
+      author,
     ),
     revision === current?.mod_revision ? badge("current") : restore,
     diffBlock(version.diff, version.leases),

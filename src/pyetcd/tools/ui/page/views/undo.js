@@ -4,7 +4,7 @@ import { call, session, steps } from "../api.js";
 import { dialog, showDiff } from "../dialogs.js";
 import { fill, h, update } from "../dom.js";
 import { number, plural } from "../format.js";
-import { partOfHistory } from "../past.js";
+import { authorsOf, partOfHistory } from "../past.js";
 import { rightsNotice, scope, separator } from "../prefixes.js";
 import { go, href, reload } from "../routes.js";
 import { difference } from "../values.js";
@@ -54,7 +54,7 @@ export function undoView({ prefix = "", revision = "", one_key, archived }, sign
   ];
 }
 
-function momentColumns() {
+function momentColumns(authors) {
   function what({ created, changed, deleted, is_one_key }) {
     const counted = (count, verb, tone) =>
       count > 0 && badge(is_one_key && count === 1 ? verb : `${verb} ${plural(count, is_one_key || verb === "changed" ? "time" : "key")}`, tone);
@@ -65,30 +65,37 @@ function momentColumns() {
     ["Revisions", ({ first, last }) => (first === last ? first : `${first} to ${last}`), ".narrow.muted.optional"],
     ["What happened", what, ".narrow"],
     ["Keys", (moment) => h("code", moment.keys, !moment.is_one_key && "*"), ".wide"],
+    authors.size > 0 && ["First change", ({ first }) => h("small", authors.get(first)), ".third"],
     ["", (moment) => h("a", { href: back(moment) }, "Go back to before this"), ".narrow"],
   ];
 }
 
 function showMoments(body, prefix, whole, signal) {
-  const [found, rest] = [h("div.stack"), h("div")];
-  const columns = momentColumns();
+  const [found, rest, note] = [h("div.stack"), h("div"), h("small")];
+  function show({ latest, large_deletions }, authors = new Map()) {
+    const columns = momentColumns(authors);
+    update(
+      found,
+      large_deletions.length > 0 && card("Large deletions", null, table(columns, large_deletions, ".events")),
+      latest.length > 0 &&
+        card("Latest changes", !authors.size && h("small", "etcd records revisions, not times"), table(columns, latest, ".events")),
+    );
+  }
   async function load({ signal: stoppable, report }) {
     let step;
     for await (step of steps("moments", { prefix, separator: separator(), whole }, stoppable)) {
-      const { latest, large_deletions } = step.result;
       report(step);
-      update(
-        found,
-        large_deletions.length > 0 && card("Large deletions", null, table(columns, large_deletions, ".events")),
-        latest.length > 0 &&
-          card("Latest changes", h("small", "etcd records revisions, not times"), table(columns, latest, ".events")),
-      );
+      show(step.result);
     }
     if (!found.firstChild) fill(found, h("div.card", empty("No change was found under this prefix.")));
     fill(rest, partOfHistory(step.result.replayed, () => showMoments(body, prefix, true, signal)));
+    const changes = [...step.result.large_deletions, ...step.result.latest].map((each) => [each.first_key, each.first]);
+    if (!changes.length) return;
+    const texts = await authorsOf(changes, note, stoppable);
+    show(step.result, new Map(texts.map((text, at) => [changes[at][1], text])));
   }
-  const archive = ["For older changes, ", h("code", "etcdctl archive log"), " gives the times and revisions."];
-  fill(body, loader(signal, load, "Reading history"), rest, found, session.has_archive && h("small", archive));
+  const archive = ["For older changes, ", h("code", "etcdctl archive log"), " gives the users, times and revisions."];
+  fill(body, loader(signal, load, "Reading history"), rest, found, note, session.has_archive && h("small", archive));
 }
 
 function showPlan(body, wish, signal) {

@@ -1,0 +1,87 @@
+"""Asks the archive who made the changes that `get --history` and the page show."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.archive_source import is_continued, reading
+from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.exits import Exit
+from pyetcd.explore import Refused, key_text
+from pyetcd.server.archive.catalog import read_catalogs
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.objects import open_objects
+from pyetcd.server.archive.times import shown
+from pyetcd.server.archive.writes import HOWS, Author, Authors
+
+
+def name_text(user: str) -> str:
+    return key_text(user.encode())
+
+
+def author_text(author: Author) -> str:
+    return f"by {name_text(author.user)} ({HOWS[author.how]})" if author.user else f"({HOWS[author.how]})"
+
+
+def users_note(authors: set[Author]) -> str:
+    """Say how to get users, if authentication was off for all. The end of a lease has no user anyway."""
+    if {each.user for each in authors if each.how != "lease_end"} != {""}:
+        return ""
+    return "These changes name no user. They do once authentication is on; see `etcdctl auth enable`."
+
+
+class Lookups:
+    """Describes changes, if the archive can be read. It never fails or waits: `note` says what is missing."""
+
+    def __init__(self, call: Invocation, settings: Settings, *, doubts_timeline: bool = False) -> None:
+        """Pass `doubts_timeline` if --timeline may name one in which the revisions mean other changes."""
+        self._authors: Authors | None = None
+        self._trouble = ""
+        self._has_unknown = False
+        self._found: set[Author] = set()
+        with self._noting_trouble(), reading(call, settings, waits=False) as source:
+            if doubts_timeline and not is_continued(source, settings):
+                raise Refused(f"no member says that timeline {source.timeline} is this cluster's")
+            [catalog] = read_catalogs(open_objects(source.location, source.key_file), source.timeline)
+            self._authors = Authors(catalog)
+
+    @contextmanager
+    def _noting_trouble(self) -> Iterator[None]:
+        try:
+            yield
+        except (Exit, ArchiveError, Refused) as error:
+            self._authors = None
+            self._trouble = (error.message if isinstance(error, Exit) else str(error)).partition("\n")[0]
+
+    @property
+    def is_open(self) -> bool:
+        return self._authors is not None
+
+    @property
+    def note(self) -> str:
+        if self._trouble:
+            return f"An archive (etcd --archive) would tell who made each change, and when: {self._trouble}"
+        if self._has_unknown:
+            return "An unknown author is not archived yet, no longer, or shown only by `etcdctl archive log`."
+        return users_note(self._found)
+
+    def of(self, revision: int, key: bytes, value: bytes | None) -> dict[str, str]:
+        """Return a change's `user`, `time` and `how` as far as they are known, and a `text` for people."""
+        found = None
+        with self._noting_trouble():
+            found = self._authors and self._authors.of(revision, key, value)
+        if not self.is_open:
+            return {}
+        if not found:
+            self._has_unknown = True
+            return {"text": "author unknown"}
+        author, unix_ms = found
+        self._found.add(author)
+        text = f"at {shown(unix_ms)} {author_text(author)}"
+        return {"time": shown(unix_ms), **author_fields(author), "text": text}
+
+
+def author_fields(author: Author) -> dict[str, str]:
+    return {name: value for name, value in author._asdict().items() if value}

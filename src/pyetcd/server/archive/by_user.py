@@ -1,0 +1,61 @@
+"""Finds the keys that one user has changed, what they were before, and who has changed them since."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from pyetcd.server.archive.batches import Moment
+from pyetcd.server.archive.catalog import Catalog, RestorePoint, described, find
+from pyetcd.server.archive.errors import ArchiveError
+from pyetcd.server.archive.fetching import Advance
+from pyetcd.server.archive.history import changes_made
+from pyetcd.server.archive.replay import Wish, replay_from, scratch_database
+from pyetcd.server.archive.writes import Author
+from pyetcd.store.mvcc.store import Store
+
+
+@dataclass(slots=True)
+class Touched:
+    """A key's record `before` the user's first change, if any, and the last `other` author after it."""
+
+    before: bytes | None
+    other: Author | None = None
+
+
+class Traces(NamedTuple):
+    """The keys that the user has `touched`, and the `mod_revisions` of all changed keys that still exist."""
+
+    touched: dict[bytes, Touched]
+    mod_revisions: dict[bytes, int]
+
+
+def traces_of(user: str, catalog: Catalog, prefix: bytes, revisions: range, advance: Advance) -> Traces:
+    """Replay the `revisions`. Raise ArchiveError unless the archive has all of them."""
+    found = Traces({}, {})
+
+    def note(store: Store, entry: bytes, moment: Moment) -> None:
+        if moment.revision not in revisions or not (changes := changes_made(store, entry, moment, prefix)):
+            return
+        for key in (*changes.deleted, *changes.put):
+            if changes.author.user != user:
+                if key in found.touched:
+                    found.touched[key].other = changes.author
+            elif key not in found.touched:
+                found.touched[key] = Touched(store.record_at(key, moment.revision - 1))
+            if store.record_bytes(key):
+                found.mod_revisions[key] = moment.revision
+            else:
+                found.mod_revisions.pop(key, None)
+
+    target = find([catalog], revisions.stop - 1)
+    window = target.window
+    if window.start.revision >= revisions.start:
+        raise ArchiveError(
+            f"the archive has all changes only after {described(window.start)}, "
+            f"so it cannot tell who made those after revision {revisions.start - 1}"
+        )
+    base = RestorePoint(window, target.entry, revisions.start - 1).base()
+    with scratch_database() as path:
+        replay_from(base, target, path, Wish(changed=note), lambda replay: None, advance)
+    return found

@@ -1,0 +1,161 @@
+"""Reads who asked for an archived write and how, and finds the write that made a revision.
+
+Go members and ours put the user into an entry's header, whether a token or a certificate named it. The
+leader ends an expired lease with the same entry as root does, so the two cannot be told apart.
+
+An entry does not say whether it made a revision: it may have failed, or found nothing to delete. But a batch
+says how many revisions its entries have made together, and that usually leaves one choice.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import Final, NamedTuple, TypeAlias
+
+from google.protobuf.message import DecodeError
+
+from pyetcd.member.applying.state import NoRequest, decode
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest
+from pyetcd.server.archive.batches import AppliedEntries, Moment
+from pyetcd.server.archive.catalog import Catalog
+from pyetcd.server.archive.errors import Unusable
+from pyetcd.store.auth.caller import ANONYMOUS
+from pyetcd.store.auth.entries import EntryCallers
+from pyetcd.store.auth.store import ROOT
+from pyetcd.store.mvcc.ranges import upper_end
+
+Operation: TypeAlias = PutRequest | DeleteRangeRequest | LeaseRevokeRequest
+
+HOWS: Final = {  # for programs, and for people
+    "put": "put",
+    "delete": "deletion",
+    "delete_range": "deletion of a range",
+    "txn": "transaction",
+    "lease_revoke": "revocation of a lease",
+    "lease_end": "expiry of a lease, or its revocation by root",
+}
+
+_callers = EntryCallers()
+
+
+class Author(NamedTuple):
+    """Who made a change, or "" if its entry names nobody for certain. `how` is one of HOWS."""
+
+    user: str
+    how: str
+
+
+class Write(NamedTuple):
+    """An entry that may make a revision. If it does, all `operations` run, unless it `has_alternatives`."""
+
+    author: Author
+    operations: list[Operation]
+    has_alternatives: bool = False
+
+
+def write_in(entry: bytes) -> Write | None:
+    """Return the write in an entry, or None if the entry cannot change a key."""
+    try:
+        request = decode(entry).request
+    except (DecodeError, EtcdError, NoRequest):
+        return None
+    if isinstance(request, PlainPut | PlainUpdate | PlainPuts):
+        request = request.message()
+    caller = _callers.of(entry)
+    if isinstance(request, PutRequest):
+        return Write(Author(caller.name, "put"), [request])
+    if isinstance(request, DeleteRangeRequest):
+        return Write(Author(caller.name, "delete_range" if request.range_end else "delete"), [request])
+    if isinstance(request, LeaseRevokeRequest):
+        is_clients = caller.name not in ("", ROOT) or caller.encoded == ANONYMOUS.encoded
+        return Write(
+            Author(caller.name, "lease_revoke") if is_clients else Author("", "lease_end"), [request]
+        )
+    if isinstance(request, TxnRequest) and (branches := _writing_branches(request)):
+        operations = [operation for branch in branches for operation in branch]
+        is_nested = any(each.HasField("request_txn") for each in (*request.success, *request.failure))
+        return Write(Author(caller.name, "txn"), operations, is_nested or len(branches) > 1)
+    return None
+
+
+def _writing_branches(txn: TxnRequest) -> list[list[Operation]]:
+    """Return the puts and deletions of each branch that has some, at any depth."""
+    branches: list[list[Operation]] = []
+    waiting = [txn]
+    for each in waiting:  # the list grows as nested transactions are found
+        for branch in (each.success, each.failure):
+            waiting += [one.request_txn for one in branch if one.HasField("request_txn")]
+            kinds = ((one, one.WhichOneof("request")) for one in branch)
+            branches.append(
+                [getattr(one, kind) for one, kind in kinds if kind in ("request_put", "request_delete_range")]
+            )
+    return list(filter(None, branches))
+
+
+def writes_in(entries: Iterable[bytes]) -> list[Write]:
+    return list(filter(None, map(write_in, entries)))
+
+
+def covers(deletion: DeleteRangeRequest, key: bytes) -> bool:
+    if not deletion.range_end:
+        return key == deletion.key
+    end = upper_end(deletion.range_end)
+    return deletion.key <= key and (end is None or key < end)
+
+
+class Authors:
+    """Looks up single changes that the cluster has told of. That reads a few segments, and no base."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._segment = lru_cache(1)(catalog.segment)
+        self._writes = lru_cache(1)(_writes_after)
+
+    def of(self, revision: int, key: bytes, value: bytes | None) -> tuple[Author, int] | None:
+        """Return who put this value or, for None, deleted the key, and the time in Unix milliseconds.
+
+        Return None if the archive lacks that change, or if writes of different authors could have made it.
+        """
+        try:
+            for before, batch in self._batches_with(revision):
+                writes = self._writes(batch, before.entry)
+                first = revision - before.revision - 1
+                last = len(writes) - 1 - (batch.revision - revision)
+                authors = {
+                    each.author for each in writes[first : max(last + 1, 0)] if _fits(each, key, value)
+                }
+                return (authors.pop(), batch.unix_ms) if len(authors) == 1 else None
+        except Unusable:
+            pass  # the catalog has noted it
+        return None
+
+    def _batches_with(self, revision: int) -> Iterator[tuple[Moment, AppliedEntries]]:
+        """Yield each batch that has made a revision, with the moment before it."""
+        catalog = self._catalog
+        for run in catalog.runs():
+            if run.start.revision < revision <= run.end.revision:
+                at = bisect_left(
+                    run.numbers, revision, key=lambda number: catalog.header(number).end.revision
+                )
+                segment, batches = self._segment(run.numbers[at])
+                at = bisect_left(batches, revision, key=lambda batch: batch.revision)
+                yield batches[at - 1].end if at else segment.start, batches[at]
+
+
+def _writes_after(batch: AppliedEntries, entry: int) -> list[Write]:
+    return writes_in(batch.entries_after(entry))
+
+
+def _fits(write: Write, key: bytes, value: bytes | None) -> bool:
+    """Return whether a write can have put this value or, for None, deleted the key."""
+    for each in write.operations:
+        if isinstance(each, PutRequest):
+            if value is not None and each.key == key and (each.ignore_value or each.value == value):
+                return True
+        elif value is None and (isinstance(each, LeaseRevokeRequest) or covers(each, key)):
+            return True
+    return False
