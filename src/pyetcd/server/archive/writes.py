@@ -23,9 +23,9 @@ from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest, PutRequ
 from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.catalog import Catalog
 from pyetcd.server.archive.errors import Unusable
+from pyetcd.store.auth.access import ROOT
 from pyetcd.store.auth.caller import ANONYMOUS
 from pyetcd.store.auth.entries import EntryCallers
-from pyetcd.store.auth.store import ROOT
 from pyetcd.store.mvcc.ranges import upper_end
 
 Operation: TypeAlias = PutRequest | DeleteRangeRequest | LeaseRevokeRequest

@@ -53,7 +53,7 @@ class Lookups:
             yield
         except (Exit, ArchiveError, Refused) as error:
             self._authors = None
-            self._trouble = (error.message if isinstance(error, Exit) else str(error)).partition("\n")[0]
+            self._trouble = str(error.message if isinstance(error, Exit) else error).partition("\n")[0]
 
     @property
     def is_open(self) -> bool:
