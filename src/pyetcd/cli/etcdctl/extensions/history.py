@@ -45,7 +45,7 @@ def show(call: Invocation, session: Session, request: Message) -> None:
         raise Exit(ERROR, str(error)) from None
     if compacted:
         view.compacted(compacted)
-    if lookups and lookups.note:
+    if lookups and lookups.note and (isinstance(view, _Text) or call.on("from")):
         flush()
         print(lookups.note, file=sys.stderr)
 
