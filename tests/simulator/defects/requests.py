@@ -78,6 +78,21 @@ IMAGINED = (
         ),
         schedule="paused_leader",
     ),
+    defect(
+        "a quota keeps its former sizes after a snapshot",
+        ("member/assembly/reacting.py", "        self.limits.measure_anew()\n", ""),
+        schedule="limits_follow_entries_and_snapshots",
+    ),
+    defect(
+        "a quota does not learn of deletions",
+        ("store/mvcc/index.py", "self.on_size(key, 0)", "pass"),
+        schedule="limits_follow_entries_and_snapshots",
+    ),
+    defect(
+        "a quota keeps its first value",
+        ("member/limiting/limits.py", "known.change(limit)", "pass"),
+        schedule="limits_follow_entries_and_snapshots",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

@@ -37,6 +37,7 @@ PILOTED_EVERY = 8  # the seeds that are its multiples run with `--autopilot`
 PRIORITIES_EVERY = 5  # and those with `--leader-priority`
 SHORT_STALLS_EVERY = 3  # and those with a `--disk-stall-limit` that most faults of disks reach
 REPLICAS_EVERY = 3  # and the seeds after those have replicas, if a machine is spare
+TEAMS_EVERY = 3  # and the seeds before those change stored limits
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
@@ -138,6 +139,8 @@ def draw(seed: int, seconds: float) -> Plan:
     if seed % REPLICAS_EVERY == 1 and plan.size < MACHINES:
         loads = plan.loads | {"replicas", "clients", "echo"}
         plan = replace(plan, loads=loads, settings={**plan.settings, "max_learners": MACHINES - 1})
+    if (seed + 1) % TEAMS_EVERY == 0:
+        plan = replace(plan, loads=plan.loads | {"teams"})
     if choice.random() < 0.6:
         plan = replace(plan, loads=plan.loads | {"Go's client"})
     if plan.size >= 3 and not settings["unsafe_no_fsync"] and choice.random() < 0.5:

@@ -34,6 +34,7 @@ from tests.simulator.loads.modelled import Modelled
 from tests.simulator.loads.moved_watches import MovedWatches
 from tests.simulator.loads.probes import Monitor
 from tests.simulator.loads.read_after_write import Echo
+from tests.simulator.loads.teams import Teams
 from tests.simulator.loads.upkeep import Operator
 from tests.simulator.loads.users import Users
 from tests.simulator.runs import plan
@@ -182,6 +183,7 @@ class Run:
             busy.append(self.modelled)
         busy += [*self.clients, *self.holders]
         busy += [Echo(around, cluster)] if "echo" in loads else []
+        busy += [Teams(around, machines)] if "teams" in loads else []
         busy += [MovedWatches(around, machines)] if "Go's client" in loads else []
         busy += [Strays(around, cluster)] if "strays" in loads else []
         busy += [Mistakes(around, cluster, self._misconfigured)] if "mistakes" in loads else []

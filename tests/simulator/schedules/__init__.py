@@ -26,6 +26,7 @@ MODULES = (
     "healing_limits",
     "healing_decisions",
     "quota",
+    "teams",
     "slow_disks",
     "slow_spells",
     "differing_data",
