@@ -175,7 +175,9 @@ class FullPrefix(Condition):
     checks = frozenset({"refusals"})
 
     def prepare(self) -> None:
-        self.victim.kind, self.victim.flags["prefix-quota"] = OURS, "/app/=10kB"
+        self.victim.kind = OURS
+        for member in self.cluster.members:  # Go etcd ignores the variable, but would refuse the flag
+            member.variables["ETCD_PREFIX_QUOTA"] = "/app/=10kB"
 
     def bring_about(self) -> None:
         client = self.connect(self.victim)

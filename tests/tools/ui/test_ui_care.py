@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -81,16 +80,8 @@ def test_every_view_names_a_refused_prefix_but_public_metrics_do_not(
 ) -> None:
     tab.visit("keys")
     root.put("/app/a", bytes(980))
-
-    def grow() -> None:
-        """A measurement that began while the first put was under way misses it, and the next one has it."""
-        end = time.monotonic() + SECONDS
-        while time.monotonic() < end:
-            root.put("/app/b", bytes(500))
-            root.delete("/app/b")
-
     with pytest.raises(NoSpace):
-        grow()
+        root.put("/app/b", bytes(500))
     tab.sees('Writes under "/app/" have been refused since 20')
     expect(tab.page.locator(".status")).to_contain_text("Refusing writes")
     public = fetch(f"{member.client_url}/metrics", None, SECONDS)
@@ -98,6 +89,8 @@ def test_every_view_names_a_refused_prefix_but_public_metrics_do_not(
         True,
         False,
     )
+    tab.visit("space")
+    expect(tab.card("Limits")).to_contain_text('the prefix "/app/" uses 99% of its live-bytes limit')
     root.delete("/app/a")
     expect(tab.page.locator(".status")).to_contain_text("Healthy")
 

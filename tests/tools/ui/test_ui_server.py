@@ -102,8 +102,8 @@ def test_without_write_the_process_refuses_all_but_these_reads(flags: list[str],
         assert "--write" in ui.act("save", **SAVE).text
     assert " ".join(sorted(allowed)) == (
         "about accounts change_diff changes check compare compared_diff conflict convert count_keys "
-        "deleted_keys export findings follow get history lease leases list_keys locks moments overview "
-        "plan_undo reports rights search show snapshot space tidy undo_diff undo_rows who_may"
+        "deleted_keys export findings follow get history lease leases limits list_keys locks moments "
+        "overview plan_undo reports rights search show snapshot space tidy undo_diff undo_rows who_may"
     )
     assert not root.exists("k")
 

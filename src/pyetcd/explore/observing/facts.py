@@ -252,6 +252,7 @@ class Observed:
     unreadable: tuple[int, ...] = ()  # the members that met damage while they computed their hashes
     endpoints: tuple[Seen, ...] = ()  # those that the client was given
     roles: Mapping[str, Sequence[Permission]] = field(default_factory=dict)
+    stores_limits: bool = False  # by the keys, which is all that tells if no member enforces them
 
     @property
     def voters(self) -> list[Seen]:

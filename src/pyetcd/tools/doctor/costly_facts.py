@@ -21,6 +21,7 @@ from pyetcd.client.errors import AuthenticationFailed, Compacted, EtcdError, Per
 from pyetcd.explore import Progress
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.observing.facts import Observed, Seen
+from pyetcd.explore.observing.limit_use import STORED, stores_limits
 from pyetcd.explore.observing.observer import Observer
 from pyetcd.proto.errors import CORRUPT, USER_NOT_FOUND
 from pyetcd.tools.doctor import handshakes
@@ -63,6 +64,7 @@ def observe(client: Client, effort: Effort = Effort.BOUNDED, *, seconds: float =
             (_with_hashes, NOT_HASHED),
             (_with_space, "The keys were not read"),
             (_with_roles, _NO_ROLES),
+            (_with_limits, "The limits were not read"),
         ):
             try:
                 observed = step(observed, observer, effort)
@@ -235,6 +237,14 @@ def _with_space(observed: Observed, observer: Observer, effort: Effort) -> Obser
         if is_over_budget and effort is not Effort.FULL:
             break
     return replace(observed, space=scan)
+
+
+def _with_limits(observed: Observed, observer: Observer, effort: Effort) -> Observed:
+    """Look for keys of limits, unless a member's metrics tell of them."""
+    current = _up_to_date(observed)
+    if not current or any(seen.metrics.series(STORED) for seen in current):
+        return observed
+    return replace(observed, stores_limits=stores_limits(observer.client_at(current[0].endpoint)))
 
 
 def _with_roles(observed: Observed, observer: Observer, effort: Effort) -> Observed:

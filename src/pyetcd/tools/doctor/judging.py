@@ -7,7 +7,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from pyetcd.explore.observing.facts import Observed
-from pyetcd.tools.doctor.checks import data, members, moving, permissions, replicas, serving, surroundings
+from pyetcd.tools.doctor.checks import (
+    data,
+    limits,
+    members,
+    moving,
+    permissions,
+    replicas,
+    serving,
+    surroundings,
+)
 from pyetcd.tools.doctor.checks.wording import UNSEEN, names
 from pyetcd.tools.doctor.findings import Finding, Report
 
@@ -19,6 +28,8 @@ CHECKS = (
     serving.commits,
     serving.refusals,
     serving.endpoints,
+    limits.limits,
+    limits.flags,
     members.learners,
     replicas.replicas,
     replicas.room,

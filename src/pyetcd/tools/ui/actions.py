@@ -40,6 +40,7 @@ READS: Final = _by_name(
     cluster.leases,
     cluster.lease,
     cluster.locks,
+    cluster.limits,
     editor.check,
     editor.convert,
     editor.tidy,

@@ -14,6 +14,7 @@ from pyetcd.client.semaphores import queue_of
 from pyetcd.explore.holders import is_contender
 from pyetcd.explore.metrics import HAS_ARCHIVE
 from pyetcd.explore.observing.facts import Seen
+from pyetcd.explore.observing.limit_use import limit_use, stores_limits
 from pyetcd.explore.observing.overview import overview_of
 from pyetcd.tools import doctor
 from pyetcd.tools.doctor.checks.data import size
@@ -28,7 +29,15 @@ MAINTENANCE_SECONDS: Final = 600.0  # for a compaction or a defragmentation
 LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 FAILURE_SECONDS: Final = 60.0  # a failed check warns this long, and is then only named in the verdict
-THOROUGH_FACTS: Final = ("hashes", "certificates", "unchecked", "failed", "unreadable", "roles")
+THOROUGH_FACTS: Final = (
+    "hashes",
+    "certificates",
+    "unchecked",
+    "failed",
+    "unreadable",
+    "roles",
+    "stores_limits",
+)
 
 
 def latest(context: Context) -> doctor.Observed:
@@ -90,6 +99,11 @@ def overview(context: Context) -> object:
         "serves": any(seen.serves for seen in observed.endpoints),
         "has_archive": context.has_archive,
     }
+
+
+def limits(context: Context) -> list[str]:
+    """Say who is near a limit, and which members enforce none."""
+    return limit_use(replace(latest(context), stores_limits=stores_limits(context.client))).sentences
 
 
 def _problem_of(seen: Seen) -> str | None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sys
-from dataclasses import asdict, astuple
+from contextlib import closing
+from dataclasses import asdict, astuple, replace
 from typing import Literal
 
 from pyetcd import explore
@@ -15,7 +16,9 @@ from pyetcd.cli.etcdctl.formats.output import Printer, emit
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.cli.table import table
+from pyetcd.client.blocking.client import Client
 from pyetcd.explore import Database, Space, Usage, key_text
+from pyetcd.explore.observing.limit_use import LimitUse, limit_use, stores_limits
 
 HISTORIES: tuple[Literal["latest", "all", "none"], ...] = ("latest", "all", "none")
 
@@ -29,14 +32,24 @@ def space(call: Invocation) -> None:
     with exploring.connected(call, "table") as (client, printer):
         work = explore.space(client, prefix, separator=separator, depth=depth, most=most, history=history)
         found = explore.finish(exploring.with_bar(work))
+        limits = _limits(client) if stores_limits(client) else None
     if (read := found.replayed) and not read.is_whole:
         part = f"the latest {read.revisions} of {read.last - read.oldest} revisions"
         print(f"Warning: history is estimated from {part}; --history=all reads all.", file=sys.stderr)
     if isinstance(printer, JsonPrinter):
-        printer.show(asdict(found))
+        printer.show(asdict(found) | ({"limits": asdict(limits)} if limits else {}))
     else:
         _show(found, printer)
+        if limits:
+            lines = limits.sentences or ["no limit is nearly used up"]
+            emit("\nLIMITS\n" + "".join(f"{line}\n" for line in lines))
     exploring.fail_if_restricted(found.restricted)
+
+
+def _limits(client: Client) -> LimitUse:
+    with closing(explore.Monitor(client)) as monitor:
+        monitor.glance()  # which logs in, so that the next sample has the names
+        return limit_use(replace(monitor.glance(), stores_limits=True))
 
 
 def _show(found: Space, printer: Printer) -> None:

@@ -5,6 +5,7 @@
 | `members` | who takes part: the voters and their quorum, links, learners, versions and lag |
 | `replicas` | the members that serve reads and never vote |
 | `serving` | what clients get: one cluster behind all endpoints, and no refused or stalled writes |
+| `limits` | the limits of prefixes and users |
 | `data` | alarms, damage, hashes, size, compaction and the archive |
 | `surroundings` | disks, the network, DNS and certificates |
 | `roles` | the permissions of users' roles |

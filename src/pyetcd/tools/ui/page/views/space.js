@@ -1,6 +1,6 @@
 // Space: what fills the database. The figures grow while the keys are read.
 
-import { steps } from "../api.js";
+import { call, steps } from "../api.js";
 import { fill, h, icon, update } from "../dom.js";
 import { number, percent, plural, size } from "../format.js";
 import { partOfHistory } from "../past.js";
@@ -33,7 +33,18 @@ export function spaceView({ prefix = "" }, signal) {
     fill(progress, loader(signal, load, "Reading history and keys"));
   }
   read(false);
-  return [heading("Space", "What fills the database"), alarmNotice(signal), rightsNotice(signal), progress, basis, body];
+  return [heading("Space", "What fills the database"), alarmNotice(signal), rightsNotice(signal), limitsCard(signal), progress, basis, body];
+}
+
+/** The keys' loader reports a cluster that does not answer, so a failure here shows nothing. */
+function limitsCard(signal) {
+  const place = h("div");
+  const lines = (sentences) => h("div.stack.padded", sentences.map((sentence) => h("p", sentence)));
+  call("limits", {}, signal).then(
+    (sentences) => fill(place, sentences.length > 0 && card("Limits", null, lines(sentences))),
+    () => {},
+  );
+  return place;
 }
 
 function alarmNotice(signal) {
