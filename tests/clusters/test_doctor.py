@@ -319,6 +319,26 @@ def test_a_cure_carries_the_doctors_flags_but_not_its_password(tmp_path: Path) -
         assert "log in with --user" in report.unchecked[-1]
 
 
+def test_a_go_member_stores_limits_and_enforces_none(start: Start) -> None:
+    cluster = start([OURS, GO], 2, unsafe_no_fsync=True)
+    ours, go = cluster.members
+    cluster.move_leader(ours)
+    go.client.put(b".pyetcd/limits/live-bytes//a/", b'{"max": 1000}')
+    go.client.put(b".pyetcd/limits/live-bytes//b/", b"1kB")
+    until(
+        lambda: metrics_of(ours).whole("pyetcd_limits_stored", state="ignored"), "the limits", FOUND_SECONDS
+    )
+    go.client.put(b"/a/1", bytes(2000))  # which our leader does not judge
+    until(lambda: metrics_of(ours).whole("pyetcd_limit_use") == 2004, "its use", FOUND_SECONDS)
+    with pyetcd.connect(ours.client_url, timeout=FOUND_SECONDS) as client:
+        with pytest.raises(pyetcd.NoSpace):
+            client.put("/a/2", "")
+        summaries = [each.summary for each in examine(client, seconds=0).findings if each.check == "limits"]
+    unbound = f"The stored limits do not bind the clients of {go.name}."
+    assert summaries == [unbound, "Some stored limits bind nobody."]
+    cluster.same_hashes()
+
+
 def test_a_prefix_quota_is_not_taken_for_an_autopilot_that_compacts(start: Start) -> None:
     cluster = start([OURS], 1, quota_backend_bytes=8_000_000, prefix_quota="/a/=1MB", unsafe_no_fsync=True)
     for _ in range(42):

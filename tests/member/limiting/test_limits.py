@@ -217,6 +217,23 @@ async def test_a_limit_that_only_counts_refuses_nothing_and_only_root_sees_names
     assert by_kind("pyetcd_limits_exceeded_total", as_root=False) == [4, 4, 2]
 
 
+@with_teams(quota_backend_bytes=3_000_000)
+async def test_a_team_that_rewrites_a_key_as_fast_as_it_can_stops_nobody(t: Teams) -> None:
+    async def errors_of_b_beside_a_flood() -> set[str]:
+        errors = set()
+        for _ in range(50):
+            await t.at_once("a", [sized(b"/a/1", 50_000)] * 4)
+            errors.add(await t.put("b", b"/b/1", 100))
+            await asyncio.sleep(0.2)
+        return errors
+
+    await t.limit(QUOTA._replace(maximum=200_000), WRITES._replace(maximum=100_000))
+    assert await errors_of_b_beside_a_flood() == {""}
+    assert not t.member.alarms.active()
+    assert not await t.ask("root", rpc.DeleteRangeRequest(key=WRITES.key))
+    assert FULL in await errors_of_b_beside_a_flood(), "a quota alone does not bound the history"
+
+
 # The flags
 
 
