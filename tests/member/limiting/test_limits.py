@@ -257,10 +257,10 @@ async def test_only_root_touches_the_keys_of_limits(t: Teams) -> None:
     puts = [put, txn([put]), guarded, txn([READ], [txn([put])])]
     assert await t.at_once("wide", puts) == [DENIED] * 4
     assert not await t.ask("root", put)
-    deletions = [EVERYTHING, rpc.DeleteRangeRequest(key=QUOTA.key), txn([], [txn([EVERYTHING])])]
+    deletions = [EVERYTHING, rpc.DeleteRangeRequest(key=WRITES.key), txn([], [txn([EVERYTHING])])]
     assert await t.at_once("wide", deletions) == [DENIED] * 3
     assert not await t.ask("wide", rpc.DeleteRangeRequest(key=b"/", range_end=b"\0"))
-    assert not await t.ask("wide", rpc.DeleteRangeRequest(key=b"\0", range_end=QUOTA.key))
+    assert not await t.ask("wide", rpc.DeleteRangeRequest(key=b"\0", range_end=b".pyetcd/limits/"))
 
 
 @with_teams(has_users=False)

@@ -39,7 +39,7 @@ class ReservedKeys:
         elif isinstance(request, PlainPuts):
             for put in request.puts:
                 self.check(put, payload, caller)
-        elif not isinstance(request, TxnRequest) or RESERVED in payload or self._exist(RESERVED, None):
+        elif not isinstance(request, TxnRequest) or RESERVED in payload or self._exist():
             self._check_message(request, caller)  # walking a transaction costs more than those two tests
 
     def _check_message(self, request: Request, caller: Caller | None) -> None:
@@ -48,7 +48,7 @@ class ReservedKeys:
                 self._check_put(request.key, request.value, request.lease, caller)
         elif isinstance(request, DeleteRangeRequest):
             end = upper_end(request.range_end) if request.range_end else request.key + b"\0"
-            if self._exist(request.key, end):
+            if request.key < RESERVED_END and (end is None or end > RESERVED) and self._exist():
                 self._require_root(caller)
         elif isinstance(request, TxnRequest):
             for operation in [*request.success, *request.failure]:
@@ -56,11 +56,9 @@ class ReservedKeys:
                 if kind is not None:
                     self._check_message(getattr(operation, kind), caller)
 
-    def _exist(self, start: bytes, end: bytes | None) -> bool:
-        """Return whether a reserved key lies in [start, end)."""
-        start = max(start, RESERVED)
-        last = RESERVED_END if end is None else min(end, RESERVED_END)
-        return start < last and self._store.index.keys.count(start, last) > 0
+    def _exist(self) -> bool:
+        """Return whether there is any reserved key. Asking for a certain one would give its name away."""
+        return self._store.index.keys.count(RESERVED, RESERVED_END) > 0
 
     def _check_put(self, key: bytes, value: bytes, lease: int, caller: Caller | None) -> None:
         self._require_root(caller)

@@ -34,16 +34,16 @@ class StoredLimits:
         return len(self._revisions) - len(self.valid) + surplus
 
     def have_changed(self) -> bool:
-        return self._present_revisions() != self._revisions
+        return self._store.index.now(self._keys()) != list(self._revisions.values())
 
-    def _present_revisions(self) -> dict[bytes, int]:
-        index = self._store.index
-        keys = index.keys.slice(RESERVED, None, min(index.keys.count(RESERVED, RESERVED_END), LIMITS_MAX))
-        return dict(zip(keys, index.now(keys), strict=True))
+    def _keys(self) -> list[bytes]:
+        live = self._store.index.keys
+        return live.slice(RESERVED, None, min(live.count(RESERVED, RESERVED_END), LIMITS_MAX))
 
     def read(self) -> Job[None]:
         """Read the keys that have changed. Nothing is noted unless the job gets to its end."""
-        revisions = self._present_revisions()
+        keys = self._keys()
+        revisions = dict(zip(keys, self._store.index.now(keys), strict=True))
         changed = [key for key, revision in revisions.items() if self._revisions.get(key) != revision]
         valid = {key: limit for key, limit in self.valid.items() if key in revisions}
         for count, key in enumerate(changed, 1):

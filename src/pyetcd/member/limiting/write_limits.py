@@ -78,17 +78,14 @@ class WriteLimits:
 
     def _add(self, costs: Costs, request: Request, caller: Caller | None) -> None:
         if isinstance(request, PlainPut):
-            self._add_put(costs, request.key, len(request.key) + len(request.value), caller)
+            self._add_put(costs, request.key, request.value, caller)
         elif isinstance(request, PlainUpdate):
             self._add(costs, request.put, caller)
         elif isinstance(request, PlainPuts):
             for put in request.puts:
                 self._add(costs, put, caller)
         elif isinstance(request, PutRequest):
-            if request.ignore_value:  # the store writes the present value once more
-                self._add_put(costs, request.key, self._store.record_bytes(request.key), caller, False)
-            else:
-                self._add_put(costs, request.key, len(request.key) + len(request.value), caller)
+            self._add_put(costs, request.key, None if request.ignore_value else request.value, caller)
         elif isinstance(request, TxnRequest):
             dearer = self._branch_costs(request.success, caller)
             for meter, cost in self._branch_costs(request.failure, caller).items():
@@ -104,9 +101,8 @@ class WriteLimits:
                 self._add(costs, getattr(operation, kind), caller)
         return costs
 
-    def _add_put(
-        self, costs: Costs, key: bytes, size: int, caller: Caller | None, may_grow: bool = True
-    ) -> None:
+    def _add_put(self, costs: Costs, key: bytes, value: bytes | None, caller: Caller | None) -> None:
+        """Without a `value`, the store writes the present one again: that makes history, but no growth."""
         meters = self._prefixes.covering(key)
         if not meters or key.startswith(RESERVED):  # no limit may stand in the way of its own change
             return
@@ -116,8 +112,9 @@ class WriteLimits:
             if access is None or not (access.is_root or access.writes.has_key(key)):
                 return
             is_root = access.is_root
+        size = self._store.record_bytes(key) if value is None else len(key) + len(value)
         for meter in meters:
-            if not (is_root and meter.is_stored) and (may_grow or isinstance(meter, Rate)):
+            if not (is_root and meter.is_stored) and (value is not None or isinstance(meter, Rate)):
                 cost = meter.cost(key, size)
                 if cost:
                     costs[meter] = costs.get(meter, 0) + cost
