@@ -387,7 +387,8 @@ async def _check_keeps(
         await disturb(keeper)
         await asyncio.sleep(0.5)
         found = lessor.lookup(lease)
-        assert found and lessor.remaining_seconds(found) > 0, "the lease has run out, even if it is held"
+        assert found, "the lease has ended"
+        assert lessor.remaining_seconds(found) > 0, "the lease has run out, even if it is held"
     assert await stage.get(stage.others(leader)[0], b"leased"), "the lease has ended"
     for task in tasks:
         assert not task.done(), task.exception()
