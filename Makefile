@@ -179,7 +179,7 @@ wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead o
 
 # The pages of bench/results, each with its command. `make bench-latency` writes one of them.
 BENCH_PAGES := headline current kubernetes outages latency quiet tarball mirror waits gets replicas arenas writes
-BENCH_PAGES += large largest large-go large-go-short
+BENCH_PAGES += large largest large-go large-go-short return return-go
 BENCH_REQUESTS := put-1,put-256,get-256,txn-256,list-1000,watch-1000,cluster-put-1,cluster-put-64,cluster-get-64
 BENCH_OTHERS := start,start-throttled,restart,cluster-restart,memory-fresh,memory,memory-watchers,defragment
 BENCH_FAULTS := leader-kill,leader-cut,leader-freeze,leader-disk,follower-cut,follower-link,follower-disk
@@ -202,6 +202,8 @@ bench-large: BENCH = $(BENCH_STORES) --servers pyetcd --megabytes 8192 --memory-
 bench-largest: BENCH = $(BENCH_STORES) --servers pyetcd --members 1 --megabytes 24576 --memory-megabytes 2048 --steps read,steady
 bench-large-go: BENCH = $(BENCH_STORES) --megabytes 4096 --memory-megabytes 7168 $(BENCH_UPKEEP) --steps read,$(BENCH_STEPS)
 bench-large-go-short: BENCH = $(BENCH_STORES) --servers go --megabytes 8192 --memory-megabytes 2048 --step-seconds 180 --steps steady
+bench-return: BENCH = $(BENCH_STORES) --servers pyetcd --megabytes 8192 --memory-megabytes 2048 --step-seconds 900 --steps return
+bench-return-go: BENCH = $(BENCH_STORES) --megabytes 4096 --memory-megabytes 7168 --step-seconds 900 --steps return
 bench-mirror: BENCH = bench.mirror
 bench-gets: BENCH = bench.consistent_gets
 bench-replicas: BENCH = bench.replicas --rounds 3 --seconds 6

@@ -41,10 +41,10 @@ STORED_BYTES = 10_300  # of an object in the database
 POD_GETS = 100  # a second, of pods anywhere in the file
 STEADY_SECONDS = 15.0
 RETRY_SECONDS = 0.5
-READ, STEADY, RESTART, KILL, REPLACE = "read", "steady", "restart", "kill-leader", "replace"
+READ, STEADY, RESTART, RETURN, KILL, REPLACE = "read", "steady", "restart", "return", "kill-leader", "replace"
 CALLS = {"compact": "compact", "hash": "hash", "snapshot": "snapshot", "defragment": "defragment-alone"}
-STEPS = (READ, STEADY, "compact", "hash", "snapshot", RESTART, KILL, REPLACE, "defragment")
-NEED_PEERS = (RESTART, KILL, REPLACE)
+STEPS = (READ, STEADY, "compact", "hash", "snapshot", RESTART, RETURN, KILL, REPLACE, "defragment")
+NEED_PEERS = (RESTART, RETURN, KILL, REPLACE)
 HEADS = (
     "duration, s",
     "MiB read",
@@ -61,7 +61,8 @@ LEGEND = """\
   database at first.
 - `restart` stops and starts one member, and `kill-leader` does so with SIGKILL. `replace` lasts from the
   start of an empty learner, in the place of a follower, until it is promoted.
-- In these three steps, the load goes to the other members. A call fails after 5 s.
+- In `return`, a follower stays down for a while. The duration begins with its start.
+- In these four steps, the load goes to the other members. A call fails after 5 s.
 - The MiB read and the snapshots are those of the member that the step concerns. The peak is the anonymous
   memory of the largest member."""
 
@@ -115,6 +116,11 @@ class Steps:
         elif step == RESTART:
             for member in [*followers, leader]:
                 yield self._under_load(self._without(member), partial(self._restart, member, member.stop))
+        elif step == RETURN:
+            stay_down = partial(self._stay_down, followers[0])
+            yield self._under_load(
+                self._without(followers[0]), partial(self._restart, followers[0], stay_down)
+            )
         elif step == KILL:
             yield self._under_load(followers, partial(self._restart, leader, leader.kill))
         elif step == REPLACE:
@@ -179,6 +185,10 @@ class Steps:
     def _restart(self, member: TlsMember, end: Callable[[], None]) -> Effort:
         end()
         return self._start(member)
+
+    def _stay_down(self, member: TlsMember) -> None:
+        member.stop()
+        time.sleep(self._options.down_seconds)
 
     def _replace(self, old: TlsMember) -> Effort:
         others, new = self._without(old), self._new_member()
@@ -255,11 +265,12 @@ def _method(options: argparse.Namespace) -> str:
             f"It may read, and also write, {disk_limit.BYTES / 1e6:g} MB in {disk_limit.REQUESTS:,} requests "
             "a second. Writes that the kernel flushes by itself escape that limit."
         )
+    down = f" In `{RETURN}`, the member is down for {options.down_seconds:g} s." * (RETURN in options.steps)
     return (
         f"Each member has {objects_in(options.megabytes * MIB, STORED_BYTES):,} keys with {POD_BYTES:,} "
         f"random bytes, written offline, and {memory}. {disk} The load has {options.scale:g} times the "
         f"rates of 5,000 nodes, and {POD_GETS} gets of pods a second. Each step runs once, and may take "
-        f"{options.step_seconds:g} s."
+        f"{options.step_seconds:g} s.{down}"
     )
 
 
@@ -302,6 +313,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--memory-megabytes", type=int, help="limits each member, with its page cache")
     parser.add_argument("--cloud-volume", action="store_true", help="limits each member's disk")
     parser.add_argument("--catchup-entries", type=int, help="the members' --snapshot-catchup-entries")
+    parser.add_argument("--down-seconds", type=float, default=120, help="before a `return` (default 120)")
     parser.add_argument("--scale", type=float, default=0.5, help="of the rates of 5,000 nodes (default 0.5)")
     parser.add_argument("--step-seconds", type=float, default=600, help="the limit of a step (default 600)")
     options = parser.parse_args()

@@ -22,6 +22,7 @@ from bench.workloads import (
 )
 
 MISSED_PUTS = SNAPSHOT_COUNT + 6000  # a leader keeps 5,000 entries before its last snapshot
+BY_SNAPSHOT = "--snapshot-catchup-entries=5000"  # the default; unless it is given, pyetcd uses its disk
 KEPT_SECONDS = 31  # etcd does not trim its log for 30 s after it has sent a snapshot
 RECEIVED = "etcd_network_snapshot_receive_success"
 
@@ -29,7 +30,7 @@ RECEIVED = "etcd_network_snapshot_receive_success"
 def catch_up(settings: Settings) -> Comparison:
     """Measure the time from a follower's start until it has the leader's revision."""
     comparison = Comparison(CATCH_UP, CATCH_UP_TITLE.format(keys=f"{settings.keys:,}"))
-    with both_clusters(settings, MEMBERS) as clusters:
+    with both_clusters(settings, MEMBERS, BY_SNAPSHOT) as clusters:
         for cluster in clusters.values():
             run(settings.programs, cluster.leader(), "fill", clients=8, keys=settings.keys)
         trims_at = dict.fromkeys(clusters, 0.0)

@@ -60,9 +60,12 @@ def both(settings: Settings) -> Iterator[Pair]:
 
 
 @contextmanager
-def both_clusters(settings: Settings, size: int) -> Iterator[dict[str, Cluster]]:
+def both_clusters(settings: Settings, size: int, *flags: str) -> Iterator[dict[str, Cluster]]:
     """One cluster of each kind, running."""
     clusters = {kind: Cluster(kind, settings.programs, size) for kind in KINDS}
+    for cluster in clusters.values():
+        for member in cluster.members:
+            member.flags += flags
     with running(clusters):
         yield clusters
 

@@ -59,7 +59,7 @@ HOT = (
     "store/mvcc/*.py",
     "store/mvcc/watch/*.py",
     "store/storage/bolt/*.py",
-    "store/storage/wal/{frames,log,scan}.py",
+    "store/storage/wal/{frames,log,places,scan}.py",
     "store/storage/{backend,overlay,schema,write_buffer}.py",
 )
 SIMULATED = (

@@ -3,6 +3,8 @@ clients see one etcd and all members hold the same data. Where Go is not install
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.clusters.cluster import until
@@ -69,6 +71,22 @@ def test_the_executable_of_every_member_is_swapped_on_its_directory_and_back(sta
                     cluster.restart(member, kind)
                 cluster.same_hashes()
     cluster.same_hashes()
+
+
+def test_a_go_follower_gets_what_has_left_the_log_cache_from_the_disk(start: Start) -> None:
+    cluster = start([OURS, GO, OURS], 3)
+    leader, behind = cluster.members[0], cluster.members[1]
+    cluster.move_leader(leader)
+    for number in range(3):  # so that the database is larger than what the follower misses
+        leader.client.put(b"ballast/%d" % number, bytes(1_000_000))
+    cluster.same_hashes()
+    behind.kill()
+    with ThreadPoolExecutor(16) as writers:
+        list(writers.map(lambda number: leader.client.put(b"many/%d" % number, b"v"), range(5300)))
+    cluster.restart(behind)
+    cluster.same_hashes()
+    assert leader.output.wait("sending entries from the log on disk")
+    assert not any(member.output.has("sending database snapshot") for member in cluster.members)
 
 
 @either_leads

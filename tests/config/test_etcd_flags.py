@@ -628,3 +628,10 @@ def test_a_byte_order_mark_before_a_variable_is_reported(etcd: Etcd) -> None:
     assert etcd.started(**{"\ufeffETCD_NAME": "a"}).name == "default"
     (warning,) = (line for line in etcd.objects() if "byte order mark" in str(line["msg"]))
     assert warning["variable-name"] == "ETCD_NAME"
+
+
+def test_only_a_given_number_of_catch_up_entries_is_a_bound(etcd: Etcd) -> None:
+    assert etcd.started().given_snapshot_catchup_entries == 0
+    assert etcd.started("--snapshot-catchup-entries=5000").given_snapshot_catchup_entries == 5000
+    assert etcd.started("--snapshot-catchup-entries=0").given_snapshot_catchup_entries == 5000
+    assert etcd.started(ETCD_SNAPSHOT_CATCHUP_ENTRIES="5000").given_snapshot_catchup_entries == 5000

@@ -57,6 +57,14 @@ def test_keys_are_the_flags_names() -> None:
     assert {"name", "Max-Txn-Ops"} <= config.explicit
 
 
+@pytest.mark.parametrize(
+    ("text", "bound"),
+    [(b"", 0), (b"snapshot-catchup-entries: 5000", 5000), (b"Snapshot-CatchUp-Entries: 5000", 5000)],
+)
+def test_a_number_of_catch_up_entries_is_a_bound_even_if_it_is_the_default(text: bytes, bound: int) -> None:
+    assert parse_file(text).given_snapshot_catchup_entries == bound
+
+
 def test_security_and_discovery_have_sections() -> None:
     config = parse_file(
         b"""

@@ -524,6 +524,7 @@ metric pyetcd_database_stall_seconds: gauge
 metric pyetcd_defrag_missing_bytes: gauge
 metric pyetcd_disk_free_bytes: gauge {directory}
 metric pyetcd_disk_stall_limit_seconds: gauge
+metric pyetcd_entries_sent_from_disk_total: counter
 metric pyetcd_flow_control_total: counter {outcome} {reason}
 metric pyetcd_internal_errors_total: counter
 metric pyetcd_log_stall_seconds: gauge

@@ -64,6 +64,13 @@ class State(Enum):
     TAIL_BEYOND_SNAPSHOT = "a start finds entries that a received snapshot has replaced, beyond its index"
     MARKER_UNCOMMITTED = "a start finds a received snapshot's marker without its commit index"
     CHANGES_UNCOMMITTED = "a start finds two changes of members beyond the written commit index"
+    # A leader sends from its disk only entries that are in its log now
+    SENT_FROM_DISK = "a leader sends an entry that has left its cache"
+    REPLACEMENT_SENT_FROM_DISK = "a leader sends such an entry, which has replaced another in its files"
+    EARLIER_START_SENT_FROM_DISK = "a leader sends such an entry, which an earlier start has written"
+    SNAPSHOT_FOR_RETURNING = (
+        "a leader that may use its disk sends a snapshot to a member that has had entries"
+    )
     # A start trusts only what is on the disk
     CACHE_DIFFERS = "a member starts while the page cache has what the disk lacks"
     # The autopilot replaces a member only if it belongs, is wanted, and can write

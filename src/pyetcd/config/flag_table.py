@@ -998,7 +998,8 @@ _FEATURE_FLAGS: Final = (
         ValueKind.UINT,
         field="snapshot_catchup_entries",
         shown=None,
-        help="Applied entries to keep in memory for members that lag.",
+        help="Applied entries to keep in memory for members that lag. If given, a member that lags further "
+        "gets a snapshot, and not the entries from the log on disk.",
     ),
 )
 

@@ -342,6 +342,13 @@ class ServerConfig:
         return self.snapshot_catchup_entries or DEFAULT_SNAPSHOT_CATCHUP_ENTRIES
 
     @property
+    def given_snapshot_catchup_entries(self) -> int:
+        """The lag beyond which the operator wants a snapshot to be sent, or 0 if the flag was not given."""
+        is_changed = self.snapshot_catchup_entries != DEFAULT_SNAPSHOT_CATCHUP_ENTRIES
+        is_given = is_changed or "snapshot-catchup-entries" in map(str.lower, self.explicit)
+        return self.effective_snapshot_catchup_entries if is_given else 0
+
+    @property
     def effective_backend_batch_interval_seconds(self) -> float:
         return self.backend_batch_interval_seconds or 0.1
 

@@ -98,6 +98,7 @@ class Instruments:
                 "pyetcd_database_stall_seconds": lambda: member.stalls.database.seconds,
                 "pyetcd_disk_stall_limit_seconds": lambda: member.config.disk_stall_limit_seconds,
                 "pyetcd_proposals_repeated_total": lambda: member.lost_writes.repeated,
+                "pyetcd_entries_sent_from_disk_total": lambda: member.catch_up.sent_entries,
                 "pyetcd_database_damaged": lambda: int(member.damage() is not None),
                 "pyetcd_defrag_missing_bytes": lambda: member.upkeep.disk.missing_bytes,
                 "etcd_server_slow_apply_total": lambda: times.slow,

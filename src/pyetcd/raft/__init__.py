@@ -89,7 +89,7 @@ from pyetcd.raft.logger import Logger
 from pyetcd.raft.node import Node, Status
 from pyetcd.raft.progress import Progress, ProgressState
 from pyetcd.raft.ready import Ready
-from pyetcd.raft.storage import MemoryStorage, Storage
+from pyetcd.raft.storage import MemoryStorage, OlderEntries, Storage
 from pyetcd.raft.types import (
     NONE,
     ConfState,
@@ -127,6 +127,7 @@ __all__ = [
     "Message",
     "MessageType",
     "Node",
+    "OlderEntries",
     "PeerNotFound",
     "Progress",
     "ProgressState",

@@ -14,6 +14,7 @@ from pyetcd.raft.config import Config, ReadOnlyOption
 from pyetcd.raft.errors import InvariantBroken
 from pyetcd.raft.log import RaftLog
 from pyetcd.raft.reads import ReadQueue
+from pyetcd.raft.storage import OlderEntries
 from pyetcd.raft.tracker import Tracker
 from pyetcd.raft.types import NO_LIMIT, NONE, HardState, Message, MessageType, ReadState, Role, SoftState
 
@@ -46,6 +47,7 @@ class Raft:
         "max_message_bytes",
         "max_uncommitted_bytes",
         "messages",
+        "older",
         "pending_conf_index",
         "postponed_reads",
         "pre_vote",
@@ -85,6 +87,7 @@ class Raft:
         self.read_states: list[ReadState] = []
 
         # Leader state
+        self.older: OlderEntries | None = None
         self.transferee = NONE  # the target of a leadership transfer
         self.pending_conf_index = 0  # no further membership change may be proposed before this is applied
         self.uncommitted_bytes = 0  # payload proposed in this term and not yet applied; may be too low

@@ -15,8 +15,8 @@ from pyetcd.raft.replication import (
     append,
     broadcast_append,
     broadcast_heartbeat,
+    fill_window,
     maybe_commit,
-    maybe_send_append,
     number_and_append,
     send_append,
 )
@@ -139,8 +139,7 @@ def handle_append_response(raft: Raft, message: Message, progress: Progress) -> 
         return
     if not committed and progress.can_raise_commit(raft.log.committed):
         send_append(raft, follower)
-    while maybe_send_append(raft, follower, progress, send_if_empty=False):
-        pass  # the window has room again: fill it
+    fill_window(raft, follower, progress)
     if follower == raft.transferee and progress.match == raft.log.last_index():
         raft.logger.info(f"{raft.id:x} sent MsgTimeoutNow to {follower:x} after received MsgAppResp")
         _send_timeout_now(raft, follower)
@@ -160,7 +159,9 @@ def _handle_append_rejection(raft: Raft, message: Message, progress: Progress) -
     )
     hint = message.reject_hint
     if message.log_term:
-        hint, _ = raft.log.find_conflict_by_term(hint, message.log_term)
+        hint, our_term = raft.log.find_conflict_by_term(hint, message.log_term)
+        if not our_term and raft.older is not None:
+            hint = min(hint, raft.older.last_index_of(message.log_term))
     if progress.rejected(message.index, hint):
         raft.logger.debug(f"{raft.id:x} decreased progress of {follower:x} to [{progress}]")
         if progress.state is REPLICATE:
@@ -173,8 +174,7 @@ def handle_heartbeat_response(raft: Raft, message: Message, progress: Progress) 
     progress.paused = False
     if message.index and raft.log.matches(message.index, message.log_term):
         progress.note_receipt(message.index)
-        while maybe_send_append(raft, message.from_, progress, send_if_empty=False):
-            pass
+        fill_window(raft, message.from_, progress)
     if progress.match < raft.log.last_index() or progress.state is PROBE:
         send_append(raft, message.from_)
     if raft.lease_reads or not message.context:

@@ -12,8 +12,10 @@ from pyetcd.raft.config import Config
 from pyetcd.raft.errors import InvariantBroken
 from pyetcd.raft.progress import Progress
 from pyetcd.raft.ready import Ready
+from pyetcd.raft.replication import fill_window
 from pyetcd.raft.roles import become_follower
 from pyetcd.raft.step import applied, step, tick
+from pyetcd.raft.storage import OlderEntries
 from pyetcd.raft.tracker import Configuration
 from pyetcd.raft.types import (
     APPEND_THREAD,
@@ -188,6 +190,16 @@ class Node:
         `receipt_term` receipts for such entries. etcd-raft does neither."""
         self._applies_unstable = applies_unstable
         self._raft.receipt_term = receipt_term
+
+    def use_older_entries(self, older: OlderEntries) -> None:
+        """Ask `older` before sending a snapshot."""
+        self._raft.older = older
+
+    def report_older_entries(self, id: int) -> None:
+        """Report that the older entries for `id` have been fetched, or are gone."""
+        progress = self.progress().get(id)
+        if progress is not None:
+            fill_window(self._raft, id, progress)
 
     def report_unreachable(self, id: int) -> None:
         """Report that recent messages to `id` were lost."""

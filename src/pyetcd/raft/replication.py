@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyetcd.raft.core import Raft
-from pyetcd.raft.errors import InvariantBroken, SnapshotTemporarilyUnavailable, StorageError
-from pyetcd.raft.progress import REPLICATE, Progress
+from pyetcd.raft.errors import Compacted, InvariantBroken, SnapshotTemporarilyUnavailable, StorageError
+from pyetcd.raft.progress import PROBE, REPLICATE, Progress
 from pyetcd.raft.types import Entry, Message, MessageType, payload_size
 
 
@@ -57,7 +57,7 @@ def send_append(raft: Raft, to: int) -> None:
 
 
 def maybe_send_append(raft: Raft, to: int, progress: Progress, *, send_if_empty: bool) -> bool:
-    """Send one append, or a snapshot if the entries are compacted. Return whether anything was sent.
+    """Send one append, or a snapshot if the entries are gone. Return whether anything was sent.
 
     An empty append still carries the commit index. It also probes a follower whose window is full, in case
     all messages in flight were lost.
@@ -65,28 +65,60 @@ def maybe_send_append(raft: Raft, to: int, progress: Progress, *, send_if_empty:
     if progress.is_paused():
         return False
     log = raft.log
-    previous = progress.next - 1
     try:
-        previous_term = log.term(previous)
+        previous_term = log.term(progress.next - 1)
         may_fill = progress.state is not REPLICATE or not progress.inflights.full()
         entries = log.entries_from(progress.next, raft.max_message_bytes) if may_fill else []
     except StorageError:
-        return _maybe_send_snapshot(raft, to, progress)
+        return _maybe_send_older(raft, to, progress, send_if_empty)
     if not entries and not send_if_empty:
         return False
+    _send_entries(raft, to, progress, previous_term, entries)
+    return True
+
+
+def _maybe_send_older(raft: Raft, to: int, progress: Progress, send_if_empty: bool) -> bool:
+    """Send an append of compacted entries, or else a snapshot.
+
+    A probe has no entries, so nothing is fetched for a follower that is dead, or whose log ends elsewhere.
+    """
+    older = raft.older
+    if older is None:
+        return _maybe_send_snapshot(raft, to, progress)
+    try:
+        previous_term = older.term(progress.next - 1)
+    except Compacted:
+        return _maybe_send_snapshot(raft, to, progress)
+    may_fill = progress.state is REPLICATE and not progress.inflights.full()
+    entries = older.entries(to, progress.next, raft.max_message_bytes) if may_fill else []
+    if not entries and not send_if_empty:
+        return False
+    _send_entries(raft, to, progress, previous_term, entries)
+    if progress.state is PROBE:
+        progress.paused = True
+    return True
+
+
+def _send_entries(raft: Raft, to: int, progress: Progress, previous_term: int, entries: list[Entry]) -> None:
+    commit = raft.log.committed
     raft.send(
         Message(
             MessageType.MsgApp,
             to=to,
-            index=previous,
+            index=progress.next - 1,
             log_term=previous_term,
             entries=entries,
-            commit=log.committed,
+            commit=commit,
         )
     )
     progress.sent_entries(len(entries), payload_size(entries))
-    progress.sent_commit = log.committed
-    return True
+    progress.sent_commit = commit
+
+
+def fill_window(raft: Raft, to: int, progress: Progress) -> None:
+    """Send a follower as many of its missing entries as its window allows."""
+    while maybe_send_append(raft, to, progress, send_if_empty=False):
+        pass
 
 
 def _maybe_send_snapshot(raft: Raft, to: int, progress: Progress) -> bool:

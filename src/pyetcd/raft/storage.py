@@ -1,8 +1,8 @@
 """Defines raft's read interface to the stable log, and implements it in memory.
 
 Raft only reads `Storage`. The caller appends a Ready's entries before acknowledging it. Like etcd, we keep
-recent entries in memory and read the WAL only at a restart; `MemoryStorage` is that cache. Its owner bounds
-it with `compact`, guided by `size_bytes` and `first_index_within`.
+recent entries in memory; `MemoryStorage` is that cache. Its owner bounds it with `compact`, guided by
+`size_bytes` and `first_index_within`. Unlike in etcd-raft, a leader may ask `OlderEntries` for what it drops.
 
 Returned lists are fresh slices of shared entries, so the caller may keep them.
 """
@@ -44,6 +44,25 @@ class Storage(Protocol):
 
     def snapshot(self) -> Snapshot:
         """The latest snapshot. Raises SnapshotTemporarilyUnavailable to be asked again later."""
+        ...
+
+
+class OlderEntries(Protocol):
+    """The entries before `Storage.first_index()`, which a leader sends in place of a snapshot."""
+
+    def term(self, index: int) -> int:
+        """The term of an entry. Raises Compacted if a follower whose log ends there needs a snapshot."""
+        ...
+
+    def last_index_of(self, term: int) -> int:
+        """The index of the last entry of this term or an earlier one, or 0 if none is known."""
+        ...
+
+    def entries(self, to: int, index: int, max_bytes: int) -> list[Entry]:
+        """Some entries from `index` on for the follower `to`, right after `term(index - 1)` has succeeded.
+
+        If they have to be fetched, return none, and call `Node.report_older_entries` later.
+        """
         ...
 
 

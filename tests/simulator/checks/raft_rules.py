@@ -10,6 +10,7 @@ by raft's code. The rules:
 * A vote, a request for votes or an acknowledgement leaves only once it is durable. What is acknowledged is
   the entry that the term's leader has sent.
 * A leader has the durable votes of a quorum, and all entries that were committed in earlier terms.
+* An append has the entries of its sender's log, never replaced ones, and names the term that precedes them.
 * A commit index never falls. A new one is durable on a quorum of voters, and its entry is of the leader's
   term. None of these voters ever replaces that entry, or starts without it.
 * All members apply the same entry at an index, and only once it is committed. It must be durable there too
@@ -61,6 +62,7 @@ _HEARTBEAT = MessageType.MsgHeartbeat
 _HEARTBEAT_ANSWER = MessageType.MsgHeartbeatResp
 _APPEND = MessageType.MsgApp
 _APPEND_ANSWER = MessageType.MsgAppResp
+_SNAPSHOT = MessageType.MsgSnap
 _READ_REQUEST = MessageType.MsgReadIndex
 _READ_ANSWER = MessageType.MsgReadIndexResp
 _VOTE_REQUEST = MessageType.MsgVote
@@ -175,6 +177,9 @@ class Watcher:
         self._may_run_ahead = member.config.feature("ApplyAheadOfDisk")
         self._is_published = False  # in this start
         self._leaving: frozenset[int] = frozenset()  # by the entry that is being applied
+        self._last_index_at_start = log.synced.last_index
+        self._replaced: set[int] = set()  # the indexes at which this start has overwritten an entry
+        self._may_use_disk = not member.config.given_snapshot_catchup_entries
         self._term = self._commit = self._led_term = 0
         self._send, consensus._send = consensus._send, self._sending
         self._apply, consensus._apply = consensus._apply, self._applying
@@ -217,6 +222,7 @@ class Watcher:
             self._fail(f"replaces entry {index}, which was committed with its help")
         if (earlier := self._synced.at(index - 1)) is not None and term < earlier.term:
             self._fail(f"writes entry {index} of term {term} behind one of term {earlier.term}")
+        self._replaced.update(range(index, self._synced.last_index + 1))
 
     # Terms, leaders and commits
 
@@ -337,7 +343,11 @@ class Watcher:
                 self._check_heartbeat(message)
                 is_alone = self._applied < self._commit and len(self.voters()) == 1
                 enter(State.SOLE_VOTER_LAGS, is_alone and len(self.voters(self._commit)) > 1)
+            elif type is _SNAPSHOT:
+                has_had_entries = message.to in self._history.acknowledged
+                enter(State.SNAPSHOT_FOR_RETURNING, self._may_use_disk and has_had_entries)
             elif type is _APPEND:
+                self._check_append(message)
                 self._history.sent[message.term, message.index] = message.log_term
                 self._history.sent |= {(message.term, each.index): each.term for each in message.entries}
             elif type is _APPEND_ANSWER and not message.reject:
@@ -357,6 +367,24 @@ class Watcher:
         self._send(messages)
         if any(each.type is _READ_REQUEST and each.term for each in messages):  # the sending has bound it
             enter(State.PAIR_IS_NO_QUORUM if len(self.voters()) > 3 else State.PAIR_IS_QUORUM)
+
+    def _check_append(self, message: Message) -> None:
+        """The entries of earlier terms were durable before the election. Its own may not be yet."""
+        self._log.catch_up()
+        log, first_cached = self._synced, self._raft.log.first_index()
+        for entry in message.entries:
+            index, held = entry.index, log.at(entry.index)
+            is_new = entry.term == message.term and (held is None or held.term < entry.term)
+            if held != fingerprint(entry) and (index < first_cached or not is_new):
+                self._fail(f"sends an entry that is not in its log: {index} of term {entry.term}")
+            if index < first_cached:
+                enter(State.SENT_FROM_DISK)
+                enter(State.REPLACEMENT_SENT_FROM_DISK, index in self._replaced)
+                is_older = index <= self._last_index_at_start and index not in self._replaced
+                enter(State.EARLIER_START_SENT_FROM_DISK, is_older)
+        before = log.at(message.index)
+        if before is not None and message.term != message.log_term != before.term:
+            self._fail(f"names term {message.log_term} for entry {message.index}, of term {before.term}")
 
     def _check_heartbeat(self, message: Message) -> None:
         """Its receiver would take a commit index beyond its log for proof of lost entries."""

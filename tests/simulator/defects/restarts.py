@@ -1,9 +1,10 @@
-"""Defects in what a start makes of its log."""
+"""Defects in what a start makes of its log, and in what a leader reads from it again."""
 
 from tests.simulator.defects.defect import defect
 
 HISTORY = "store/storage/wal/history.py"
 INVARIANTS = "member/bootstrap/invariants.py"
+PLACES = "store/storage/wal/places.py"
 COVERED_RUN = "            replaced_from, is_built_on = record.last_index + 1, False\n"
 # The start would refuse most of these logs. Without that, only the simulator's own checks can notice.
 TERMS_MAY_FALL = (INVARIANTS, "if entry.term < term:", "if False:")
@@ -40,4 +41,23 @@ ONCE_THERE = (
     ),
 )
 
-DEFECTS = ONCE_THERE
+IMAGINED = (
+    defect(
+        "a leader sends an overwritten entry from its disk",
+        (
+            PLACES,
+            "                self._drop_from(index)\n",
+            "                index = last.last_index + 1\n"
+            "                if index > last_index:\n"
+            "                    return\n",
+        ),
+        schedule="a_leader_sends_no_overwritten_entry_from_its_disk",
+    ),
+    defect(
+        "a leader sends entries from its disk that a received snapshot has replaced",
+        (PLACES, "and self.term(index) != term:", "and False:"),
+        schedule="a_leader_sends_nothing_from_its_disk_that_a_snapshot_has_replaced",
+    ),
+)
+
+DEFECTS = ONCE_THERE + IMAGINED

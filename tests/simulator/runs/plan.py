@@ -12,7 +12,11 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from pyetcd.config.features import FeatureGates
-from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN, ArchiveConfig
+from pyetcd.config.server_config import (
+    DEFAULT_SNAPSHOT_CATCHUP_ENTRIES,
+    MEMORY_BUDGET_BYTES_MIN,
+    ArchiveConfig,
+)
 from tests.simulator.faults import injection
 from tests.simulator.world import limits
 from tests.simulator.world.cluster import MACHINES
@@ -144,7 +148,18 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _ahead_of_disks(plan, choice, seconds)
     if not settings["unsafe_no_fsync"] and choice.random() < 0.5:
         plan = _on_bad_disks(plan, choice, seconds)
+    if plan.settings["snapshot_catchup_entries"] > 1 and choice.random() < 0.4:
+        plan = _served_from_disk(plan)
     return plan
+
+
+def _served_from_disk(plan: Plan) -> Plan:
+    """The same world, in which a member that has missed a few writes gets them from the leader's disk."""
+    return replace(
+        plan,
+        settings={**plan.settings, "snapshot_catchup_entries": DEFAULT_SNAPSHOT_CATCHUP_ENTRIES},
+        limits={**plan.limits, **limits.tiny("member.replication.retention.CACHE_BYTES_MAX")},
+    )
 
 
 def _on_bad_disks(plan: Plan, choice: random.Random, seconds: float) -> Plan:

@@ -13,8 +13,9 @@ from functools import partial
 from typing import NamedTuple
 
 from tests.simulator.runs.drills import DrillRun
-from tests.simulator.schedules.restarts import SETTINGS, STOPS, Moves
+from tests.simulator.schedules.restarts import HARDLY_ANY_CACHE, SETTINGS, STOPS, Moves
 from tests.simulator.schedules.stage import Schedule, Stage
+from tests.simulator.world import limits
 from tests.simulator.world.cluster import MACHINES
 from tests.simulator.world.machine import Machine
 
@@ -48,7 +49,7 @@ class _Acts:
                 await self._moves.grow_past_a_sole_voter()
             while len(self._stage.machines) < 3:
                 await self._moves.grow()
-            act = self._choice.choice((self.depose, self.depose, self.lag, self.lag, self.force))
+            act = self._choice.choice((self.depose, self.lag, self.lead_again) * 2 + (self.force,))
             self._stage.cluster.journal.faults.append(f"{self._stage.world.now:9.4f} ACT {act.__name__}")
             await act()
             await self._moves.check()
@@ -70,6 +71,23 @@ class _Acts:
         follower = self._choice.choice(self._stage.others(await self._moves.leader()))
         await self._moves.stop(follower, self._how())
         await self._go_on_without(follower)
+
+    async def lead_again(self) -> None:
+        """A leader whose stale tail has been replaced leads again, and serves a member that was down."""
+        moves, choice = self._moves, self._choice
+        old = await moves.strand_leader(choice.choice(TAILS))
+        await moves.replace_leader(old)
+        await moves.write(choice.randrange(3))
+        await moves.catch_up(old)
+        lagging = choice.choice(self._stage.others(old))
+        await moves.stop(lagging, self._how())
+        await moves.write(choice.randrange(8))
+        if self._chance(0.3):
+            await moves.restart([old], self._how())
+            await self._stage.serves(old)
+        await moves.elect(old)
+        await moves.write(choice.choice(TAILS))
+        await self._go_on_without(lagging)
 
     async def _go_on_without(self, machine: Machine) -> None:
         moves, choice = self._moves, self._choice
@@ -102,6 +120,8 @@ class _Acts:
 
 
 async def _play(choice: random.Random, stage: Stage) -> None:
+    if choice.random() < 0.7:
+        limits.apply(HARDLY_ANY_CACHE)
     await _Acts(stage, choice).play()
 
 
@@ -121,7 +141,7 @@ class RestartRun(DrillRun):
             "election_timeout_ms": 500,
             "pre_vote": choice.random() < 0.8,
             "snapshot_count": choice.choice((1, 5, 10_000, 10_000)),
-            "snapshot_catchup_entries": choice.choice((1, 5_000)),
+            "snapshot_catchup_entries": choice.choice((1, 5_000, 5_000)),
             "max_wals": choice.choice((1, 5)),
             "backend_batch_interval_seconds": choice.choice((0.0, 0.01, 20.0)),
         }

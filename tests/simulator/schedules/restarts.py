@@ -21,17 +21,27 @@ from pyetcd.proto.rpc_pb2 import (
     MemberPromoteResponse,
     MemberRemoveRequest,
     MemberRemoveResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
     RangeRequest,
     RangeResponse,
 )
 from tests.simulator.checks.log_model import Record, records, segments
-from tests.simulator.schedules.stage import KV, MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.schedules.stage import KV, LIMITS, MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.world import limits
 from tests.simulator.world.client import CallFailed
 from tests.simulator.world.machine import Machine
 
 STOPS = {"SIGTERM": Machine.stop, "kill -9": Machine.kill, "power lost": Machine.lose_power}
 SETTINGS = {"strict_reconfig_check": False, "max_learners": 4}
 SHORT_LOG = {"snapshot_count": 3, "snapshot_catchup_entries": 1}
+HARDLY_ANY_CACHE = {  # so that a member which has missed a few writes gets them from the disk
+    **LIMITS,
+    "member.replication.retention.CACHE_BYTES_MAX": 60,
+    "member.replication.retention.CACHE_BYTES_KEPT": 30,
+    "store.storage.wal.places.PIECE_BYTES": 500,
+}
+MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 KEYS = 8  # so that a write that comes back overwrites a newer one
 CATCH_UP_SECONDS = 1.0
 PATIENCE_SECONDS = 20.0
@@ -112,6 +122,12 @@ class Moves:
 
     async def replace_leader(self, old: Machine) -> None:
         await self._stage.until(lambda: self._cluster.leader() not in (old, None), "no other member leads")
+
+    async def elect(self, machine: Machine) -> None:
+        """Move the leadership to a member. That may fail."""
+        await asyncio.sleep(2.0)  # one that was cut off would still doubt the others' disks, and hand over
+        leader, request = await self.leader(), MoveLeaderRequest(targetID=machine.member_id)
+        await failure_of(self._stage.ask(leader, MOVE_LEADER, request, MoveLeaderResponse))
 
     async def catch_up(self, machine: Machine) -> None:
         """End a running member's isolation, and wait until it has applied all that the leader has."""
@@ -304,9 +320,49 @@ async def a_torn_catch_up_leaves_one_change_of_members_uncommitted_at_most(stage
     await moves.check()
 
 
+async def a_leader_sends_no_overwritten_entry_from_its_disk(stage: Stage) -> None:
+    """The log of the returning member ends within the stale tail that the leader once had."""
+    limits.apply(HARDLY_ANY_CACHE)
+    moves = Moves(stage)
+    old = await moves.strand_leader(20)
+    await moves.replace_leader(old)
+    await moves.catch_up(old)
+    lagging = next(each for each in stage.others(old) if each is not stage.cluster.leader())
+    await moves.stop(lagging, "SIGTERM")
+    await moves.elect(old)
+    await moves.write(30)
+    await moves.start(lagging)
+    await moves.check()
+    assert old.member.catch_up.sent_entries > 20
+
+
+async def a_leader_sends_nothing_from_its_disk_that_a_snapshot_has_replaced(stage: Stage) -> None:
+    """Its stale tail reaches beyond that snapshot, and the log of the returning member ends before it."""
+    moves = Moves(stage)
+    old = await moves.strand_leader(40)
+    await moves.replace_leader(old)
+    leader = await moves.leader()
+    lagging = next(each for each in stage.others(old) if each is not leader)
+    await moves.stop(lagging, "SIGTERM")
+    await moves.write(KEYS)
+    leader.member.consensus.node._raft.older = None  # as if it were Go etcd
+    limits.apply(HARDLY_ANY_CACHE)
+    await moves.write(KEYS)
+    await moves.catch_up(old)
+    assert old.member.consensus.begun_anew_at
+    await moves.elect(old)
+    await moves.write(KEYS)
+    await moves.start(lagging)
+    await moves.check()
+    assert stage.cluster.leader() is old
+    assert lagging.member.consensus.begun_anew_at
+
+
 SCHEDULES = (
     Schedule(overwritten_entries_stay_away_after_a_marker_at_the_last_entry),
     Schedule(puts_that_a_forced_start_has_discarded_stay_away),
     Schedule(entries_that_a_received_snapshot_has_replaced_stay_away, settings=SHORT_LOG),
     Schedule(a_torn_catch_up_leaves_one_change_of_members_uncommitted_at_most, settings=SETTINGS),
+    Schedule(a_leader_sends_no_overwritten_entry_from_its_disk),
+    Schedule(a_leader_sends_nothing_from_its_disk_that_a_snapshot_has_replaced, size=5),
 )

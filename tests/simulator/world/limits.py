@@ -73,7 +73,8 @@ TINY: Sequence[Limits] = (
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),
     _of("member.client_requests.writes", MAX_WAITING=20),
     _of("member.replication.retention", CACHE_BYTES_MAX=2000, CACHE_BYTES_KEPT=1500, LOG_BYTES_MAX=50_000)
-    | _of("member.bootstrap.opening", CACHE_BYTES_MAX=2000),
+    | _of("member.bootstrap.opening", CACHE_BYTES_MAX=2000)
+    | _of("store.storage.wal.places", PIECE_BYTES=500),
     _of("member.replication.retention", COMPACT_EVERY_ENTRIES=2),
     _of("member.replication.retention", PURGE_SECONDS=1.0),
     _of("member.replication.snapshot_out", HOLD_SECONDS=0.5),

@@ -58,6 +58,7 @@ from pyetcd.member.peer.context import Timeouts
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.peer.wire import PeerWire
 from pyetcd.member.replication.ahead import Ahead
+from pyetcd.member.replication.catch_up import CatchUp
 from pyetcd.member.replication.consensus import Consensus, is_sole_voter
 from pyetcd.member.replication.consensus_seams import ConsensusConfig, ConsensusListener
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
@@ -329,6 +330,8 @@ class Parts:
             in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
             on_failure=on_failure,
         )
+        self.catch_up = CatchUp(config, opened, self.background.spawn, wake=lambda: self.turn.soon())
+        opened.node.use_older_entries(self.catch_up)
 
     def _build_view_of_disks(self, config: ServerConfig, opened: Opened, shares: MemoryShares) -> None:
         """Build the parts that know the stalls of disks, and bound how far the member runs ahead of them."""

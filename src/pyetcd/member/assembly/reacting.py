@@ -48,6 +48,7 @@ class ReactingParts(Parts):
         self._peer_disks.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
             self.retention.tick()
+        self.catch_up.tick()
         self.leases.tick(now)
         self.reads.tick(now)
         self.stranding.tick()

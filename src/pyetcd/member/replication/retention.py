@@ -1,9 +1,10 @@
 """Bounds the raft log, in memory and on disk, by discarding entries that the database already holds.
 
 In memory, entries older than the last `--snapshot-catchup-entries` are dropped after every 100 applied
-entries, or sooner if the cache exceeds `CACHE_BYTES_MAX`. A member that lags further behind is sent a
-snapshot. It will need the entries after that, so the cache may grow meanwhile: by the snapshot's size, beyond
-which another snapshot is cheaper, and by twice the memory budget at most.
+entries, or sooner if the cache exceeds `CACHE_BYTES_MAX`. A member that lags further behind is served from
+the disk (`catch_up`), or sent a snapshot. It will need the entries after that, so the cache may grow
+meanwhile: by the snapshot's size, beyond which another snapshot is cheaper, and by twice the memory budget at
+most.
 
 On disk, a snapshot is taken after every `--snapshot-count` applied entries, or once `LOG_BYTES_MAX` of them
 have left the cache. It records that the database has everything up to some index, so a start reads only the
@@ -169,7 +170,8 @@ class Retention:
 
     async def purge(self) -> None:
         """Remove the oldest files of each kind beyond those that are to be kept."""
-        await self._in_executor(self._purge)
+        for path in await self._in_executor(self._purge):
+            self._wal.places.forget(path)
 
     async def entries_since(self) -> Sequence[Entry] | None:
         """Wait for any pending snapshot, then return the entries after the last one. Return None if some of
@@ -287,8 +289,9 @@ class Retention:
         self._consensus.save_snapshot(snapshot.index, snapshot.term, snapshot.conf_state, durable.set)
         await durable.wait()
 
-    def _purge(self) -> None:
-        """Remove surplus snapshots and segments, in the executor. A limit of 0 keeps all of them."""
+    def _purge(self) -> list[str]:
+        """Remove surplus snapshots and segments, in the executor, and return the paths of the segments. A
+        limit of 0 keeps all of them."""
         max_snapshots = self._config.max_snapshots
         max_wals = self._config.max_wals
         try:
@@ -296,9 +299,10 @@ class Retention:
                 self._snapshots.purge_databases(max_snapshots, self._consensus.applied_index)
                 self._snapshots.purge(max_snapshots)
             if max_wals:
-                self._wal.purge(max_wals)
+                return self._wal.purge(max_wals)
         except OSError as error:
             _log.error("failed to remove file", {"path": error.filename, "error": error})
+        return []
 
     async def _in_executor(self, work: Callable[[], T]) -> T:
         return await self._loop.run_in_executor(self._executor, work)

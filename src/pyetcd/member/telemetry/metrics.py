@@ -22,6 +22,7 @@ _SNAPSHOT: Final = exponential(0.01, 2, 17)
 
 _COUNTERS: Final = {
     "pyetcd_proposals_repeated_total": "Writes proposed again, because a change of leader had lost them.",
+    "pyetcd_entries_sent_from_disk_total": "Entries read from the log on disk for members that lag.",
     "etcd_debugging_lease_granted_total": "Leases granted.",
     "etcd_debugging_lease_renewed_total": "Lease renewals answered by this member as leader.",
     "etcd_debugging_lease_revoked_total": "Leases revoked.",

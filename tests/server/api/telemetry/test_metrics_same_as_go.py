@@ -317,6 +317,7 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
         "pyetcd_database_damaged",
         "pyetcd_defrag_missing_bytes",
         "pyetcd_disk_free_bytes",
+        "pyetcd_entries_sent_from_disk_total",
         "pyetcd_internal_errors_total",
         "pyetcd_loop_lag_seconds",
         "pyetcd_memory_bytes",

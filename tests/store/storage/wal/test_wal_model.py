@@ -1,17 +1,19 @@
 """After any crash, a start reads exactly a log that the follower has had since its last sync.
 
 The model is a plain list, which changing leaders append to, overwrite and replace by snapshots. When the
-power fails, some writes are synced, some only written, and some only queued.
+power fails, some writes are synced, some only written, and some only queued. The same list judges what is
+read again by its place.
 """
 
 from __future__ import annotations
 
 import random
+from unittest import mock
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyetcd.store.storage.wal import HardState, LogEntry, Wal
+from pyetcd.store.storage.wal import HardState, LogEntry, Wal, places
 from tests.store.storage.wal_disk import SECTOR, HeldAppender, MemoryFiles
 from tests.support.direct_storage import open_wal
 
@@ -105,6 +107,19 @@ class Follower:
         if sync:
             self.promised.append((sequence, len(self.moments) - 1, self.term))
 
+    def check_places(self) -> None:
+        """Each entry that has a place is read as the log has it now, and so are all after the marker."""
+        self.appender.finish(1 << 20)
+        self.wal.completed()
+        index = len(self.log)
+        while (piece := self.wal.places.find(index)) is not None:
+            last_index = self.chance.choice((index, self.chance.randint(piece.index, index)))
+            read = places.read_piece(self.files, piece, last_index, LogEntry)
+            assert read == self.log[piece.index - 1 : last_index]
+            index = piece.index - 1
+        assert index <= self.marked
+        assert self.wal.places.find(len(self.log) + 1) is None
+
     def crash(self, block: int) -> None:
         """Kill it, or cut its power, and start it again on what is left."""
         done = self.wal.completed()
@@ -142,3 +157,18 @@ def test_a_start_reads_a_log_that_the_follower_had(seed: int, block: int) -> Non
                 follower.appender.finish(chance.randint(0, 5))
                 follower.wal.completed()
         follower.crash(block)
+
+
+@settings(max_examples=100, deadline=None, derandomize=True)
+@given(seed=st.integers(0, 2**32), piece_bytes=st.sampled_from([1, 1000, 1 << 20]))
+def test_an_entry_that_is_read_by_its_place_is_in_the_log_now(seed: int, piece_bytes: int) -> None:
+    chance = random.Random(seed)
+    follower = Follower(chance)
+    with mock.patch.object(places, "PIECE_BYTES", piece_bytes):
+        for _ in range(3):
+            for _ in range(chance.randint(1, 40)):
+                follower.live()
+                if chance.random() < 0.3:
+                    follower.check_places()
+            follower.crash(SECTOR)
+            follower.check_places()

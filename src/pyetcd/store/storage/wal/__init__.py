@@ -6,6 +6,7 @@
 * `tail` distinguishes a torn end from damage.
 * `history` decides which entries have been replaced.
 * `replay` rebuilds the state from the files.
+* `places` finds entries in the files again.
 * `log` creates, opens and appends to the log.
 
 Start at `log`.

@@ -42,6 +42,7 @@ from pyetcd.store.storage.wal.frames import (
     state_bytes,
 )
 from pyetcd.store.storage.wal.last_segment import open_as_on_disk
+from pyetcd.store.storage.wal.places import Places
 from pyetcd.store.storage.wal.replay import LogContent, Replay, read_log
 from pyetcd.store.storage.wal.scan import E, EntryFactory
 from pyetcd.store.storage.wal.segments import Segment
@@ -124,6 +125,7 @@ class Wal:
         self._next: Future[tuple[str, int]] | None = None
         self._is_second_try = False
         self.bytes_written = 0
+        self.places = Places()
         self.had_secret = True  # when it was opened; Go etcd and a restore write none
 
     # Creating and opening
@@ -216,6 +218,7 @@ class Wal:
             if name in seg.LEFTOVER_NAMES:
                 self._files.unlink(f"{self._directory}/{name}")
         self.had_secret = bool(log.secret)
+        self.places = log.places
         self._offset = log.end
         self._last_index = log.replay.last_index
         self._state = log.replay.hard_state
@@ -249,6 +252,7 @@ class Wal:
         The entries follow the log's last entry, or `marker` if one is given.
         """
         parts: list[bytes] = []
+        start, crc = self._offset, self._encoder.crc
         if marker is not None:
             assert marker.conf_state, "a start reads the configuration from the marker"
             parts.append(self._encoder.record(SNAPSHOT, marker_bytes(marker)))
@@ -256,12 +260,15 @@ class Wal:
             reached = HardState(hard_state.term, hard_state.vote, marker.index)
             parts.append(self._encoder.record(STATE, state_bytes(reached)))
             self._last_index = marker.index
+            self.places.note_marker(marker.index, marker.term)
         if entries:
             self._encoder.entries(entries, parts)
             self._last_index = entries[-1].index
         parts.append(self._encoder.record(STATE, state_bytes(hard_state)))
         self._state = hard_state
         self._write_now(b"".join(parts))
+        if entries:
+            self.places.note_entries(entries, self._segments[-1], start, self._offset, crc)
 
     def reaffirm(self, marker: Marker) -> None:
         """Write the current marker again, as `save_now` does, so that no marker behind it becomes valid."""
@@ -302,7 +309,9 @@ class Wal:
         parts = self._marks()
         size = sum(map(len, parts))
         if entries:
+            crc = self._encoder.crc
             size += self._encoder.entries(entries, parts)
+            self.places.note_entries(entries, self._segments[-1], self._offset, self._offset + size, crc)
             self._last_index = entries[-1].index
         if hard_state is not None:
             frame = self._encoder.record(STATE, state_bytes(hard_state))
@@ -327,6 +336,7 @@ class Wal:
         parts = self._marks()
         parts.append(self._encoder.record(SNAPSHOT, marker_bytes(Marker(index, term, conf_state))))
         self._last_index = max(self._last_index, index)
+        self.places.note_marker(index, term)
         return self._append(parts, sum(map(len, parts)), True)
 
     def completed(self) -> int:

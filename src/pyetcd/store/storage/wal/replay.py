@@ -22,6 +22,7 @@ from pyetcd.store.storage.files import Files
 from pyetcd.store.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.store.storage.wal.frames import HardState, Marker, read_state
 from pyetcd.store.storage.wal.history import Run, merge, newest_marker, records_of
+from pyetcd.store.storage.wal.places import Places
 from pyetcd.store.storage.wal.scan import Contents, E, EntryFactory, check_chain, read_segment
 from pyetcd.store.storage.wal.segments import Segment, check_order, close, list_segments
 from pyetcd.store.storage.wal.tail import SECTOR_BYTES, end_of_data, judge
@@ -63,6 +64,7 @@ class LogContent(Generic[E]):
     end: int  # offset in the last one
     crc: int
     secret: bytes  # the secret of its marks, or empty
+    places: Places  # of the replay's entries
 
 
 @contextmanager
@@ -137,7 +139,11 @@ def read_log(
     if torn and repair:
         _cut(files, last.segment, descriptor(last.segment), last.stop.offset)
     read_segments = [each.segment for each in contents]
-    return LogContent(replay, read_segments, last.stop.offset, last.last_crc, last.secret)
+    places = Places()
+    if replay.entries:  # otherwise those beyond the marker were all replaced
+        for read in contents:
+            places.note_segment(read, after=chosen.index)
+    return LogContent(replay, read_segments, last.stop.offset, last.last_crc, last.secret, places)
 
 
 def _check_last(files: Files, last: Contents[E], descriptor: Callable[[Segment], int]) -> bool:

@@ -75,7 +75,7 @@ class Contents(Generic[E]):
 
     Each of `runs` is a position in `entries` with its raft index and term. Up to the next one, the indexes
     are consecutive, the term is the same, and no marker lies between the entries. A run may be empty.
-    `offsets` holds the file offset of each entry's frame.
+    `offsets` holds the file offset of each entry's frame, and `crcs` the log's checksum before it.
     """
 
     def __init__(self, segment: Segment) -> None:
@@ -83,6 +83,7 @@ class Contents(Generic[E]):
         self.entries: list[E] = []
         self.runs: list[tuple[int, int, int]] = []
         self.offsets: array[int] = array("Q")
+        self.crcs: array[int] = array("I")
         self.markers: list[tuple[Marker, int]] = []  # with the offset of each
         self.metadata: bytes | None = None
         self.state: bytes | None = None  # the last hard state, encoded
@@ -95,7 +96,7 @@ class Contents(Generic[E]):
 def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E]) -> Contents[E]:
     """Read a segment up to its end or its first fault."""
     contents: Contents[E] = Contents(segment)
-    reader = _Reader(files, fd, contents, make)
+    reader = _Reader(contents, make, 0)
     size = files.size(fd)
     at = 0
     window = WINDOW_BYTES
@@ -111,20 +112,29 @@ def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E])
     return contents
 
 
+def read_part(
+    files: Files, segment: Segment, fd: int, start: int, end: int, crc: int, make: EntryFactory[E]
+) -> Contents[E]:
+    """Read the frames between two offsets, or up to a fault. `crc` is the log's checksum at `start`."""
+    contents: Contents[E] = Contents(segment)
+    buffer = files.pread(fd, end - start, start)
+    _Reader(contents, make, crc).take(buffer, start, start + len(buffer))
+    return contents
+
+
 class _Reader(Generic[E]):
     """Goes through one segment window by window."""
 
-    def __init__(self, files: Files, fd: int, contents: Contents[E], make: EntryFactory[E]) -> None:
-        self._files = files
-        self._fd = fd
+    def __init__(self, contents: Contents[E], make: EntryFactory[E], crc: int) -> None:
         self._contents = contents
         self._make = make
-        self._crc = 0
+        self._crc = self._crc_before = crc  # after the last record, and before it
         self._term = -1
         self._term_head = b""
         self._next_index = 0
         self._add_entry = contents.entries.append
         self._add_offset = contents.offsets.append
+        self._add_crc = contents.crcs.append
 
     def stop(self, offset: int, damage: str = "", is_whole: bool = False) -> tuple[int, int]:
         self._contents.last_crc = self._crc
@@ -177,7 +187,7 @@ class _Reader(Generic[E]):
         """
         term, index, crc = self._term, self._next_index, self._crc
         before = self._term_head
-        make, add, add_offset = self._make, self._add_entry, self._add_offset
+        make, add, add_offset, add_crc = self._make, self._add_entry, self._add_offset, self._add_crc
         middle, high = b"", -1
         start = at
         last = len(buffer) - _FRAME_BYTES_MIN
@@ -208,6 +218,7 @@ class _Reader(Generic[E]):
                 break
             if word >> 56 != _TOP_BYTE[length & 7]:
                 break
+            add_crc(crc)
             crc = computed
             add(make(term, index, 0, body[len(head) :], low))
             add_offset(base + at)
@@ -237,7 +248,7 @@ class _Reader(Generic[E]):
         crc = crc32c(data, self._crc)
         if crc != record.crc:
             return f"crc mismatch: expected: {record.crc:x} computed: {crc:x}"
-        self._crc = crc
+        self._crc_before, self._crc = self._crc, crc
         return ""
 
     def _take(self, kind: int, data: bytes, offset: int) -> str:
@@ -282,6 +293,7 @@ class _Reader(Generic[E]):
         canonical = bool(kind or 1 not in found) and bool(data or 4 not in found)
         self._add_entry(self._make(term, index, kind, data, len(body) if canonical else -1))
         self._add_offset(offset)
+        self._add_crc(self._crc_before)
         return ""
 
 
