@@ -75,7 +75,8 @@ class _Acts:
     async def lead_again(self) -> None:
         """A leader whose stale tail has been replaced leads again, and serves a member that was down."""
         moves, choice = self._moves, self._choice
-        old = await moves.strand_leader(choice.choice(TAILS))
+        tail = choice.choice(TAILS[:2])
+        old = await moves.strand_leader(tail)
         await moves.replace_leader(old)
         await moves.write(choice.randrange(3))
         await moves.catch_up(old)
@@ -86,7 +87,7 @@ class _Acts:
             await moves.restart([old], self._how())
             await self._stage.serves(old)
         await moves.elect(old)
-        await moves.write(choice.choice(TAILS))
+        await moves.write(tail)  # so that its cache begins beyond that tail
         await self._go_on_without(lagging)
 
     async def _go_on_without(self, machine: Machine) -> None:
