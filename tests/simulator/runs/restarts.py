@@ -49,7 +49,7 @@ class _Acts:
                 await self._moves.grow_past_a_sole_voter()
             while len(self._stage.machines) < 3:
                 await self._moves.grow()
-            act = self._choice.choice((self.depose, self.lag, self.lead_again) * 2 + (self.force,))
+            act = self._choice.choice((self.depose, self.lag) * 2 + (self.lead_again,) * 3 + (self.force,))
             self._stage.cluster.journal.faults.append(f"{self._stage.world.now:9.4f} ACT {act.__name__}")
             await act()
             await self._moves.check()
@@ -75,7 +75,7 @@ class _Acts:
     async def lead_again(self) -> None:
         """A leader whose stale tail has been replaced leads again, and serves a member that was down."""
         moves, choice = self._moves, self._choice
-        tail = choice.choice(TAILS[:2])
+        tail = choice.choice(TAILS[1:]) // 2
         old = await moves.strand_leader(tail)
         await moves.replace_leader(old)
         await moves.write(choice.randrange(3))
@@ -121,7 +121,7 @@ class _Acts:
 
 
 async def _play(choice: random.Random, stage: Stage) -> None:
-    if choice.random() < 0.7:
+    if choice.random() < 0.8:
         limits.apply(HARDLY_ANY_CACHE)
     await _Acts(stage, choice).play()
 

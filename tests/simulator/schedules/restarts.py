@@ -39,6 +39,7 @@ HARDLY_ANY_CACHE = {  # so that a member which has missed a few writes gets them
     **LIMITS,
     "member.replication.retention.CACHE_BYTES_MAX": 60,
     "member.replication.retention.CACHE_BYTES_KEPT": 30,
+    "member.replication.snapshot_out.HOLD_SECONDS": 0.5,
     "store.storage.wal.places.PIECE_BYTES": 500,
 }
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
