@@ -76,12 +76,13 @@ nav:
           - Replicas: operations/replicas.md
           - Proxies: operations/proxies.md
       - Back up and restore:
-          - Backup and recovery: operations/backup.md
+          - Backups and checks: operations/backup.md
           - Continuous archive: operations/archive.md
+          - Restoring a cluster: operations/restore.md
           - How data can be lost: operations/data-loss.md
       - Handle failures:
           - When a member fails: operations/failures.md
-          - A disk hangs: operations/hung-disk.md
+          - Replacing a member: operations/replace.md
   - Checklist for clients: clients.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md

@@ -17,14 +17,13 @@ import pytest
 from tests.docs.console import Console, Step, blocks, steps
 from tests.go_programs import go_program
 from tests.support.missing import need_program
-from tests.support.pages import ON_MACHINES
+from tests.support.pages import ON_MACHINES, OPERATIONS, for_one_machine
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-SHOWN = [page for page in PAGES if steps(page.read_text()) and page not in ON_MACHINES]
+SHOWN = [page for page in PAGES if steps(for_one_machine(page))]
 TOUR = {"README.md", "docs/tour.md"}
-OPERATIONS = ROOT / "docs" / "operations"
 INCIDENTS = {OPERATIONS / path.name: path for path in Path(__file__).with_name("incidents").glob("*.md")}
 EXAMPLE_CLUSTER = steps((OPERATIONS / "index.md").read_text())
 LINK_TO_EXAMPLE = "index.md#the-example-cluster"
@@ -48,7 +47,7 @@ def with_incident(text: str, incident: str) -> list[Step]:
 
 
 def steps_of(page: Path) -> list[Step]:
-    text = page.read_text()
+    text = for_one_machine(page)
     own = steps(text)
     if page in INCIDENTS:
         return [STEADY_LEADER, *EXAMPLE_CLUSTER, *with_incident(text, INCIDENTS[page].read_text())]
@@ -64,7 +63,7 @@ def case_of(page: Path) -> object:
 
 @pytest.mark.parametrize("page", [case_of(page) for page in SHOWN])
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) -> None:
-    text = page.read_text()
+    text = for_one_machine(page)
     for name in re.findall(r"\b(curl|openssl) ", text):
         need_program(name, name)
     programs = {name: BIN / name for name in ("etcd", "etcdctl", "etcdutl", "python")}

@@ -16,16 +16,13 @@ import pytest
 from release import project, tarball
 
 from tests.packaging.reader import Reader, section
-from tests.support.pages import HUNG_DISK, SECOND_DAY, SETUP
+from tests.support.pages import MACHINES_HEADING, REPLACE, RESTORE, SECOND_DAY, SETUP
 from tests.support.volumes import mounted
 
 VOTERS = ONE, TWO, THREE = "10.0.0.11", "10.0.0.12", "10.0.0.13"
 SPARE, REPLICA, NEW_REPLICA = "10.0.0.14", "10.0.0.15", "10.0.0.25"
 NEW_VOTERS = ("10.0.0.21", "10.0.0.22", "10.0.0.23")
 DATA = "/var/lib/etcd"
-STOPPING = "## 2. Stop it"
-NEW_DISK = "## 3. Give it an empty disk"
-NEW_MACHINE = "## On a new machine"
 NEXT = "99.0.0"
 FAILS_WITH_NEXT = f"[Service]\nExecStartPre=sh -c '! etcd --version | grep {NEXT}'\n"
 RUNNING = "/proc/$(systemctl show --value -p MainPID etcd)/exe --version"
@@ -55,14 +52,12 @@ def owner(reader: Reader) -> Reader:
         reader.provide(address)
     reader.follow(SETUP.read_text())
     begin(reader)
-    reader.follow(procedure("The functions"))
-    begin(reader)
     return reader
 
 
 def procedure(heading: str) -> str:
     """A section of the second day, with the releases and the architecture of this test's tarballs."""
-    text = section(SECOND_DAY, heading).replace("0.7.1", NEXT).replace("0.7.0", project.VERSION)
+    text = section(SECOND_DAY, heading).replace("0.8.1", NEXT).replace("0.8.0", project.VERSION)
     return text.replace("amd64", project.ARCHITECTURE)
 
 
@@ -122,17 +117,18 @@ def test_a_reader_sets_a_cluster_up_twice_and_replaces_a_member_whose_disk_hangs
         assert (len(saved), saved[0].stat().st_size) == (168, 0)
         assert all(file.stat().st_size for file in saved[-3:])
 
-        on_same_machine, on_new_machine = HUNG_DISK.read_text().split(NEW_MACHINE)
-        with_old_disk, with_new_disk = on_same_machine.split(NEW_DISK)
+        hanging, replacing = section(REPLACE, "If its disk hangs"), section(REPLACE, MACHINES_HEADING)
         begin(reader)
         with disk.frozen():
             reader.type("until etcdctl doctor | grep -q hangs; do etcdctl put /app/load 1; done &>/dev/null")
-            reader.follow(with_old_disk)
+            reader.follow(hanging)
         reader.machines[THREE].sh(f"systemctl stop etcd; umount {DATA}; mkdir {DATA}/lost+found")
-        reader.follow(with_new_disk)
+        reader.follow(numbered(replacing, 3))
+        reader.type("etcdctl doctor", "No problem found.")
 
-        reader.follow(with_old_disk.split(STOPPING)[1])
-        reader.follow(on_new_machine)
+        reader.follow(numbered(hanging, 2))
+        reader.follow(numbered(replacing, 2))
+        reader.type("etcdctl doctor", "No problem found.")
 
 
 def pack_next_release(folder: Path, target: Path) -> None:
@@ -221,7 +217,7 @@ def test_a_reader_replaces_a_machine_that_is_alive_and_one_that_is_dead(owner: R
     assert members(owner) == before
     assert before["replica:replica1"][1:] == [f"https://{REPLICA}:2380", "true"]
 
-    text = procedure("Replace a machine")
+    text = section(REPLACE, MACHINES_HEADING)
     is_done = "Error: etcd3 is running. Stop it first, unless it has been replaced already"
     again = changed(text, "…\n5/5 It has caught up, and etcd3 is a voter again.", is_done)
     again = changed(again, "…\netcd3 is stopped, and keeps its data", "etcd3 was left alone, because…")
@@ -277,7 +273,7 @@ def test_a_reader_restores_the_cluster_on_new_machines_and_on_the_same(owner: Re
     save = f"ETCDCTL_ENDPOINTS=https://{REPLICA}:2379 etcdctl snapshot save survivor.db"
     owner.ask(f"{save} && grep -q /app/unsaved survivor.db")
 
-    text = procedure("Restore the cluster")
+    text = section(RESTORE, MACHINES_HEADING)
     owner.follow(numbered(text, 2, 2))
     owner.type("snapshot=$(ls backups/*.db | tail -1)")
     owner.type("restore $snapshot", "…", "nothing was restored: replica1 may be running")

@@ -13,6 +13,7 @@ from release.tarball import TARBALL
 
 from tests.docs.console import Shell, Step, blocks, steps
 from tests.packaging.machines import Machine, booted, debian_server
+from tests.support.pages import FUNCTIONS
 from tests.support.waiting import until
 
 HOME = "/home/reader"
@@ -81,6 +82,7 @@ class Reader:
         self.workstation.sh("loginctl enable-linger reader; systemctl start user@1000")
         self.home = self.workstation.root / HOME.lstrip("/")
         shutil.copy(TARBALL, self.home)
+        shutil.copy(FUNCTIONS, self.home)
         self._shell = self._log_in()
 
     def _boot(self, stack: ExitStack, *options: str) -> Machine:
