@@ -53,7 +53,8 @@ def steps_of(page: Path) -> list[Step]:
         return [STEADY_LEADER, *EXAMPLE_CLUSTER, *with_incident(text, INCIDENTS[page].read_text())]
     before, link, _ = text.partition(LINK_TO_EXAMPLE)
     at = len(steps(before))
-    return [*own[:at], *EXAMPLE_CLUSTER, *own[at:]] if link else own
+    steady = [STEADY_LEADER] if page.name == "teams.md" else []  # it promises that no call fails
+    return [*own[:at], *steady, *EXAMPLE_CLUSTER, *own[at:]] if link else own
 
 
 def case_of(page: Path) -> object:
@@ -87,6 +88,11 @@ def test_pages_show_commands_only_where_they_are_run() -> None:
         for language in ("", "text"):
             for line, shown in blocks(text, language):
                 assert not any(part.startswith("$ ") for part in shown), f"{name_of(page)}:{line}"
+
+
+def test_the_page_on_teams_applies_the_example_file() -> None:
+    _, *lines = (ROOT / "examples/teams.yaml").read_text().splitlines()
+    assert any("\n".join(lines) in step.command for step in steps_of(OPERATIONS / "teams.md"))
 
 
 def test_readme_and_the_tour_show_commands() -> None:

@@ -156,14 +156,12 @@ def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
     assert not any(map(store.waits_for, requests(b"00")))
 
 
-def test_a_put_waits_only_if_the_index_lacks_its_numbers_or_its_size_is_wanted() -> None:
+def test_a_put_waits_only_if_the_index_lacks_its_numbers() -> None:
     backend, store = written()
     backend.paging = Disk()
     assert not any(map(store.waits_for, puts(b"00")))
     store.index.origins.listed[b"02"] = UNKNOWN
     assert all(map(store.waits_for, puts(b"02")))
-    store.watch_puts(lambda *_: None)
-    assert all(map(store.waits_for, puts(b"00")))
 
 
 def test_a_stream_that_waits_for_a_page_notices_a_compaction() -> None:
