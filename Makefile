@@ -229,7 +229,8 @@ proto: current  ## regenerate the protobuf modules from the .proto files
 docs: PY := $(if $(wildcard $(STAMP)),$(PY),build/docs-venv/bin/python)
 docs:  ## build the documentation site into build/site; compiles nothing
 	@[ -e $(STAMP) ] || scripts/setup --docs
-	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --strict
+	rm -rf build/site
+	$(PY) scripts/build_site.py build/site
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 
 kubernetes:  ## regenerate the tables that decode Kubernetes' objects (needs Go)

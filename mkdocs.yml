@@ -1,13 +1,9 @@
-# The documentation site, built by `make docs` into build/site. Neither building nor reading it needs the network.
+# Zensical's settings for the site that `make docs` builds. Neither building nor reading it needs the network.
 site_name: pyetcd
 site_description: etcd v3.7 in Python
-docs_dir: docs
-site_dir: build/site
 use_directory_urls: false
-hooks:
-  - scripts/site_hooks.py
 theme:
-  name: material
+  variant: classic
   font: false
   features:
     - content.code.copy
@@ -41,11 +37,6 @@ markdown_extensions:
       permalink: true
   - pymdownx.highlight
   - pymdownx.superfences
-validation:
-  omitted_files: info
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
 nav:
   - Why: index.md
   - How it works: design.md

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fnmatch
-import os
 import re
 import subprocess
 import sys
@@ -39,9 +38,7 @@ NOT_OURS = {"logger"} | OF_KUBERNETES | OF_BENCHMARKS | OF_HELM
 def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     out = tmp_path_factory.mktemp("site") / "site"
     built = subprocess.run(
-        [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", str(out)],
-        cwd=ROOT,
-        env={**os.environ, "NO_MKDOCS_2_WARNING": "1"},
+        [sys.executable, ROOT / "scripts" / "build_site.py", out],
         capture_output=True,
         text=True,
         timeout=120,

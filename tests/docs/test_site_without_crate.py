@@ -18,8 +18,8 @@ from tests.support.pages import ROOT
 GENERATE = """
 import json, sys
 sys.path.insert(0, "scripts")
-import site_hooks
-pages = site_hooks.pages()
+import build_site
+pages = build_site.pages()
 files = {name: str(getattr(module, "__file__", "")) for name, module in list(sys.modules.items())}
 json.dump([pages, files], sys.stdout)
 """
