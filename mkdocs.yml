@@ -38,7 +38,7 @@ markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
 nav:
-  - Why: index.md
+  - Start: index.md
   - How it works: design.md
   - Installing: install.md
   - Tour: tour.md
@@ -57,7 +57,6 @@ nav:
       - Watch:
           - Monitoring: operations/monitoring.md
           - The doctor: operations/doctor.md
-          - Inspecting a cluster: operations/data.md
       - Maintain:
           - Maintaining three machines: operations/second-day.md
           - Clusters: operations/clusters.md
@@ -101,9 +100,9 @@ nav:
       - Metrics: reference/metrics.md
       - The Python client: reference/python.md
       - Compatibility: compatibility.md
+      - Refused TLS, omitted warnings: reference/exceptions.md
       - Everything supported: reference/support.md
-      - Limits: limits.md
-      - Flow control: flow-control.md
+      - Limits and flow control: limits.md
       - Failures, timers, differences: reference/failures.md
       - Rules of recovery: reference/recovery.md
       - Glossary: glossary.md

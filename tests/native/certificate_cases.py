@@ -34,7 +34,7 @@ from tests.native.drafts import (
 )
 from tests.support.certificates import element
 
-# What pyetcd alone refuses, in the words of docs/compatibility.md.
+# What pyetcd alone refuses, in the words of docs/reference/exceptions.md and docs/compatibility.md.
 NOT_DER = "a certificate or revocation list that is malformed where Go does not look"
 ODD_TIME = "times without seconds or with a time zone"
 ODD_URI = "a URI whose host contains `%` or a stray `]`"

@@ -28,7 +28,8 @@ from tests.native.wire_harness import CERTS, Harness, listen_tcp, pem, serving
 
 SEED = int(os.environ.get("CERTIFICATE_SEED", "0"))
 DAMAGES = int(os.environ.get("CERTIFICATE_DAMAGES", "150"))
-COMPATIBILITY = (REPOSITORY / "docs" / "compatibility.md").read_text()
+PAGES = ("compatibility.md", "reference/exceptions.md")
+COMPATIBILITY = "".join((REPOSITORY / "docs" / page).read_text() for page in PAGES)
 NOT_FOUND = 5
 
 

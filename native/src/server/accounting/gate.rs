@@ -1,5 +1,5 @@
 //! Decides when a client may send more, so that requests stay within `Limits::request_bytes`. A request that waits
-//! lies in its client's memory, not in ours. docs/flow-control.md has the design.
+//! lies in its client's memory, not in ours. docs/limits.md has the design.
 //!
 //! The connections of all lanes queue here, first come, first served. The head of a queue waits no longer than
 //! `WAIT_MAX`, so one request goes on even if others are never answered.

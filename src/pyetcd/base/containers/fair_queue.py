@@ -7,7 +7,7 @@ sender's items keep their order.
 The clock stays behind the end of the last one served, by the cost of the largest. So a sender without a
 backlog overtakes all backlogs, and goes on doing so until it has had as much as one of their items.
 
-The three sizes equal those of the wire. docs/flow-control.md has the design.
+The three sizes equal those of the wire. docs/limits.md has the design.
 """
 
 from __future__ import annotations
