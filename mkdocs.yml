@@ -1,13 +1,9 @@
-# The documentation site, built by `make docs` into build/site. Neither building nor reading it needs the network.
+# Zensical's settings for the site that `make docs` builds. Neither building nor reading it needs the network.
 site_name: pyetcd
 site_description: etcd v3.7 in Python
-docs_dir: docs
-site_dir: build/site
 use_directory_urls: false
-hooks:
-  - scripts/site_hooks.py
 theme:
-  name: material
+  variant: classic
   font: false
   features:
     - content.code.copy
@@ -41,13 +37,8 @@ markdown_extensions:
       permalink: true
   - pymdownx.highlight
   - pymdownx.superfences
-validation:
-  omitted_files: info
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
 nav:
-  - Why: index.md
+  - Start: index.md
   - How it works: design.md
   - Installing: install.md
   - Tour: tour.md
@@ -66,7 +57,6 @@ nav:
       - Watch:
           - Monitoring: operations/monitoring.md
           - The doctor: operations/doctor.md
-          - Inspecting a cluster: operations/data.md
       - Maintain:
           - Maintaining three machines: operations/second-day.md
           - Clusters: operations/clusters.md
@@ -77,12 +67,13 @@ nav:
           - Replicas: operations/replicas.md
           - Proxies: operations/proxies.md
       - Back up and restore:
-          - Backup and recovery: operations/backup.md
+          - Backups and checks: operations/backup.md
           - Continuous archive: operations/archive.md
+          - Restoring a cluster: operations/restore.md
           - How data can be lost: operations/data-loss.md
       - Handle failures:
           - When a member fails: operations/failures.md
-          - A disk hangs: operations/hung-disk.md
+          - Replacing a member: operations/replace.md
   - Checklist for clients: clients.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md
@@ -109,9 +100,9 @@ nav:
       - Metrics: reference/metrics.md
       - The Python client: reference/python.md
       - Compatibility: compatibility.md
+      - Refused TLS, omitted warnings: reference/exceptions.md
       - Everything supported: reference/support.md
-      - Limits: limits.md
-      - Flow control: flow-control.md
+      - Limits and flow control: limits.md
       - Failures, timers, differences: reference/failures.md
       - Rules of recovery: reference/recovery.md
       - Glossary: glossary.md
