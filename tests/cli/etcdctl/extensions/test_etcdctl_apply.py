@@ -16,7 +16,7 @@ from pyetcd.cli.etcdctl.extensions import team_file
 from pyetcd.cli.etcdctl.extensions.team_plan import plan
 from pyetcd.client.blocking.admin import Auth
 from pyetcd.client.blocking.client import Client, connect
-from pyetcd.client.errors import AuthenticationFailed
+from pyetcd.client.errors import AuthenticationFailed, EtcdError
 from pyetcd.explore import Refused, accounts
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.go_programs import go_program
@@ -262,3 +262,41 @@ def test_passwords_are_set_only_if_they_differ(tmp_path: Path, kind: str, is_sig
             connect(server.client_url, user="root", password="secret-1") as old,
         ):
             old.get("k")
+
+
+@pytest.mark.timeout(BUILD_SECONDS)
+@pytest.mark.parametrize("kind", ["ours", "go"])
+def test_passwords_wait_until_authentication_is_turned_on(tmp_path: Path, kind: str) -> None:
+    with closing(started(kind, tmp_path)) as server, connect(server.client_url, timeout=60) as client:
+
+        def apply(text: str, password: str) -> str:
+            variables = dict.fromkeys(("OF_ROOT", "OF_ADMIN", "OF_TEAM"), password)
+            return Etcdctl(server.client_url, PATIENT | variables)("apply", "-", stdin=text.encode()).text
+
+        def auth_revision() -> int:
+            return client.auth._read("AuthStatus").number("authRevision")
+
+        def log_in(user: str, password: str) -> None:
+            with connect(server.client_url, user=user, password=password, timeout=60) as other:
+                other.auth.token()
+
+        client.auth.add_user("team", None)
+        client.auth.add_user("machine", "old")
+        client.auth.add_role("unlisted")
+        client.auth.grant_role("machine", "unlisted")
+        while_off = PASSWORDS.removeprefix("authentication: true\n")
+        apply(while_off, "old")
+        before = auth_revision()
+        again = apply(while_off, "new")
+        assert auth_revision() == before > 1
+        assert "the passwords of existing users were neither compared nor set.\n" in again
+        assert again.endswith("Nothing to change.\n")
+
+        apply(PASSWORDS, "new")
+        for user in ("root", "admin", "team"):
+            log_in(user, "new")
+        with pytest.raises(EtcdError, match="authentication failed"):
+            log_in("machine", "old")
+        with connect(server.client_url, user="root", password="new", timeout=60) as root:
+            due = {"admin": ["root"], "machine": ["unlisted"], "root": ["root"], "team": []}
+            assert accounts(root).users == due

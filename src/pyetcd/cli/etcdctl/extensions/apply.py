@@ -97,8 +97,8 @@ def _not_enforcing(client: Client) -> list[str]:
 def _show(planned: Plan, not_enforcing: list[str]) -> None:
     emit("".join(f"{step.text}\n" for step in planned.steps + planned.last))
     emit("".join(f"only with --prune: {step.text}\n" for step in planned.kept))
-    if planned.blind:
-        emit("Passwords cannot be compared while authentication is off, so each run sets them again.\n")
+    if planned.skips_passwords:
+        emit("Authentication is off, so the passwords of existing users were neither compared nor set.\n")
     if not_enforcing:
         emit(f"These members only store the limits, and enforce none: {', '.join(not_enforcing)}.\n")
     flush()
@@ -114,7 +114,7 @@ def _carry_out(client: Client, teams: Teams, planned: Plan, prune: bool) -> None
 
     confirmation = [Step("check the result", confirm)] if planned.steps else []
     interrupts = Interrupts()
-    for step in planned.blind + planned.steps + confirmation + planned.last:
+    for step in planned.steps + confirmation + planned.last:
         try:
             if interrupts.came:
                 raise Refused("interrupted")

@@ -36,12 +36,12 @@ class Step(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`kept` are the removals that lack `--prune`. `blind` sets the passwords that cannot be compared."""
+    """`kept` are the removals that lack `--prune`. `skips_passwords` says that nobody can log in yet."""
 
     steps: list[Step]
     last: list[Step]
-    blind: list[Step]
     kept: list[Step]
+    skips_passwords: bool
 
 
 def plan(client: Client, teams: Teams, accounts: Accounts, caller: str, *, prune: bool) -> Plan:
@@ -51,21 +51,22 @@ def plan(client: Client, teams: Teams, accounts: Accounts, caller: str, *, prune
     if prune:
         _check_caller(teams, accounts, caller)
     differences = Differences(client, teams, accounts)
-    passwords = differences.passwords()
+    existing = {name: user for name, user in (teams.users or {}).items() if name in accounts.users}
+    logins = {name: user for name, user in existing.items() if user.password or user.no_password}
+    passwords: dict[str, Step] = {}
     last: list[Step] = []
-    blind: list[Step] = []
     if accounts.auth_enabled:
+        passwords = dict(_password_steps(client, logins))
         last = [passwords.pop(caller)] if caller in passwords else []
     elif teams.authentication:
-        last = [_enabling(client, teams, teams.authentication)]
-    else:
-        blind, passwords = list(passwords.values()), {}
+        last = _enabling(client, teams, teams.authentication, logins)
+    skips_passwords = bool(logins) and not accounts.auth_enabled and not teams.authentication
     # The limits go first, because a signed token writes no key after a change of users or roles.
     steps, lifted = _limit_steps(client, teams, stored)
     grants, removals = [*differences.grants(), *passwords.values()], list(differences.removals())
     if prune:
-        return Plan(steps + lifted + grants + removals, last, blind, [])
-    return Plan(steps + grants, last, blind, lifted + removals)
+        return Plan(steps + lifted + grants + removals, last, [], skips_passwords)
+    return Plan(steps + grants, last, lifted + removals, skips_passwords)
 
 
 def _check_names(teams: Teams, accounts: Accounts, stored: dict[bytes, bytes], prune: bool) -> None:
@@ -98,22 +99,48 @@ def _check_caller(teams: Teams, accounts: Accounts, caller: str) -> None:
             )
 
 
-def _enabling(client: Client, teams: Teams, field: str) -> Step:
-    """Return the step that turns authentication on, such that root can certainly log in."""
-    root = (teams.users or {}).get(ROOT)
+def _password_steps(client: Client, users: dict[str, User]) -> Iterator[tuple[str, Step]]:
+    """Log in as each user, the only way to compare a password. Raise Refused if no call can make it match."""
+    for name, user in users.items():
+        request = lite.Message("etcdserverpb.AuthenticateRequest", name=name, password=user.password or "")
+        problem = ""
+        try:
+            client.call(AUTHENTICATE, request.encode(), repeatable=True)
+        except EtcdError as error:
+            problem = error.message
+            if problem != errors.AUTH_FAILED.message and _HAS_NO_PASSWORD not in problem:
+                raise
+        if (_HAS_NO_PASSWORD in problem) != user.no_password:
+            how = "with" if user.no_password else "without"
+            raise refusal(name, f"{name} was added {how} a password, which is final; delete that user first")
+        if problem and user.password:
+            change = partial(client.auth.change_password, name, user.password)
+            yield name, Step(f"set the password of {_shown(name)}", change)
+
+
+def _enabling(client: Client, teams: Teams, field: str, existing: dict[str, User]) -> list[Step]:
+    """Return the steps that turn authentication on, such that users log in exactly as the file says.
+
+    Whether a user has a password is fixed when it is added, and only a login tells. So the `existing` users
+    are added anew, which takes no right while authentication is off.
+    """
+    auth, root = client.auth, (teams.users or {}).get(ROOT)
     if root is None or root.password is None:
         raise refusal(field, "to turn authentication on, give the user root a password-file or password-env")
 
-    def enable() -> None:
-        # A user that was added without a password ignores a new one, and nothing tells that yet.
-        roles = client.auth.roles_of(ROOT)
-        client.auth.delete_user(ROOT)
-        client.auth.add_user(ROOT, root.password)
-        for role in sorted({ROOT, *roles}):
-            client.auth.grant_role(ROOT, role)
-        client.auth.enable()
+    def add_anew(name: str) -> None:
+        roles = auth.roles_of(name)
+        auth.delete_user(name)
+        auth.add_user(name, existing[name].password)
+        for role in roles:
+            auth.grant_role(name, role)
 
-    return Step("turn authentication on", enable)
+    def enable() -> None:
+        auth.grant_role(ROOT, ROOT)
+        auth.enable()
+
+    steps = [Step(f"add the user {_shown(name)} anew", partial(add_anew, name)) for name in existing]
+    return [*steps, Step("turn authentication on", enable)]
 
 
 def _limit_steps(client: Client, teams: Teams, stored: dict[bytes, bytes]) -> tuple[list[Step], list[Step]]:
@@ -135,7 +162,6 @@ class Differences:
     """The steps from a cluster's users and roles to those of a file."""
 
     def __init__(self, client: Client, teams: Teams, accounts: Accounts) -> None:
-        self._client = client
         self._auth = client.auth
         self._teams = teams
         self._accounts = accounts
@@ -161,33 +187,6 @@ class Differences:
                 if role not in accounts.users.get(name, ()):
                     text = f"grant the role {_shown(role)} to the user {_shown(name)}"
                     yield Step(text, partial(auth.grant_role, name, role))
-
-    def passwords(self) -> dict[str, Step]:
-        """Return by user the steps that set a password which differs, or may differ."""
-        return {
-            name: Step(
-                f"set the password of {_shown(name)}", partial(self._auth.change_password, name, password)
-            )
-            for name, user in self._users.items()
-            if name in self._accounts.users and self._may_differ(name, user) and (password := user.password)
-        }
-
-    def _may_differ(self, name: str, user: User) -> bool:
-        """Log in as the user, the only way to compare. Raise Refused if no call can make it match."""
-        if not self._accounts.auth_enabled or (user.password is None and not user.no_password):
-            return True
-        request = lite.Message("etcdserverpb.AuthenticateRequest", name=name, password=user.password or "")
-        problem = ""
-        try:
-            self._client.call(AUTHENTICATE, request.encode(), repeatable=True)
-        except EtcdError as error:
-            problem = error.message
-            if problem != errors.AUTH_FAILED.message and _HAS_NO_PASSWORD not in problem:
-                raise
-        if (_HAS_NO_PASSWORD in problem) != user.no_password:
-            how = "with" if user.no_password else "without"
-            raise refusal(name, f"{name} was added {how} a password, which is final; delete that user first")
-        return bool(problem)
 
     def removals(self) -> Iterator[Step]:
         auth, accounts = self._auth, self._accounts
