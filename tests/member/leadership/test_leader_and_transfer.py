@@ -269,7 +269,6 @@ class Forwarding:
         self.asking = Asking()
         self.has_batches = has_batches
         self.lets_batches_wait = True
-        self.round_trip_seconds = 0.001
         self.failure: Exception | None = None  # of a batch
         self.requests: list[object] = []
         self.heard: list[tuple[int, object, float]] = []
@@ -286,7 +285,7 @@ class Forwarding:
 
     async def renew(self, url: Url, lease_id: int, seconds: float) -> int:
         self.requests.append(lease_id)
-        await asyncio.sleep(1.0 if lease_id == 13 else self.round_trip_seconds)
+        await asyncio.sleep(1.0 if lease_id == 13 else 0.001)
         return lease_id
 
     async def renew_many(
@@ -296,7 +295,7 @@ class Forwarding:
         if may_wait and self.lets_batches_wait:
             await asyncio.sleep(1.0)
             return leases
-        await asyncio.sleep(self.round_trip_seconds)
+        await asyncio.sleep(0.001)
         if self.failure is not None:
             raise self.failure
         return [ASK_AGAIN if each == 13 else each for each in leases] if self.has_batches else None
@@ -379,38 +378,6 @@ def test_a_go_leader_is_asked_for_one_batch_in_its_term() -> None:
             follower.asking.node.term = term
             assert sorted(await follower.ask(5, 6, 7)) == [(5, 5), (6, 6), (7, 7)]
             assert follower.requests == requests
-
-    play(scenario)
-
-
-async def worst_wait(follower: Forwarding, count: int, pause_seconds: float) -> float:
-    """Send evenly spread renewals, and return the longest time that one has taken."""
-    waits: list[float] = []
-    for _ in range(count):
-        sent = now()
-        follower.leases.renew(5, print, lambda _, sent=sent: waits.append(now() - sent), print, lambda: True)
-        await asyncio.sleep(pause_seconds)
-    await asyncio.sleep(TIMEOUT_SECONDS)
-    assert len(waits) == count
-    return max(waits)
-
-
-def test_small_batches_do_not_pile_up_at_a_distant_follower() -> None:
-    async def scenario() -> None:
-        follower = Forwarding()
-        follower.round_trip_seconds = 0.5
-        assert await worst_wait(follower, 5000, 0.001) <= 2 * 0.5
-        assert len(follower.requests) <= ASKED_AT_ONCE * (5 / 0.5 + 2)
-
-    play(scenario)
-
-
-def test_a_distant_go_leader_gets_the_renewals_of_many_streams_at_once() -> None:
-    async def scenario() -> None:
-        follower = Forwarding(has_batches=False)
-        await follower.ask(*range(100, 200))
-        follower.round_trip_seconds = 0.1
-        assert await worst_wait(follower, 3000, 1 / 3000) < 2 * 0.1
 
     play(scenario)
 

@@ -153,6 +153,11 @@ ONCE_THERE = (
 
 IMAGINED = (
     defect(
+        "small batches of renewals queue for a place at a distant follower",
+        ("member/leasing/leader_leases.py", "self._urgent += is_urgent", "pass"),
+        schedule="evenly_spread_renewals_do_not_pile_up_at_a_distant_follower",
+    ),
+    defect(
         "forwarded renewals queue behind a disk if a batch cannot answer them",
         ("member/leasing/leader_leases.py", "is_urgent=ttl == ASK_AGAIN", "is_urgent=False"),
         schedule="many_renewals_of_revoked_leases_hold_up_no_other",
@@ -160,7 +165,7 @@ IMAGINED = (
     defect(
         "forwarded renewals queue behind those that wait at the leader",
         ("member/leasing/leader_leases.py", "return 2 * self._under_way >= ASKED_AT_ONCE", "return False"),
-        schedule="a_renewal_counts_behind_waiting_ones_that_came_too_slowly_for_a_batch",
+        schedule="many_renewals_of_revoked_leases_hold_up_no_other",
     ),
     defect(
         "the renewal of an unknown lease waits until all entries are applied",

@@ -285,32 +285,42 @@ async def a_distant_follower_keeps_many_leases_of_one_stream(stage: Stage) -> No
     keeping.cancel()
 
 
-async def _check_counts_behind_the_first_ones_of_a_term(stage: Stage, pause_seconds: float) -> None:
+async def evenly_spread_renewals_do_not_pile_up_at_a_distant_follower(stage: Stage) -> None:
+    """More batches would leave in one round trip than there are places for requests."""
+    follower, _ = stage.others(await stage.leader())
+    lease = (await granted(stage.around, follower, 60)).ID
+    round_trip, count = 0.3, 2000
+    move_apart(stage, stage.machines, round_trip)
+    stream = Stream(stage.around, follower.client_address, KEEP_ALIVE)
+
+    async def read() -> None:
+        for _ in range(count):
+            await stream.receive()
+
+    reading = asyncio.create_task(read())
+    for _ in range(count):
+        stream.send(LeaseKeepAliveRequest(ID=lease))
+        await asyncio.sleep(0.002)
+    await asyncio.sleep(3 * round_trip)
+    assert reading.done(), "the renewals have fallen behind"
+    await reading
+
+
+async def a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait(stage: Stage) -> None:
     """They fill their stream's share until the follower learns that the leader takes batches."""
     leader = await stage.leader()
     follower, _ = stage.others(leader)
     revoked = (await granted(stage.around, follower, 60)).ID
     lease = await leased_key(stage, leader, TTL)
-    await asyncio.sleep(TTL - 0.5 - ASKED_AT_ONCE * pause_seconds)
+    await asyncio.sleep(TTL - 0.5)
     leader.disk.hang("log")
     await revoke(stage.around, follower, revoked)
     stream = Stream(stage.around, follower.client_address, KEEP_ALIVE)
-    for _ in range(ASKED_AT_ONCE):
-        stream.send(LeaseKeepAliveRequest(ID=revoked))
-        if pause_seconds:
-            await asyncio.sleep(pause_seconds)
-    stream.send(LeaseKeepAliveRequest(ID=lease))
+    for each in [revoked] * ASKED_AT_ONCE + [lease]:
+        stream.send(LeaseKeepAliveRequest(ID=each))
     await asyncio.sleep(0.3)
     lessor = leader.member.leases.lessor
     assert lessor.remaining_seconds(lessor.lookup(lease)) >= TTL - 1, "its renewal has not arrived"
-
-
-async def a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait(stage: Stage) -> None:
-    await _check_counts_behind_the_first_ones_of_a_term(stage, 0.0)
-
-
-async def a_renewal_counts_behind_waiting_ones_that_came_too_slowly_for_a_batch(stage: Stage) -> None:
-    await _check_counts_behind_the_first_ones_of_a_term(stage, 0.01)
 
 
 async def _with_a_longer_election_timeout(stage: Stage, **settings: object) -> Machine:
@@ -621,10 +631,8 @@ SCHEDULES = (
     Schedule(only_a_revocation_makes_an_answer_wait_for_the_leaders_disk, settings={"features": OFF}),
     Schedule(an_expiry_spares_the_next_lease_of_its_id, settings={"features": OFF}),
     Schedule(a_distant_follower_keeps_many_leases_of_one_stream),
+    Schedule(evenly_spread_renewals_do_not_pile_up_at_a_distant_follower),
     Schedule(a_renewal_counts_behind_the_first_ones_of_a_term_that_all_wait, settings={"features": OFF}),
-    Schedule(
-        a_renewal_counts_behind_waiting_ones_that_came_too_slowly_for_a_batch, settings={"features": OFF}
-    ),
     Schedule(a_lease_lasts_as_long_as_a_member_with_a_longer_minimum_has_said),
     Schedule(a_lease_lasts_as_long_as_a_former_leader_with_a_longer_minimum_has_said),
     Schedule(a_lease_lasts_as_long_as_a_former_leader_without_early_elections_has_said),

@@ -15,7 +15,6 @@ from pyetcd.store.cluster.members import Member
 from pyetcd.store.cluster.membership import Membership
 
 ASKED_AT_ONCE: Final = 64
-URGENT_AT_ONCE: Final = 1024  # a Go leader takes no batches, so each keep-alive stream needs a request
 RETRY_SECONDS: Final = 0.05
 
 T = TypeVar("T")
@@ -37,7 +36,7 @@ class Leader:
         self._timeout_seconds = timeout_seconds
         self._changed = asyncio.Event()
         self._room = asyncio.Semaphore(ASKED_AT_ONCE)
-        self._urgent_room = asyncio.Semaphore(URGENT_AT_ONCE)
+        self._urgent_room = asyncio.Semaphore(ASKED_AT_ONCE)
         self._repeatable: dict[asyncio.Timeout, int] = {}  # requests under way, and whom each has asked
         self._known: Member | None = None  # the leader whose URLs were parsed last; members are immutable
         self._known_urls: list[Url] = []

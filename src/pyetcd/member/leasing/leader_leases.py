@@ -2,13 +2,13 @@
 
 A renewal leaves at once, unless the member forwards very many and some are under way. It then waits for an
 answer to one of those, at most `LINGER_SECONDS`, and travels in one request with all that have gathered
-(`member/peer/lease_batch.py`). With `ASKED_AT_ONCE` urgent requests under way, as to a very distant leader,
-it waits for an answer in any case, because ever more small batches would otherwise pile up.
+(`member/peer/lease_batch.py`). While all places for urgent requests are taken, as with a very distant leader,
+it waits for a free one instead, because batches that queued for a place would stay small and pile up.
 
 A single renewal may wait at the leader, but a batch at first never does. So batches also take over once
-half that many requests are under way. Those renewals of a batch that have to wait are sent again, in
-requests that may. If they wait for the leader's disk, they are no longer urgent, and their streams may put
-them off.
+single ones fill half of the places for urgent requests. Those renewals of a batch that have to wait are sent
+again, in requests that may. If they wait for the leader's disk, they are no longer urgent, and their
+streams may put them off.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class LeaderLeases:
         self._again_seconds = max(ask_seconds, again_seconds)
         self._load = Load()
         self._under_way = 0  # requests with renewals
-        self._urgent = 0  # those of them that wait for no disk
+        self._urgent = 0  # those of them that have or await a place for urgent requests
         self._gathered: list[_Renewal] = []
         self._lingers = False
         self._term_without_batches = -1  # whose leader is Go etcd
@@ -82,8 +82,8 @@ class LeaderLeases:
     def capacity(self) -> int:
         """How many renewals this member should have under way. A stream takes up to half of them.
 
-        Without batches, each needs a connection. Until that is known, a stream gets more than the single
-        ones, so that it comes to send a batch even if they all wait. Each stream may always have one.
+        Without batches, each needs a place for urgent requests. Until that is known, a stream gets more than
+        the single ones, so that it comes to send a batch even if they all wait.
         """
         if self._term_with_batches == self._node.term or self._is_leading():
             return UNDER_WAY_MAX
@@ -215,7 +215,7 @@ class LeaderLeases:
 
     def _answered(self, renewals: Sequence[_Renewal], could_wait: bool, ttls: Sequence[int] | None) -> None:
         """Pass on the TTLs of a batch, and ask again for the renewals that have none."""
-        if ttls is None:  # they may wait at a Go leader, and fill the places for urgent requests
+        if ttls is None:  # they may wait at a Go leader, and be more than there are urgent places
             for renewal in renewals:
                 self._send([renewal], is_urgent=False)
             return
