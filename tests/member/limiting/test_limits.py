@@ -143,21 +143,21 @@ def test_a_measurement_takes_slices_and_counts_a_write_between_them_once() -> No
 async def test_written_bytes_refill_and_a_refused_write_takes_none(t: Teams) -> None:
     await t.limit(WRITES, QUOTA._replace(maximum=700))
     assert await t.put("a", b"/a/1", 800) == FULL
-    assert [await t.put("a", b"/a/1", size) for size in (600, 600, 600, 400)] == ["", TOO_FAST, TOO_FAST, ""]
+    assert [await t.put("a", b"/a/1", size) for size in (536, 536, 337, 336)] == ["", TOO_FAST, TOO_FAST, ""]
     assert not await t.put("root", b"/a/1", 600)
     assert await t.ask("a", rpc.PutRequest(key=b"/a/1", ignore_value=True)) == TOO_FAST
     assert not await t.ask("a", rpc.DeleteRangeRequest(key=b"/a/1"))
     await asyncio.sleep(0.5)
-    assert [await t.put("a", b"/a/1", size) for size in (600, 450)] == [TOO_FAST, ""]
+    assert [await t.put("a", b"/a/1", size) for size in (536, 400)] == [TOO_FAST, ""]
 
 
 @with_teams()
 async def test_a_write_above_a_seconds_allowance_passes_and_is_paid_off(t: Teams) -> None:
     await t.limit(WRITES)
     assert not await t.put("a", b"/a/1", 5000)
-    await asyncio.sleep(3.9)
+    await asyncio.sleep(4)
     assert await t.put("a", b"/a/1", 10) == TOO_FAST
-    await asyncio.sleep(1.2)
+    await asyncio.sleep(1.1)
     assert not await t.put("a", b"/a/1", 5000)
 
 
@@ -209,7 +209,7 @@ async def test_a_limit_that_only_counts_refuses_nothing_and_only_root_sees_names
         return [t.metrics(as_root).value(name, kind=kind.value, mode="count") for kind in Kind]
 
     assert by_kind("pyetcd_limit_max") == [1000, 1000, 3]
-    assert by_kind("pyetcd_limit_use") == pytest.approx([3000, 3000 / 5, 5 / 5], rel=0.1)
+    assert by_kind("pyetcd_limit_use") == pytest.approx([3000, 5 * 664 / 5, 5 / 5], rel=0.1)
     assert by_kind("pyetcd_limit_exceeded_total") == [4, 4, 2]
     assert by_kind("pyetcd_limits_highest_use_ratio", as_root=False)[0] == 3
     assert "/a/" not in repr(t.metrics(as_root=False))
@@ -234,6 +234,30 @@ async def test_a_team_that_rewrites_a_key_as_fast_as_it_can_stops_nobody(t: Team
     assert not t.member.alarms.active()
     assert not await t.ask("root", rpc.DeleteRangeRequest(key=WRITES.key))
     assert FULL in await errors_of_b_beside_a_flood(), "a quota alone does not bound the history"
+
+
+@with_teams(quota_backend_bytes=3_000_000)
+async def test_copies_of_a_value_that_is_still_under_way_do_not_fill_the_database(t: Teams) -> None:
+    await t.limit(QUOTA._replace(maximum=200_000), WRITES._replace(maximum=100_000))
+    copy = rpc.PutRequest(key=b"/a/1", ignore_value=True)
+    errors = await t.at_once("a", [sized(b"/a/1", 50_000), *[copy, txn([txn([copy])])] * 50])
+    await asyncio.sleep(1)
+    assert not await t.put("b", b"/b/1", 100)
+    assert errors.count("") == 2
+    assert not await t.ask("a", copy)
+    await t.limit(WRITES._replace(subject=b"/b/"))
+    assert not await t.put("a", b"/a/2", 10)
+    errors = await asyncio.gather(t.ask("b", txn([sized(b"/b/1", 10), copy])), t.ask("a", copy))
+    assert errors == [DENIED, ""], "a stranger's copy counts for nothing"
+
+
+@with_teams()
+async def test_tiny_puts_make_no_more_history_than_their_rate_allows(t: Teams) -> None:
+    await t.limit(WRITES._replace(maximum=50_000))
+    before = t.member.backend.size_in_use_bytes
+    await t.at_once("a", [txn([rpc.PutRequest(key=b"/a/%c" % n) for n in range(100)])] * 50)
+    await asyncio.sleep(1)
+    assert 25_000 < t.member.backend.size_in_use_bytes - before < 60_000
 
 
 # The flags

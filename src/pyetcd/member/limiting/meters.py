@@ -19,6 +19,7 @@ from pyetcd.store.mvcc.store import Store
 OF_USER: Final = "user, at most {} a second"
 OF_CONNECTION: Final = "connection, at most {} a second"
 OF_PREFIX: Final = "prefix, at most {} bytes a second"
+RECORD_BYTES: Final = 64  # what the database needs for a put, beside its key and value
 
 
 def rate_error(text: str, per_second: int) -> EtcdError:
@@ -72,7 +73,7 @@ class Meter:
 
     def cost(self, key: bytes, size: int) -> int:
         """Return what a put costs whose key and value have `size` bytes."""
-        return size
+        return size + RECORD_BYTES
 
     def allows(self, cost: int, now: float) -> bool:
         raise NotImplementedError
@@ -90,6 +91,7 @@ class Rate(Meter):
 
     def __init__(self, limit: Limit, is_stored: bool) -> None:
         super().__init__(limit, is_stored)
+        self.copying: set[bytes] = set()  # the keys of the puts with `ignore_value` that are under way
         self._bucket = Bucket(limit.maximum)
         self._taken = 0  # since the last sample
         self._per_second = 0.0

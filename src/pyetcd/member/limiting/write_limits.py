@@ -4,6 +4,8 @@
   yet which one will run.
 * A put that its user may not make costs nothing, and is refused when it is applied. So nobody uses up the
   allowance of others, or learns of their limits.
+* A put with `ignore_value` costs the size that its key has now, though a write under way may enlarge that.
+  So a second one for the same key, while the first is under way, needs a whole second's allowance.
 * `check` takes nothing. `charge` follows once nothing else can refuse the write.
 """
 
@@ -106,7 +108,7 @@ class WriteLimits:
         return costs
 
     def _add_put(self, costs: Costs, key: bytes, value: bytes | None, caller: Caller | None) -> None:
-        """Without a `value`, the store writes the present one again: that makes history, but no growth."""
+        """A `value` of None stands for `ignore_value`."""
         meters = self._prefixes.covering(key)
         if not meters or key.startswith(RESERVED):  # no limit may stand in the way of its own change
             return
@@ -116,23 +118,58 @@ class WriteLimits:
             if access is None or not (access.is_root or access.writes.has_key(key)):
                 return
             is_root = access.is_root
-        size = self._store.record_bytes(key) if value is None else len(key) + len(value)
         for meter in meters:
-            if not (is_root and meter.is_stored) and (value is not None or isinstance(meter, Rate)):
-                cost = meter.cost(key, size)
+            if not (is_root and meter.is_stored):
+                cost = (
+                    self._copy_cost(meter, key) if value is None else meter.cost(key, len(key) + len(value))
+                )
                 if cost:
                     costs[meter] = costs.get(meter, 0) + cost
 
+    def _copy_cost(self, meter: Meter, key: bytes) -> int:
+        """Return what it costs to write a key's value again. That makes history, but no growth."""
+        if not isinstance(meter, Rate):
+            return 0
+        cost = meter.cost(key, self._store.record_bytes(key))
+        return max(cost, meter.limit.maximum) if key in meter.copying else cost
+
     def charge(self, costs: Costs, request: Request, payload: bytes, done: Done[Any]) -> Done[Any]:
         """Take a write's costs. Return `done`, or a callback in its place that also releases the claims."""
+        copied = _copied_keys(request)
         for meter, cost in costs.items():
             if isinstance(meter, Rate):
                 meter.take(cost)
+                if copied:
+                    meter.copying.update(copied)
+                    done = partial(_release, partial(meter.copying.difference_update, copied), done)
             elif isinstance(meter, PrefixQuota):
                 name = _claim_name(request, payload)
                 meter.claim(name, cost)
-                done = partial(_release, meter, name, cost, done)
+                done = partial(_release, partial(meter.release, name, cost), done)
         return done
+
+
+def puts_of(request: Request) -> list[PutRequest | PlainPut]:
+    """Return the puts in a request, from both branches of transactions."""
+    puts: list[PutRequest | PlainPut] = []
+    if isinstance(request, (PlainPut, PutRequest)):
+        puts.append(request)
+    elif isinstance(request, PlainUpdate):
+        puts.append(request.put)
+    elif isinstance(request, PlainPuts):
+        puts.extend(request.puts)
+    elif isinstance(request, TxnRequest):
+        for operation in [*request.success, *request.failure]:
+            kind = operation.WhichOneof("request")
+            if kind is not None:
+                puts.extend(puts_of(getattr(operation, kind)))
+    return puts
+
+
+def _copied_keys(request: Request) -> list[bytes] | None:
+    if isinstance(request, (PlainPut, PlainUpdate, PlainPuts)):
+        return None
+    return [put.key for put in puts_of(request) if isinstance(put, PutRequest) and put.ignore_value]
 
 
 def _claim_name(request: Request, payload: bytes) -> bytes:
@@ -145,13 +182,11 @@ def _claim_name(request: Request, payload: bytes) -> bytes:
 
 
 def _release(
-    quota: PrefixQuota,
-    name: bytes,
-    growth: int,
+    release: Callable[[], None],
     done: Done[Any],
     token: object,
     answer: Answer | None,
     error: Exception | None,
 ) -> None:
-    quota.release(name, growth)
+    release()
     done(token, answer, error)

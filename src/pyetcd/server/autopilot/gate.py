@@ -15,11 +15,12 @@ from pyetcd.base.gotext import decimal_size
 from pyetcd.base.logs import quote
 from pyetcd.member.applying.quota import put_cost
 from pyetcd.member.limiting.meters import PrefixQuota, key_and_value_bytes
+from pyetcd.member.limiting.write_limits import puts_of
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
-from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, TxnRequest
+from pyetcd.proto.plain_put import PlainPut, Request
+from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest
 from pyetcd.proto.splice import view
 from pyetcd.server.autopilot import decisions
 from pyetcd.server.autopilot.decisions import Sample, Write
@@ -77,7 +78,7 @@ class Gate:
         """Raise NO_SPACE or TOO_MANY_REQUESTS unless the request may be proposed."""
         quota = self._quota_bytes
         is_near = quota > 0 and self._backend.size_bytes > min(quota - ROOMY_BYTES, quota * SURVEYING_LEVEL)
-        if is_near and (puts := list(_puts(request))):
+        if is_near and (puts := puts_of(request)):
             self._check_space(puts)
 
     def _describe_put(self, put: Put) -> Write:
@@ -203,21 +204,6 @@ class Gate:
                 self._live_bytes = sum(sample.size_bytes for sample in samples)
                 surveyed = used
                 await asyncio.sleep(min(REST_FACTOR * (self._clock() - began), 1.0))
-
-
-def _puts(request: Request) -> Iterator[Put]:
-    """Yield the puts in a request, from both branches of transactions."""
-    if isinstance(request, PlainPut | PutRequest):
-        yield request
-    elif isinstance(request, PlainUpdate):
-        yield request.put
-    elif isinstance(request, PlainPuts):
-        yield from request.puts
-    elif isinstance(request, TxnRequest):
-        for operation in (*request.success, *request.failure):
-            kind = operation.WhichOneof("request")
-            if kind:
-                yield from _puts(getattr(operation, kind))
 
 
 def _sample(store: Store, chance: random.Random) -> Job[list[Sample]]:
