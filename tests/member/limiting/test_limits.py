@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -15,7 +16,7 @@ from pyetcd.member.limiting.prefixes import Prefixes
 from pyetcd.proto import rpc_pb2 as rpc
 from pyetcd.proto.limits import Kind, Limit
 from pyetcd.proto.splice import varint
-from pyetcd.store.mvcc.answer import finish
+from pyetcd.store.mvcc.answer import Job, finish
 from pyetcd.store.mvcc.store import Store
 from tests.member.limiting.teams import DENIED, FULL, PROMISED_SECONDS, Teams, sized, teams, txn
 from tests.member.virtual_time import run
@@ -134,6 +135,29 @@ def test_a_measurement_takes_slices_and_counts_a_write_between_them_once() -> No
     store.delete_keys([b"q001", b"q998"])
     finish(measuring)
     assert quota.held_bytes == 998 * 4 + 2 * 50
+
+
+@with_teams()
+async def test_growth_under_a_prefix_waits_until_that_is_measured_and_nothing_else_does(t: Teams) -> None:
+    for key in (b"/a/1", b"/a/2", b"/a/3"):
+        assert not await t.put("a", key, 450)
+    start, due = t.member.jobs.start, asyncio.get_running_loop().time() + PROMISED_SECONDS + 1
+
+    def start_late(job: Job[object], *callbacks: Callable[..., None], goes_first: bool = False) -> object:
+        if goes_first:
+            return start(job, *callbacks, goes_first=True)
+        return asyncio.get_running_loop().call_at(due, start, job, *callbacks)
+
+    with mock.patch.object(t.member.jobs, "start", start_late):
+        await t.limit(QUOTA, Limit(Kind.LIVE_BYTES, b"/b/", 1, count_only=True))
+    puts = [sized(b"/a/1", 450), sized(b"/a/4", 101), sized(b"/a/5", 100), sized(b"/a/6", 100)]
+    waiting = asyncio.ensure_future(t.at_once("a", puts))
+    await asyncio.sleep(0.2)
+    assert not await t.put("b", b"/b/1", 100)
+    assert not await t.put("root", b"/a/2", 450)
+    assert not await t.ask("a", rpc.DeleteRangeRequest(key=b"/a/3"))
+    assert not waiting.done()
+    assert await waiting == ["", FULL, "", FULL]
 
 
 # Rates

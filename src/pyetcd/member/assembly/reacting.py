@@ -33,6 +33,7 @@ class ReactingParts(Parts):
         self.pause_guard.ticked()
         self.writes.expire()
         self.writes.retry_change()
+        self.writes.judge_measured()
         is_leader = self.consensus.node.is_leader
         is_cut_off = self.ticker.is_cut_off(now) if is_leader else self.stranding.is_cut_off
         if is_cut_off:

@@ -36,7 +36,7 @@ from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
-from pyetcd.member.limiting.write_limits import WriteLimits
+from pyetcd.member.limiting.write_limits import Costs, WriteLimits
 from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
@@ -153,6 +153,7 @@ class Writes:
         self._may_hold = config.feature("TurnAwayWhenStranded")
         self._held: list[bytes] = []
         self._was_cut_off = False  # since the first of them came
+        self._unjudged: dict[bytes, Costs] = {}  # the entries that wait until a prefix is measured
         self._raising_alarm = False
         self._waits_for_backend = False
         # The feature gate PriorityRequest prefers revocations of leases, because they make room.
@@ -196,7 +197,14 @@ class Writes:
         if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
         now = self._clock()
-        costs = self._limits.check(request, payload, caller, meta, now)
+        costs = self._limits.costs(request, payload, caller)
+        unjudged = None
+        if costs is not None and self._limits.must_wait(costs):
+            if 2 * self._waiters.bytes > self._pending_bytes_max or 2 * len(self._waiters) > MAX_WAITING:
+                raise self._too_many("too many pending writes", meta)  # the rest is for those that go on
+            unjudged, costs = costs, None
+        if costs is not None:
+            self._limits.check(costs, meta, now)
         if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
                 self._quota.admit(request)
@@ -211,9 +219,32 @@ class Writes:
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if caller is None or meta is None or not self._outdated.holds(data, meta):
+        if unjudged is not None:
+            self._reasons.waits.note("the measurement of a prefix", meta)
+            self._unjudged[data] = unjudged
+        elif caller is None or meta is None or not self._outdated.holds(data, meta):
             self._queue(data, call, meta, sender)
         return data
+
+    def judge_measured(self) -> None:
+        """Queue or refuse the writes whose prefixes have been measured by now."""
+        for data, costs in list(self._unjudged.items()):
+            waiter = self._waiters.find(data)
+            if waiter is None or not self._limits.must_wait(costs):
+                del self._unjudged[data]
+                if waiter is not None:
+                    self._judge(waiter)
+
+    def _judge(self, waiter: Waiter[Any]) -> None:
+        try:
+            costs = self._limits.costs(waiter.request, waiter.data, waiter.caller)
+            if costs is not None:
+                self._limits.check(costs, waiter.meta, self._clock())
+                waiter.done = self._limits.charge(costs, waiter.request, waiter.data, waiter.done)
+        except EtcdError as error:
+            self._waiters.drop(waiter.data, error)
+        else:
+            self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
 
     def queue(self, waiter: Waiter[Any]) -> None:
         """Queue a write that `OutdatedWrites` has kept back, unless the keys of limits forbid that now."""

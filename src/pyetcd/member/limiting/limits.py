@@ -119,11 +119,19 @@ class Limits:
 
     def _measure(self, quota: PrefixQuota) -> None:
         """Give each prefix a job of its own, so that a small one does not wait for a large one."""
-        self._measuring[quota] = self._start(quota.measure(self._store))
+        self.writes.measuring.add(quota)
+        self._measuring[quota] = self._start(self._measured(quota))
+
+    def _measured(self, quota: PrefixQuota) -> Job[None]:
+        try:
+            yield from quota.measure(self._store)
+        finally:
+            self.writes.measuring.discard(quota)
 
     def _forget(self, quota: PrefixQuota) -> None:
         if quota in self._measuring:
             self._measuring.pop(quota).cancel()
+        self.writes.measuring.discard(quota)
         self._start(quota.forget())
 
     def _start(self, job: Job[None]) -> JobHandle:

@@ -36,17 +36,18 @@ class WriteLimits:
 
     def __init__(self, store: Store, auth: AuthStore, refusals: Reasons) -> None:
         self.on_full: Callable[[PrefixQuota, int], None] | None = None
+        self.measuring: set[Meter] = set()  # the quotas that do not know all their keys yet
         self._store = store
         self._auth = auth
         self._refusals = refusals
         self._reserved = ReservedKeys(store, auth)
         self._prefixes = Prefixes([])
-        self._has_limits = False
+        self.has_limits = False
 
     def enforce(self, meters: list[Meter]) -> None:
         """Replace the limits."""
         self._prefixes = Prefixes(meters)
-        self._has_limits = bool(meters)
+        self.has_limits = bool(meters)
         has_quota = any(isinstance(meter, PrefixQuota) for meter in meters)
         self._store.watch_sizes(self._note_size if has_quota else None)
 
@@ -55,20 +56,27 @@ class WriteLimits:
             if isinstance(meter, PrefixQuota):
                 meter.note_size(key, size)
 
-    def check(
-        self, request: Request, payload: bytes, caller: Caller | None, meta: Meta | None, now: float
-    ) -> Costs | None:
-        """Return what the write costs, or None if no limit concerns it. Raise EtcdError to refuse it."""
+    def costs(self, request: Request, payload: bytes, caller: Caller | None) -> Costs | None:
+        """Return what the write costs, or None. Raise EtcdError if it may not touch a key of a limit."""
         self._reserved.check(request, payload, caller)
-        if not self._has_limits:
+        if not self.has_limits:
             return None
         costs: Costs = {}
         self._add(costs, request, caller)
+        return costs if costs else None
+
+    def must_wait(self, costs: Costs) -> bool:
+        """Return whether the write may grow a prefix whose quota cannot judge it yet."""
+        return bool(self.measuring) and any(
+            meter in self.measuring and not meter.limit.count_only for meter in costs
+        )
+
+    def check(self, costs: Costs, meta: Meta | None, now: float) -> None:
+        """Raise EtcdError if a limit refuses these costs."""
         for meter, cost in costs.items():
             if meter.refuses(cost, now):
                 self._note_refusal(meter, cost, meta)
                 raise meter.error()
-        return costs if costs else None
 
     def check_again(self, request: Request, payload: bytes, caller: Caller | None) -> None:
         """Raise EtcdError if a write that has been charged must be refused, now that roles have changed."""
