@@ -284,6 +284,19 @@ async def test_tiny_puts_make_no_more_history_than_their_rate_allows(t: Teams) -
     assert 25_000 < t.member.backend.size_in_use_bytes - before < 60_000
 
 
+@with_teams(quota_backend_bytes=1_000_000)
+async def test_a_write_that_is_refused_anyway_raises_no_alarm(t: Teams) -> None:
+    await t.limit(QUOTA)
+    errors = [await t.put(user, b"/a/1", 1_000_000) for user in ("a", "b")]
+    errors.append(await t.ask("b", txn([txn([sized(b"/a/1", 1_000_000)])])))
+    await asyncio.sleep(1)
+    assert not t.member.alarms.active()
+    assert errors == [FULL, DENIED, DENIED]
+    assert await t.put("b", b"/b/1", 1_000_000) == FULL
+    await asyncio.sleep(1)
+    assert t.member.alarms.active()
+
+
 # The flags
 
 

@@ -47,13 +47,13 @@ from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.proto import errors, replicas, shadows
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.plain_put import Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.retries import TOO_LATE
-from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
+from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, PutRequest, TxnRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
-from pyetcd.store.auth.caller import ANONYMOUS, Caller
+from pyetcd.store.auth.caller import ANONYMOUS, NOBODY, Caller
 from pyetcd.store.cluster.bootstrap import publish
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
@@ -132,6 +132,7 @@ class Writes:
         self._backend = state.backend
         self._position = state.position
         self._auth = state.auth
+        self._checks = state.checks
         self._alarms = state.alarms
         self._cluster = state.cluster
         self._identity = identity
@@ -173,6 +174,8 @@ class Writes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
         later called with `call` and the outcome. `meta` has the caller and its deadline."""
         if cost and not self._quota.has_room(cost):
+            if self._limits.has_limits and meta is not None:
+                self._check_before_alarm(request, payload, meta)
             self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)
             raise errors.NO_SPACE
@@ -225,6 +228,18 @@ class Writes:
         elif caller is None or meta is None or not self._outdated.holds(data, meta):
             self._queue(data, call, meta, sender)
         return data
+
+    def _check_before_alarm(self, request: Request, payload: bytes, meta: Meta) -> None:
+        """Raise EtcdError if a write would be refused even with room, so that it stops no other team."""
+        caller = self._identity.caller(meta)
+        costs = self._limits.costs(request, payload, caller)
+        if costs is not None:
+            self._limits.check(costs, meta, self._clock())
+        if self._auth.enabled:
+            if isinstance(request, (PlainPut, PutRequest)):
+                self._checks.put(caller or NOBODY, request)
+            elif isinstance(request, (PlainUpdate, PlainPuts, TxnRequest)):
+                self._checks.txn(caller or NOBODY, request)
 
     def judge_measured(self) -> None:
         """Queue or refuse the writes whose prefixes have been measured by now."""
