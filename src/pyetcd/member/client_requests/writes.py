@@ -201,12 +201,11 @@ class Writes:
             raise self._too_many("too many pending writes", meta)
         now = self._clock()
         costs = self._limits.costs(request, payload, caller)
-        unjudged = None
-        if costs is not None and self._limits.must_wait(costs):
+        waits = costs is not None and self._limits.must_wait(costs)
+        if waits:
             if 2 * self._waiters.bytes > self._pending_bytes_max or 2 * len(self._waiters) > MAX_WAITING:
                 raise self._too_many("too many pending writes", meta)  # the rest is for those that go on
-            unjudged, costs = costs, None
-        if costs is not None:
+        elif costs is not None:
             self._limits.check(costs, meta, now)
         if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
@@ -214,7 +213,7 @@ class Writes:
             except EtcdError:
                 self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
                 raise
-        if costs is not None:
+        if costs is not None and not waits:
             done = self._limits.charge(costs, request, payload, done)
         tag = self._tags.get(kind)
         if tag is None:
@@ -222,9 +221,9 @@ class Writes:
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if unjudged is not None:
+        if costs is not None and waits:
             self._reasons.waits.note("the measurement of a prefix", meta)
-            self._unjudged[data] = unjudged
+            self._unjudged[data] = costs
         elif caller is None or meta is None or not self._outdated.holds(data, meta):
             self._queue(data, call, meta, sender)
         return data
@@ -264,7 +263,7 @@ class Writes:
     def queue(self, waiter: Waiter[Any]) -> None:
         """Queue a write that `OutdatedWrites` has kept back, unless the keys of limits forbid that now."""
         try:
-            self._limits.check_again(waiter.request, waiter.data, waiter.caller)
+            self._limits.costs(waiter.request, waiter.data, waiter.caller)  # which it has paid
         except EtcdError as error:
             self._waiters.drop(waiter.data, error)
         else:

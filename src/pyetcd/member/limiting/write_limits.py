@@ -78,10 +78,6 @@ class WriteLimits:
                 self._note_refusal(meter, cost, meta)
                 raise meter.error()
 
-    def check_again(self, request: Request, payload: bytes, caller: Caller | None) -> None:
-        """Raise EtcdError if a write that has been charged must be refused, now that roles have changed."""
-        self._reserved.check(request, payload, caller)
-
     def _note_refusal(self, meter: Meter, cost: int, meta: Meta | None) -> None:
         if meter.is_stored:
             self._refusals.note("a stored limit of a prefix", meta)
