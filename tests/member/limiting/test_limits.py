@@ -207,6 +207,7 @@ async def test_a_users_rate_binds_an_older_token_and_spares_deletions_and_health
         rpc.RangeRequest(key=b"health"),
         rpc.AlarmRequest(),
         rpc.StatusRequest(),
+        rpc.MemberListRequest(),
     ]
     assert TOO_MANY not in await t.at_once("a", spared)
     listing = rpc.RangeRequest(key=b"/a/", range_end=b"/a0")

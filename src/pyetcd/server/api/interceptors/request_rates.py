@@ -31,6 +31,7 @@ RANGE: Final = "/etcdserverpb.KV/Range"
 TXN: Final = "/etcdserverpb.KV/Txn"
 SPARED: Final = frozenset(
     {
+        "/etcdserverpb.Cluster/MemberList",  # `etcdctl endpoint health --cluster` begins with it
         "/etcdserverpb.KV/DeleteRange",
         "/etcdserverpb.Lease/LeaseRevoke",
         "/etcdserverpb.Maintenance/Alarm",
