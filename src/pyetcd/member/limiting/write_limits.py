@@ -145,11 +145,11 @@ class WriteLimits:
                 meter.take(cost)
                 if copied:
                     meter.copying.update(copied)
-                    done = partial(_release, partial(meter.copying.difference_update, copied), done)
+                    done = partial(_end_copies, meter, copied, done)
             elif isinstance(meter, PrefixQuota):
                 name = _claim_name(request, payload)
                 meter.claim(name, cost)
-                done = partial(_release, partial(meter.release, name, cost), done)
+                done = partial(_release, meter, name, cost, done)
         return done
 
 
@@ -186,11 +186,25 @@ def _claim_name(request: Request, payload: bytes) -> bytes:
 
 
 def _release(
-    release: Callable[[], None],
+    quota: PrefixQuota,
+    name: bytes,
+    growth: int,
     done: Done[Any],
     token: object,
     answer: Answer | None,
     error: Exception | None,
 ) -> None:
-    release()
+    quota.release(name, growth)
+    done(token, answer, error)
+
+
+def _end_copies(
+    rate: Rate,
+    keys: list[bytes],
+    done: Done[Any],
+    token: object,
+    answer: Answer | None,
+    error: Exception | None,
+) -> None:
+    rate.copying.difference_update(keys)
     done(token, answer, error)
