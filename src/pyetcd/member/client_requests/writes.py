@@ -36,7 +36,7 @@ from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
-from pyetcd.member.limiting.write_limits import WriteLimits
+from pyetcd.member.limiting.write_limits import Costs, WriteLimits
 from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
@@ -47,13 +47,13 @@ from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.proto import errors, replicas, shadows
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.plain_put import Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.retries import TOO_LATE
-from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
+from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest, PutRequest, TxnRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
-from pyetcd.store.auth.caller import ANONYMOUS, Caller
+from pyetcd.store.auth.caller import ANONYMOUS, NOBODY, Caller
 from pyetcd.store.cluster.bootstrap import publish
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
@@ -132,6 +132,7 @@ class Writes:
         self._backend = state.backend
         self._position = state.position
         self._auth = state.auth
+        self._checks = state.checks
         self._alarms = state.alarms
         self._cluster = state.cluster
         self._identity = identity
@@ -153,6 +154,7 @@ class Writes:
         self._may_hold = config.feature("TurnAwayWhenStranded")
         self._held: list[bytes] = []
         self._was_cut_off = False  # since the first of them came
+        self._unjudged: dict[bytes, Costs] = {}  # the entries that wait until a prefix is measured
         self._raising_alarm = False
         self._waits_for_backend = False
         # The feature gate PriorityRequest prefers revocations of leases, because they make room.
@@ -172,6 +174,8 @@ class Writes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
         later called with `call` and the outcome. `meta` has the caller and its deadline."""
         if cost and not self._quota.has_room(cost):
+            if self._limits.has_limits and meta is not None:
+                self._check_before_alarm(request, payload, meta)
             self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)
             raise errors.NO_SPACE
@@ -196,14 +200,20 @@ class Writes:
         if self._is_full() and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
         now = self._clock()
-        costs = self._limits.check(request, payload, caller, meta, now)
+        costs = self._limits.costs(request, payload, caller)
+        waits = costs is not None and self._limits.must_wait(costs)
+        if waits:
+            if 2 * self._waiters.bytes > self._pending_bytes_max or 2 * len(self._waiters) > MAX_WAITING:
+                raise self._too_many("too many pending writes", meta)  # the rest is for those that go on
+        elif costs is not None:
+            self._limits.check(costs, meta, now)
         if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
                 self._quota.admit(request)
             except EtcdError:
                 self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
                 raise
-        if costs is not None:
+        if costs is not None and not waits:
             done = self._limits.charge(costs, request, payload, done)
         tag = self._tags.get(kind)
         if tag is None:
@@ -211,14 +221,49 @@ class Writes:
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if caller is None or meta is None or not self._outdated.holds(data, meta):
+        if costs is not None and waits:
+            self._reasons.waits.note("the measurement of a prefix", meta)
+            self._unjudged[data] = costs
+        elif caller is None or meta is None or not self._outdated.holds(data, meta):
             self._queue(data, call, meta, sender)
         return data
+
+    def _check_before_alarm(self, request: Request, payload: bytes, meta: Meta) -> None:
+        """Raise EtcdError if a write would be refused even with room, so that it stops no other team."""
+        caller = self._identity.caller(meta)
+        costs = self._limits.costs(request, payload, caller)
+        if costs is not None:
+            self._limits.check(costs, meta, self._clock())
+        if self._auth.enabled:
+            if isinstance(request, (PlainPut, PutRequest)):
+                self._checks.put(caller or NOBODY, request)
+            elif isinstance(request, (PlainUpdate, PlainPuts, TxnRequest)):
+                self._checks.txn(caller or NOBODY, request)
+
+    def judge_measured(self) -> None:
+        """Queue or refuse the writes whose prefixes have been measured by now."""
+        for data, costs in list(self._unjudged.items()):
+            waiter = self._waiters.find(data)
+            if waiter is None or not self._limits.must_wait(costs):
+                del self._unjudged[data]
+                if waiter is not None:
+                    self._judge(waiter)
+
+    def _judge(self, waiter: Waiter[Any]) -> None:
+        try:
+            costs = self._limits.costs(waiter.request, waiter.data, waiter.caller)
+            if costs is not None:
+                self._limits.check(costs, waiter.meta, self._clock())
+                waiter.done = self._limits.charge(costs, waiter.request, waiter.data, waiter.done)
+        except EtcdError as error:
+            self._waiters.drop(waiter.data, error)
+        else:
+            self._queue(waiter.data, waiter.call, waiter.meta, waiter.sender)
 
     def queue(self, waiter: Waiter[Any]) -> None:
         """Queue a write that `OutdatedWrites` has kept back, unless the keys of limits forbid that now."""
         try:
-            self._limits.check_again(waiter.request, waiter.data, waiter.caller)
+            self._limits.costs(waiter.request, waiter.data, waiter.caller)  # which it has paid
         except EtcdError as error:
             self._waiters.drop(waiter.data, error)
         else:

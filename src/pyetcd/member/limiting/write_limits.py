@@ -4,6 +4,8 @@
   yet which one will run.
 * A put that its user may not make costs nothing, and is refused when it is applied. So nobody uses up the
   allowance of others, or learns of their limits.
+* A put with `ignore_value` costs the size that its key has now, though a write under way may enlarge that.
+  So a second one for the same key, while the first is under way, needs a whole second's allowance.
 * `check` takes nothing. `charge` follows once nothing else can refuse the write.
 """
 
@@ -34,17 +36,18 @@ class WriteLimits:
 
     def __init__(self, store: Store, auth: AuthStore, refusals: Reasons) -> None:
         self.on_full: Callable[[PrefixQuota, int], None] | None = None
+        self.measuring: set[Meter] = set()  # the quotas that do not know all their keys yet
         self._store = store
         self._auth = auth
         self._refusals = refusals
         self._reserved = ReservedKeys(store, auth)
         self._prefixes = Prefixes([])
-        self._has_limits = False
+        self.has_limits = False
 
     def enforce(self, meters: list[Meter]) -> None:
         """Replace the limits."""
         self._prefixes = Prefixes(meters)
-        self._has_limits = bool(meters)
+        self.has_limits = bool(meters)
         has_quota = any(isinstance(meter, PrefixQuota) for meter in meters)
         self._store.watch_sizes(self._note_size if has_quota else None)
 
@@ -53,24 +56,27 @@ class WriteLimits:
             if isinstance(meter, PrefixQuota):
                 meter.note_size(key, size)
 
-    def check(
-        self, request: Request, payload: bytes, caller: Caller | None, meta: Meta | None, now: float
-    ) -> Costs | None:
-        """Return what the write costs, or None if no limit concerns it. Raise EtcdError to refuse it."""
+    def costs(self, request: Request, payload: bytes, caller: Caller | None) -> Costs | None:
+        """Return what the write costs, or None. Raise EtcdError if it may not touch a key of a limit."""
         self._reserved.check(request, payload, caller)
-        if not self._has_limits:
+        if not self.has_limits:
             return None
         costs: Costs = {}
         self._add(costs, request, caller)
+        return costs if costs else None
+
+    def must_wait(self, costs: Costs) -> bool:
+        """Return whether the write may grow a prefix whose quota cannot judge it yet."""
+        return bool(self.measuring) and any(
+            meter in self.measuring and not meter.limit.count_only for meter in costs
+        )
+
+    def check(self, costs: Costs, meta: Meta | None, now: float) -> None:
+        """Raise EtcdError if a limit refuses these costs."""
         for meter, cost in costs.items():
             if meter.refuses(cost, now):
                 self._note_refusal(meter, cost, meta)
                 raise meter.error()
-        return costs if costs else None
-
-    def check_again(self, request: Request, payload: bytes, caller: Caller | None) -> None:
-        """Raise EtcdError if a write that has been charged must be refused, now that roles have changed."""
-        self._reserved.check(request, payload, caller)
 
     def _note_refusal(self, meter: Meter, cost: int, meta: Meta | None) -> None:
         if meter.is_stored:
@@ -106,7 +112,7 @@ class WriteLimits:
         return costs
 
     def _add_put(self, costs: Costs, key: bytes, value: bytes | None, caller: Caller | None) -> None:
-        """Without a `value`, the store writes the present one again: that makes history, but no growth."""
+        """A `value` of None stands for `ignore_value`."""
         meters = self._prefixes.covering(key)
         if not meters or key.startswith(RESERVED):  # no limit may stand in the way of its own change
             return
@@ -116,23 +122,58 @@ class WriteLimits:
             if access is None or not (access.is_root or access.writes.has_key(key)):
                 return
             is_root = access.is_root
-        size = self._store.record_bytes(key) if value is None else len(key) + len(value)
         for meter in meters:
-            if not (is_root and meter.is_stored) and (value is not None or isinstance(meter, Rate)):
-                cost = meter.cost(key, size)
+            if not (is_root and meter.is_stored):
+                cost = (
+                    self._copy_cost(meter, key) if value is None else meter.cost(key, len(key) + len(value))
+                )
                 if cost:
                     costs[meter] = costs.get(meter, 0) + cost
 
+    def _copy_cost(self, meter: Meter, key: bytes) -> int:
+        """Return what it costs to write a key's value again. That makes history, but no growth."""
+        if not isinstance(meter, Rate):
+            return 0
+        cost = meter.cost(key, self._store.record_bytes(key))
+        return max(cost, meter.limit.maximum) if key in meter.copying else cost
+
     def charge(self, costs: Costs, request: Request, payload: bytes, done: Done[Any]) -> Done[Any]:
         """Take a write's costs. Return `done`, or a callback in its place that also releases the claims."""
+        copied = _copied_keys(request)
         for meter, cost in costs.items():
             if isinstance(meter, Rate):
                 meter.take(cost)
+                if copied:
+                    meter.copying.update(copied)
+                    done = partial(_end_copies, meter, copied, done)
             elif isinstance(meter, PrefixQuota):
                 name = _claim_name(request, payload)
                 meter.claim(name, cost)
                 done = partial(_release, meter, name, cost, done)
         return done
+
+
+def puts_of(request: Request) -> list[PutRequest | PlainPut]:
+    """Return the puts in a request, from both branches of transactions."""
+    puts: list[PutRequest | PlainPut] = []
+    if isinstance(request, (PlainPut, PutRequest)):
+        puts.append(request)
+    elif isinstance(request, PlainUpdate):
+        puts.append(request.put)
+    elif isinstance(request, PlainPuts):
+        puts.extend(request.puts)
+    elif isinstance(request, TxnRequest):
+        for operation in [*request.success, *request.failure]:
+            kind = operation.WhichOneof("request")
+            if kind is not None:
+                puts.extend(puts_of(getattr(operation, kind)))
+    return puts
+
+
+def _copied_keys(request: Request) -> list[bytes] | None:
+    if isinstance(request, (PlainPut, PlainUpdate, PlainPuts)):
+        return None
+    return [put.key for put in puts_of(request) if isinstance(put, PutRequest) and put.ignore_value]
 
 
 def _claim_name(request: Request, payload: bytes) -> bytes:
@@ -154,4 +195,16 @@ def _release(
     error: Exception | None,
 ) -> None:
     quota.release(name, growth)
+    done(token, answer, error)
+
+
+def _end_copies(
+    rate: Rate,
+    keys: list[bytes],
+    done: Done[Any],
+    token: object,
+    answer: Answer | None,
+    error: Exception | None,
+) -> None:
+    rate.copying.difference_update(keys)
     done(token, answer, error)
