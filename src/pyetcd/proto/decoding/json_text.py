@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from binascii import b2a_base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 from pyetcd.base.gotext import json_string
 from pyetcd.proto.lite import NO_KEY, Event, KeyValue, Message, fields
 
 Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None"
+
+PIECE_ITEMS = 256  # of a list
 
 
 class Number(str):
@@ -36,14 +38,26 @@ def dumps(value: Json) -> str:
         return json_string(value)
     if isinstance(value, bytes):
         return f'"{b2a_base64(value, newline=False).decode()}"'
+    return "".join(pieces(value))
+
+
+def pieces(value: Message | Mapping[str, Json] | Sequence[Json]) -> Iterator[str]:
+    """Encode an object or a list piece by piece, so that a caller need not hold the text of a long list."""
     if isinstance(value, Message):
         value = as_object(value)
     if hasattr(value, "items"):
-        members = [
-            part for name, item in value.items() for part in (",", json_string(name), ":", dumps(item))
-        ]
-        return "".join(["{", *members[1:], "}"])  # in one step, because a member may be huge
-    return f"[{','.join(map(dumps, value))}]"
+        yield "{"
+        for at, (name, item) in enumerate(value.items()):
+            yield f"{',' if at else ''}{json_string(name)}:"
+            yield from pieces(item) if isinstance(item, list) else [dumps(item)]
+        yield "}"
+        return
+    yield "["
+    for at in range(0, len(value), PIECE_ITEMS):
+        if at:
+            yield ","
+        yield ",".join(map(dumps, value[at : at + PIECE_ITEMS]))
+    yield "]"
 
 
 def _key_value(kv: KeyValue) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from unittest.mock import Mock
 
 import pytest
@@ -14,6 +15,7 @@ from pyetcd.cli.etcdctl.formats.simple import SimplePrinter
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import Exit
 from pyetcd.cli.table import table
+from pyetcd.proto.decoding.json_text import PIECE_ITEMS
 from pyetcd.proto.lite import Event, KeyValue, Message, decode
 
 HEADER = Message(
@@ -172,6 +174,14 @@ def test_a_watch_in_json_keeps_its_zeros(out: Capture) -> None:
     assert canceled == (
         '{"Header":{},"Events":null,"CompactRevision":0,"Canceled":true,"Created":false,"CancelReason":"why"}'
     )
+
+
+@pytest.mark.parametrize("count", [PIECE_ITEMS, PIECE_ITEMS + 1, 2 * PIECE_ITEMS + 1])
+def test_a_long_list_in_json_has_each_key_once(out: Capture, count: int) -> None:
+    kvs = [KeyValue(version=at + 1) for at in range(count)]
+    JsonPrinter("json", False).get(Message("etcdserverpb.RangeResponse", kvs=kvs, count=count))
+    expected = {"kvs": [{"version": at + 1} for at in range(count)], "count": count}
+    assert out.data() == json.dumps(expected, separators=(",", ":")).encode() + b"\n"
 
 
 def test_a_write_that_ends_early_is_continued(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ responses into hexadecimal strings.
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer, emit
-from pyetcd.proto.decoding.json_text import Json, as_object, dumps
+from pyetcd.proto.decoding.json_text import Json, as_object, dumps, pieces
 from pyetcd.proto.lite import Message
 
 
@@ -32,9 +32,14 @@ class JsonPrinter(Printer):
         emit(dumps(value) + "\n")
 
     def get(self, answer: Message) -> None:
+        for piece in pieces(answer):  # joining them would take as long as encoding the keys
+            emit(piece)
+        emit("\n")
+
+    def put(self, answer: Message) -> None:
         self.show(answer)
 
-    put = delete = alarms = auth_status = user_list = role_list = get
+    delete = alarms = auth_status = user_list = role_list = put
 
     def done(self, name: str, answer: Message) -> None:
         self.show(answer)

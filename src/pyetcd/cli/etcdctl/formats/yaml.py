@@ -9,6 +9,7 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.proto.decoding.json_text import Json
 from pyetcd.proto.decoding.yaml_text import document
+from pyetcd.proto.lite import Message
 
 
 class YamlPrinter(JsonPrinter):
@@ -17,3 +18,6 @@ class YamlPrinter(JsonPrinter):
     def show(self, value: Json) -> None:
         emit(("---\n" if self._shown else "") + document(value))
         self._shown = True
+
+    def get(self, answer: Message) -> None:
+        self.show(answer)
