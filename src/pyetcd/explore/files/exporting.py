@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from binascii import b2a_base64
 from dataclasses import dataclass, field
 
 from pyetcd.client.blocking.client import Client
@@ -15,7 +16,6 @@ from pyetcd.explore.files.remarks import KEEP_ADVICE, STRIP_ADVICE, Remarks
 from pyetcd.explore.holders import is_contender
 from pyetcd.explore.values import is_kubernetes, key_text
 from pyetcd.explore.work import Refused, Work
-from pyetcd.proto.decoding import json_text
 
 _SHELL_NAME = re.compile(rb"[A-Za-z_]\w*")
 _FORMAT_MARKS = {"yaml": "---\n", "env": "export "}  # for a misleading first key, such as `a=b` or `a:`
@@ -154,8 +154,17 @@ def _records(named: list[tuple[bytes, KeyValue]], format: str) -> str:
 
 
 def _etcd_record(name: bytes, kv: KeyValue) -> str:
-    fields = {label: content for label, content in kv._asdict().items() if content}
-    return "\n" + json_text.dumps(fields | {"key": name})
+    """Return the line of a key. It omits the other fields if they are zero, as etcdctl does."""
+    _, value, created, modified, version, lease = kv
+    shown = (
+        f'\n{{"key":"{b2a_base64(name, newline=False).decode()}"',
+        f',"value":"{b2a_base64(value, newline=False).decode()}"' if value else "",
+        f',"create_revision":{created}' if created else "",
+        f',"mod_revision":{modified}' if modified else "",
+        f',"version":{version}' if version else "",
+        f',"lease":{lease}}}' if lease else "}",
+    )
+    return "".join(shown)
 
 
 def _texts(name: bytes, kv: KeyValue, format: str) -> tuple[str, str]:
@@ -170,6 +179,6 @@ def _texts(name: bytes, kv: KeyValue, format: str) -> tuple[str, str]:
 
 def _text(data: bytes) -> str | None:
     try:
-        return None if b"\0" in data else data.decode()
+        return None if 0 in data else data.decode()
     except UnicodeDecodeError:
         return None
