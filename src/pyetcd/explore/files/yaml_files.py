@@ -16,7 +16,7 @@ _RESOLVER = yaml.resolver.Resolver()
 def entries(pairs: Iterable[tuple[str, str]]) -> str:
     """Return the lines for some names and values of the file's mapping.
 
-    The emitter gets events, because `yaml.serialize` would take twice as long to derive them from nodes.
+    The emitter gets events, because `yaml.serialize` would resolve the type of each text twice.
     """
     events = chain(
         [yaml.StreamStartEvent(), yaml.DocumentStartEvent(), yaml.MappingStartEvent(None, None, True)],
