@@ -162,6 +162,30 @@ def test_a_read_that_hangs_holds_up_neither_writes_nor_a_change_of_leader(tmp_pa
     with_one_behind(tmp_path, scene)
 
 
+def test_a_follower_reaches_a_cache_that_moves_on_during_each_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 7000)
+    monkeypatch.setattr(retention, "CACHE_BYTES_KEPT", 7000)
+    monkeypatch.setattr(places, "PIECE_BYTES", 4000)
+
+    async def scene(voters: Voters, leader: Member, behind: Member) -> None:
+        read, reads = leader.catch_up._read, 0
+
+        async def read_during_a_write(*arguments: object) -> None:
+            nonlocal reads
+            reads += 1
+            if reads < MISSED:
+                await write(leader, 1)
+            await read(*arguments)
+
+        monkeypatch.setattr(leader.catch_up, "_read", read_during_a_write)
+        assert await snapshots_until_level(voters, leader, behind) == 0
+        assert 0 < reads < MISSED // 3
+
+    with_one_behind(tmp_path, scene)
+
+
 def test_a_long_stale_tail_is_passed_in_one_probe(tmp_path: Path) -> None:
     async def scene(voters: Voters, old: Member, behind: Member) -> None:
         await snapshots_until_level(voters, old, behind)

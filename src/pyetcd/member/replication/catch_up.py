@@ -1,8 +1,8 @@
 """Serves a follower from the log on disk when it needs entries that have left the cache.
 
 The segments that `--max-wals` keeps reach much further back than the cache. The follower sees ordinary
-appends. Only committed entries leave the cache, so what was read stays valid if the leadership changes
-meanwhile. A follower gets a snapshot instead:
+appends. Only committed entries are read, so what was read stays valid if the leadership changes meanwhile.
+A follower gets a snapshot instead:
 
 * if it is new, which means that its log has nothing from any leader;
 * if it lags by more than a `--snapshot-catchup-entries` that the user has given;
@@ -100,7 +100,9 @@ class CatchUp:
             piece = self._places.find(index)
             assert piece is not None, "`term` has found the entry before it, and the last one"
             follower.entries, follower.is_reading = [], True
-            self._spawn(self._read(to, follower, piece, min(piece.last_index, self._cache.first_index() - 1)))
+            # Read into the cache, whose beginning moves on meanwhile. The follower would never reach it.
+            last_index = min(piece.last_index, self._node.committed_index, self._node.stable_index)
+            self._spawn(self._read(to, follower, piece, last_index))
         return []
 
     def tick(self) -> None:
