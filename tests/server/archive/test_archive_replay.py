@@ -213,7 +213,7 @@ def test_an_entry_with_another_outcome_is_named_and_stops_only_the_moments_after
         with pytest.raises(ArchiveError, match=named):
             rebuild(catalogs[other], wish, path, lambda replay: None)
     with pytest.raises(ArchiveError, match=named):
-        History(catalogs[other][0], b"", 0, lambda changes: None).run()
+        History(catalogs[other][0], b"", 0, lambda changes: None, lambda done, total: None).run()
     before = 2 + made_revisions
     assert rebuild(catalogs[other], Wish(before), path, lambda replay: replay.reached.revision) == before
 
