@@ -1,7 +1,7 @@
 """Measures `etcdctl archive log KEY` on a made-up day: `python -m tests.server.archive.long_search [WRITES]`.
 
-Each write is a batch of its own, as at a dozen writes a second, and that is the most work for a search. The
-same search for all keys shows what a replay costs.
+Each write is a batch of its own, as at a dozen writes a second, and that is the most work for a search. One
+in ten has a failed transaction beside it. The same search for all keys shows what a replay costs.
 """
 
 from __future__ import annotations
@@ -14,13 +14,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
-from pyetcd.proto.rpc_pb2 import PutRequest
+from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 from pyetcd.server.archive.batches import Moment, batch_of
 from pyetcd.server.archive.objects import open_objects
 from tests.server.archive.made_timelines import Made, delete
 
 SEGMENT_WRITES = 116  # in ten seconds, of a million a day
 KEYS = 10_000
+ONE_KEY, FAILED = 0x16, 0x20002  # outcomes
 
 
 def make(location: str, writes: int) -> str:
@@ -30,8 +31,14 @@ def make(location: str, writes: int) -> str:
         for number in range(first, min(first + SEGMENT_WRITES, writes)):
             header = RequestHeader(ID=1 << 60 | number, username=f"user{number % 7}", auth_revision=9)
             put = PutRequest(key=b"/team/%05d" % (number % KEYS), value=bytes(256))
-            end = Moment(end.entry + 1, end.revision + 1, end.unix_ms + 86)
-            batches.append(batch_of(*end, [InternalRaftRequest(header=header, put=put).SerializeToString()]))
+            requests = [InternalRaftRequest(header=header, put=put)]
+            if number % 10 == 2:
+                stale = Compare(key=put.key, target=Compare.MOD, mod_revision=1)
+                update = TxnRequest(compare=[stale], success=[RequestOp(request_put=put)])
+                requests.append(InternalRaftRequest(header=header, txn=update))
+            entries = [each.SerializeToString() for each in requests]
+            end = Moment(end.entry + len(entries), end.revision + 1, end.unix_ms + 86)
+            batches.append(batch_of(*end, entries, outcomes=[ONE_KEY, FAILED][: len(entries)]))
         made.write(batches, end)
     made.segment([delete(b"/team/", b"/team0")])
     return made.name

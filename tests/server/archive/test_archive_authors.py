@@ -35,14 +35,16 @@ Line = tuple[int, str, str, list[bytes], list[bytes]]  # the revision, who, how,
 
 
 class Model:
-    """Makes random requests, many of which change nothing. Only `has_both_branches` makes nested ones."""
+    """Makes random requests, many of which change nothing. Transactions may write in both branches."""
 
-    def __init__(self, seed: int, has_both_branches: bool) -> None:
+    def __init__(self, seed: int, has_both_branches: bool, nests: bool = True) -> None:
+        self.outcomes: list[int] = []  # as the manual defines them, if nothing nests
         self.lines: list[Line] = []
         self.values: dict[int, bytes] = {}
         self._random = Random(seed)
         self._kinds = ["put", "put", "delete", "delete_range", "txn", "grant", "lease_revoke"]
         self._has_both_branches = has_both_branches
+        self._nests = nests
         self._keys: dict[bytes, int] = {}
         self._leases: set[int] = set()
 
@@ -51,6 +53,8 @@ class Model:
         user, how, key, lease = choice(["ann", "bob"]), choice(self._kinds), choice(KEYS), choice(LEASES)
         request = InternalRaftRequest(header=RequestHeader(ID=1, username=user, auth_revision=2))
         value, written, gone = self._random.randbytes(4), [], []
+        branches = 0
+        had_lease = lease in self._leases
         if how == "put":
             lease = choice([0, lease])
             request.put.CopyFrom(PutRequest(key=key, value=value, lease=lease))
@@ -66,12 +70,11 @@ class Model:
             absent = [Compare(key=tested, version=0)]
             request.txn.compare.extend(absent)
             request.txn.success.append(RequestOp(request_put=PutRequest(key=key, value=value)))
-            written = [key] * (tested not in keys)
+            written, branches = [key] * (tested not in keys), 2 + (tested not in keys)
             if self._has_both_branches:
                 deletion = RequestOp(request_delete_range=DeleteRangeRequest(key=other))
-                request.txn.failure.append(
-                    RequestOp(request_txn=TxnRequest(compare=absent, failure=[deletion]))
-                )
+                nested = RequestOp(request_txn=TxnRequest(compare=absent, failure=[deletion]))
+                request.txn.failure.append(nested if self._nests else deletion)
                 gone = [other] * (tested in keys and other in keys)
         elif how == "grant":
             request.lease_grant.CopyFrom(LeaseGrantRequest(ID=lease, TTL=60))
@@ -83,19 +86,23 @@ class Model:
         self._keys = {each: held for each, held in keys.items() if each not in gone} | dict.fromkeys(
             written, lease
         )
+        is_refused = {"put": not written, "grant": had_lease, "lease_revoke": not had_lease}.get(how)
+        changed = len(written + gone)
+        self.outcomes.append(1 if is_refused else 2 | bool(changed) << 2 | changed << 4 | branches << 16)
         if written or gone:
             self.lines.append((len(self.lines) + 2, user, how, written, gone))
             self.values[len(self.lines) + 1] = value
         return request.SerializeToString()
 
-    def archive(self, directory: Path, batch_entries_max: int) -> Catalog:
+    def archive(self, directory: Path, batch_entries_max: int, has_outcomes: bool = False) -> Catalog:
         made = Made(open_objects(str(directory)))
         for _ in range(4):
             batches, end = [], made.end
             for _ in range(30):
                 entries = [self.entry() for _ in range(self._random.randint(1, batch_entries_max))]
                 end = Moment(end.entry + len(entries), len(self.lines) + 1, end.unix_ms + 100)
-                batches.append(batch_of(*end, entries))
+                outcomes = self.outcomes[-len(entries) :] if has_outcomes else []
+                batches.append(batch_of(*end, entries, outcomes=outcomes))
             made.write(batches, end)
         return Catalog(made.timeline)
 
@@ -132,6 +139,20 @@ def test_one_key_needs_no_replay_while_the_batches_are_clear(
     catalog = model.archive(tmp_path, batch_entries_max=1)
     monkeypatch.delattr(history, "changes_made")
     assert listed(catalog, b"/a/1") == model.under(b"/a/1")
+
+
+def test_with_outcomes_failed_writes_and_two_branches_leave_no_doubt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    model = Model(0, has_both_branches=True, nests=False)
+    catalog = model.archive(tmp_path, batch_entries_max=8, has_outcomes=True)
+    assert listed(catalog, b"") == model.lines  # the replay agrees with the model's outcomes
+    monkeypatch.delattr(history, "changes_made")
+    assert listed(catalog, b"/a/") == model.under(b"/a/")
+    authors = Authors(catalog)
+    for revision, user, how, written, gone in model.lines:
+        found = authors.of(revision, (written + gone)[0], model.values[revision] if written else None)
+        assert found[0] == (user, how)
 
 
 @pytest.mark.parametrize(("batch_entries_max", "known_share"), [(1, 1.0), (8, 0.7)])

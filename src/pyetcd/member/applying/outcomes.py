@@ -117,6 +117,11 @@ def has_new_revision(outcome: int) -> bool:
     return outcome & _KIND == APPLIED and outcome & _NEW_REVISION != 0
 
 
+def branches_of(outcome: int) -> int:
+    """Return the bits of an applied transaction's branches, or 0 if the outcome has none."""
+    return outcome >> _BRANCHES_SHIFT if outcome & _KIND == APPLIED else 0
+
+
 def difference(replayed: int, recorded: int) -> str:
     """Say how an entry's outcome in a replay differs from the one that a member has recorded."""
     if is_summary(recorded):

@@ -100,9 +100,8 @@ class History:
         if len(leases) > KEYS_MAX:
             return False
         skim = Skim(base, self._prefix, leases)
-        fetch = Fetch(
-            target, base._replace(size=0), self._advance, with_empty=False
-        )  # the base has been read
+        without_parts = base._replace(size=0)  # they have been read
+        fetch = Fetch(target, without_parts, self._advance, with_empty=False)
         for changes in skim.changes(fetch.segments()):
             if self._is_wanted(changes.moment):
                 self._show_changes(changes)

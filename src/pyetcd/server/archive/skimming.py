@@ -1,8 +1,8 @@
 """Lists the changes of a few keys without a replay, which takes several times as long.
 
 It follows only which of those keys exist, and their leases. That tells what a write did to them, provided
-that it made a revision at all. So a batch is clear if each of its writes made one, or none did, or none
-concerns these keys. At any other batch it gives up, and `history` replays the rest.
+that its revision and its branch are known. Outcomes say both, except for a nested transaction. Where a write
+to these keys leaves a doubt, it gives up, and `history` replays the rest.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest
 from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.fetching import Segment
 from pyetcd.server.archive.layout import Base
-from pyetcd.server.archive.writes import Author, Write, covers, writes_in
+from pyetcd.server.archive.writes import Author, Write, covers, writes_after
 
 KEYS_MAX: Final = 256  # each deletion of a range and each end of a lease looks at all of them
 
@@ -61,7 +61,7 @@ class Skim:
         entries = batch.entries_after(before.entry)
         if batch.revision == before.revision or all(is_elsewhere(each, self._prefix) for each in entries):
             return []
-        writes = writes_in(entries)
+        writes = writes_after(batch, before.entry)
         have_all_run = len(writes) == batch.revision - before.revision
         for revision, write in enumerate(writes, before.revision + 1):
             put, deleted = self._follow(write)

@@ -3,8 +3,8 @@
 Go members and ours put the user into an entry's header, whether a token or a certificate named it. The
 leader ends an expired lease with the same entry as root does, so the two cannot be told apart.
 
-An entry does not say whether it made a revision: it may have failed, or found nothing to delete. But a batch
-says how many revisions its entries have made together, and that usually leaves one choice.
+An entry does not say whether it made a revision: it may have failed, or found nothing to delete. Its outcome
+does. Without outcomes, the number of revisions that a batch has made usually leaves one choice.
 """
 
 from __future__ import annotations
@@ -12,14 +12,16 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
+from itertools import chain
 from typing import Final, NamedTuple, TypeAlias
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.member.applying.outcomes import UNKNOWN, branches_of, has_new_revision, is_known
 from pyetcd.member.applying.state import NoRequest, decode
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate
-from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest
 from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.catalog import Catalog
 from pyetcd.server.archive.errors import Unusable
@@ -39,6 +41,8 @@ HOWS: Final = {  # for programs, and for people
     "lease_end": "expiry of a lease, or its revocation by root",
 }
 
+_SUCCESS: Final = 0b11  # the branches of a transaction that has no nested one
+
 _callers = EntryCallers()
 
 
@@ -57,7 +61,7 @@ class Write(NamedTuple):
     has_alternatives: bool = False
 
 
-def write_in(entry: bytes) -> Write | None:
+def write_in(entry: bytes, outcome: int = UNKNOWN) -> Write | None:
     """Return the write in an entry, or None if the entry cannot change a key."""
     try:
         request = decode(entry).request
@@ -75,29 +79,38 @@ def write_in(entry: bytes) -> Write | None:
         return Write(
             Author(caller.name, "lease_revoke") if is_clients else Author("", "lease_end"), [request]
         )
-    if isinstance(request, TxnRequest) and (branches := _writing_branches(request)):
-        operations = [operation for branch in branches for operation in branch]
-        is_nested = any(each.HasField("request_txn") for each in (*request.success, *request.failure))
-        return Write(Author(caller.name, "txn"), operations, is_nested or len(branches) > 1)
-    return None
+    if not isinstance(request, TxnRequest):
+        return None
+    branches = [request.success, request.failure]
+    is_nested = any(each.HasField("request_txn") for branch in branches for each in branch)
+    if not is_nested and (taken := branches_of(outcome)):
+        branches = [request.success if taken == _SUCCESS else request.failure]
+    writing = list(filter(None, map(_operations_in, branches)))
+    if not writing:
+        return None
+    return Write(Author(caller.name, "txn"), list(chain(*writing)), is_nested or len(writing) > 1)
 
 
-def _writing_branches(txn: TxnRequest) -> list[list[Operation]]:
-    """Return the puts and deletions of each branch that has some, at any depth."""
-    branches: list[list[Operation]] = []
-    waiting = [txn]
+def _operations_in(branch: Iterable[RequestOp]) -> list[Operation]:
+    """Return the puts and deletions of a branch, with those of both branches of its nested transactions."""
+    found: list[Operation] = []
+    waiting = list(branch)
     for each in waiting:  # the list grows as nested transactions are found
-        for branch in (each.success, each.failure):
-            waiting += [one.request_txn for one in branch if one.HasField("request_txn")]
-            kinds = ((one, one.WhichOneof("request")) for one in branch)
-            branches.append(
-                [getattr(one, kind) for one, kind in kinds if kind in ("request_put", "request_delete_range")]
-            )
-    return list(filter(None, branches))
+        waiting += [*each.request_txn.success, *each.request_txn.failure]
+        if (kind := each.WhichOneof("request")) in ("request_put", "request_delete_range"):
+            found.append(getattr(each, kind))
+    return found
 
 
-def writes_in(entries: Iterable[bytes]) -> list[Write]:
-    return list(filter(None, map(write_in, entries)))
+def writes_after(batch: AppliedEntries, index: int) -> list[Write]:
+    """Return a batch's writes after the entry `index`, but none that is known to have made no revision."""
+    entries = zip(batch.entries_after(index), batch.outcomes_after(index), strict=True)
+    writes = (
+        write_in(data, outcome)
+        for data, outcome in entries
+        if has_new_revision(outcome) or not is_known(outcome)
+    )
+    return list(filter(None, writes))
 
 
 def covers(deletion: DeleteRangeRequest, key: bytes) -> bool:
@@ -113,7 +126,7 @@ class Authors:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self._segment = lru_cache(1)(catalog.segment)
-        self._writes = lru_cache(1)(_writes_after)
+        self._writes = lru_cache(1)(writes_after)
 
     def of(self, revision: int, key: bytes, value: bytes | None) -> tuple[Author, int] | None:
         """Return who put this value or, for None, deleted the key, and the time in Unix milliseconds.
@@ -144,10 +157,6 @@ class Authors:
                 segment, batches = self._segment(run.numbers[at])
                 at = bisect_left(batches, revision, key=lambda batch: batch.revision)
                 yield batches[at - 1].end if at else segment.start, batches[at]
-
-
-def _writes_after(batch: AppliedEntries, entry: int) -> list[Write]:
-    return writes_in(batch.entries_after(entry))
 
 
 def _fits(write: Write, key: bytes, value: bytes | None) -> bool:
