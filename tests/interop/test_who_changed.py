@@ -14,9 +14,9 @@ import pyetcd
 from pyetcd.client import txn
 from tests.clusters.cluster import until
 from tests.clusters.programs import GO, executable
-from tests.interop.servers import Etcd, free_port
+from tests.interop.servers import Etcd, GoEtcd, free_port
 from tests.interop.tls_servers import TlsServer
-from tests.server.archive.archive_tools import SECONDS, archived, tool
+from tests.server.archive.archive_tools import SECONDS, archived, fetched, tool
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.clusters
@@ -138,3 +138,48 @@ def test_a_revert_by_user_undoes_only_that_users_changes(teams: Teams) -> None:
     assert "has changed no key" in teams.ctl(*revert, "--by-user=bop", code=1)
     assert "must not be empty" in teams.ctl(*revert, "--by-user=", code=128)
     assert "is only for `--history`" in teams.ctl("get", "/app/r/", code=128)
+
+
+def test_our_leader_marks_an_expiry_and_go_etcd_applies_it(tmp_path: Path) -> None:
+    flags = {"bcrypt_cost": 4, "unsafe_no_fsync": True}
+    archive = {"archive": tmp_path / "archive", "archive_interval": "100ms"}
+    with ExitStack() as stack:
+        leader = stack.enter_context(closing(Etcd(tmp_path, **archive, **flags)))
+        archived(leader.client_url)
+        client = stack.enter_context(pyetcd.connect(leader.client_url, timeout=SECONDS))
+        ports = free_port(), free_port()
+        peer_url = f"http://127.0.0.1:{ports[1]}"
+        client.cluster.add([peer_url], learner=True)
+        (tmp_path / "go").mkdir()
+        members = f"default={leader.peer_url},go={peer_url}"
+        joining = {"name": "go", "initial_cluster": members, "initial_cluster_state": "existing"}
+        urls = {
+            "initial_advertise_peer_urls": peer_url,
+            "advertise_client_urls": f"http://127.0.0.1:{ports[0]}",
+        }
+        go = GoEtcd(executable(GO), tmp_path / "go", ports, **urls, **joining, **flags)
+        stack.enter_context(closing(go))
+
+        def end_leases(client: pyetcd.Client) -> int:
+            client.put("/k", "revoked", lease=(lease := client.leases.grant(600)))
+            client.leases.revoke(lease)
+            revision = client.put("/k", "expires", lease=client.leases.grant(3)).revision
+            until(lambda: not client.exists("/k"), "the lease has expired", SECONDS)
+            return revision + 1
+
+        end_leases(client)
+        client.auth.add_user("root", "secret")
+        client.auth.grant_role("root", "root")
+        client.auth.enable()
+        root = stack.enter_context(
+            pyetcd.connect(leader.client_url, user="root", password="secret", timeout=SECONDS)
+        )
+        last = end_leases(root)
+        teams = Teams(root, root, root, [f"--endpoints={leader.client_url}", "--command-timeout=60s"])
+        metric = f"etcd_debugging_mvcc_current_revision {last}\n"
+        until(lambda: metric in fetched(f"{go.client_url}/metrics"), "Go etcd has applied all", SECONDS)
+        until(lambda: len(teams.records("archive", "log", "/k")) == last - 1, "all is archived", SECONDS)
+        ends = [
+            (each.get("user"), each["how"]) for each in teams.records("archive", "log", "/k", "--deletions")
+        ]
+    assert ends == [(None, how) for how in ("lease_revoke", "lease_expiry", "lease_end", "lease_expiry")]

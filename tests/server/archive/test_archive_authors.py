@@ -25,7 +25,7 @@ from pyetcd.server.archive.by_user import traces_of
 from pyetcd.server.archive.catalog import Catalog, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
-from pyetcd.server.archive.writes import Authors
+from pyetcd.server.archive.writes import Authors, write_in
 from tests.server.archive.archive_tools import tool
 from tests.server.archive.made_timelines import Made, delete, put
 
@@ -170,6 +170,13 @@ def test_a_lookup_names_the_author_or_nobody(
             assert authors.of(revision, key, b"a value of another timeline") is None
     assert sum(known) >= known_share * len(known)
     assert authors.of(len(model.lines) + 2, KEYS[0], None) is None
+
+
+def test_the_leaders_removal_of_a_lock_key_is_not_roots() -> None:
+    removal = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"lock/1"))])
+    for revision, author in (2**63 - 1, ("", "lock_abandoned")), (5, ("root", "txn")):
+        header = RequestHeader(ID=1, username="root", auth_revision=revision)
+        assert write_in(InternalRaftRequest(header=header, txn=removal).SerializeToString()).author == author
 
 
 def test_a_deletion_that_the_store_settles_later_is_listed_whole(tmp_path: Path) -> None:

@@ -53,7 +53,7 @@ from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
-from pyetcd.store.auth.caller import ANONYMOUS, Caller
+from pyetcd.store.auth.caller import ANONYMOUS, LEADERS_OWN, Caller
 from pyetcd.store.cluster.bootstrap import publish
 from pyetcd.store.mvcc.answer import Answer
 from pyetcd.store.mvcc.left_out import LeftOut
@@ -357,7 +357,8 @@ class Writes:
         """Like `propose`, but the request fails unless this member still leads in `term`."""
         tag = varint(kind << 3 | 2)
         now = self._clock()
-        data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
+        caller = Caller((self._auth.root() or ANONYMOUS).name, LEADERS_OWN)
+        data = self._waiters.add(kind, tag, payload, request, done, token, now, caller)
         self._consensus.propose_as_leader(term, data)
 
     def propose_change(self, change: AnyConfChange, caller: Caller) -> None:

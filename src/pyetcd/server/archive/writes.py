@@ -1,7 +1,7 @@
 """Reads who asked for an archived write and how, and finds the write that made a revision.
 
-Go members and ours put the user into an entry's header, whether a token or a certificate named it. The
-leader ends an expired lease with the same entry as root does, so the two cannot be told apart.
+Go members and ours put the user into an entry's header, whether a token or a certificate named it. A
+leader writes in root's name. Ours mark that since 0.8.0, so an unmarked end of a lease may be either's.
 
 An entry does not say whether it made a revision: it may have failed, or found nothing to delete. Its outcome
 does. Without outcomes, the number of revisions that a batch has made usually leaves one choice.
@@ -26,7 +26,7 @@ from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.catalog import Catalog
 from pyetcd.server.archive.errors import Unusable
 from pyetcd.store.auth.access import ROOT
-from pyetcd.store.auth.caller import ANONYMOUS
+from pyetcd.store.auth.caller import ANONYMOUS, LEADERS_OWN
 from pyetcd.store.auth.entries import EntryCallers
 from pyetcd.store.mvcc.ranges import upper_end
 
@@ -38,8 +38,11 @@ HOWS: Final = {  # for programs, and for people
     "delete_range": "deletion of a range",
     "txn": "transaction",
     "lease_revoke": "revocation of a lease",
+    "lease_expiry": "expiry of a lease",
     "lease_end": "expiry of a lease, or its revocation by root",
+    "lock_abandoned": "removal of an abandoned lock key",
 }
+NOBODYS: Final = frozenset({"lease_expiry", "lease_end", "lock_abandoned"})  # these never have a user
 
 _SUCCESS: Final = 0b11  # the branches of a transaction that has no nested one
 
@@ -74,7 +77,10 @@ def write_in(entry: bytes, outcome: int = UNKNOWN) -> Write | None:
         return Write(Author(caller.name, "put"), [request])
     if isinstance(request, DeleteRangeRequest):
         return Write(Author(caller.name, "delete_range" if request.range_end else "delete"), [request])
+    is_leaders = caller.revision == LEADERS_OWN
     if isinstance(request, LeaseRevokeRequest):
+        if is_leaders:
+            return Write(Author("", "lease_expiry"), [request])
         is_clients = caller.name not in ("", ROOT) or caller.encoded == ANONYMOUS.encoded
         return Write(
             Author(caller.name, "lease_revoke") if is_clients else Author("", "lease_end"), [request]
@@ -88,7 +94,8 @@ def write_in(entry: bytes, outcome: int = UNKNOWN) -> Write | None:
     writing = list(filter(None, map(_operations_in, branches)))
     if not writing:
         return None
-    return Write(Author(caller.name, "txn"), list(chain(*writing)), is_nested or len(writing) > 1)
+    author = Author("", "lock_abandoned") if is_leaders else Author(caller.name, "txn")
+    return Write(author, list(chain(*writing)), is_nested or len(writing) > 1)
 
 
 def _operations_in(branch: Iterable[RequestOp]) -> list[Operation]:

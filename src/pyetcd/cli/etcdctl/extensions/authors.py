@@ -14,7 +14,7 @@ from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.times import shown
-from pyetcd.server.archive.writes import HOWS, Author, Authors
+from pyetcd.server.archive.writes import HOWS, NOBODYS, Author, Authors
 
 
 def name_text(user: str) -> str:
@@ -26,8 +26,8 @@ def author_text(author: Author) -> str:
 
 
 def users_note(authors: set[Author]) -> str:
-    """Say how to get users, if authentication was off for all. The end of a lease has no user anyway."""
-    if {each.user for each in authors if each.how != "lease_end"} != {""}:
+    """Say how to get users, if authentication was off for all."""
+    if {each.user for each in authors if each.how not in NOBODYS} != {""}:
         return ""
     return "These changes name no user. They do once authentication is on; see `etcdctl auth enable`."
 
