@@ -12,11 +12,14 @@ import pytest
 
 import pyetcd
 from pyetcd.client import txn
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.server.archive.objects import open_objects
 from tests.clusters.cluster import until
 from tests.clusters.programs import GO, executable
 from tests.interop.servers import Etcd, GoEtcd, free_port
 from tests.interop.tls_servers import TlsServer
 from tests.server.archive.archive_tools import SECONDS, archived, fetched, tool
+from tests.server.archive.made_timelines import Made, put
 from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.clusters
@@ -140,7 +143,7 @@ def test_a_revert_by_user_undoes_only_that_users_changes(teams: Teams) -> None:
     assert "is only for `--history`" in teams.ctl("get", "/app/r/", code=128)
 
 
-def test_our_leader_marks_an_expiry_and_go_etcd_applies_it(tmp_path: Path) -> None:
+def test_our_leader_marks_an_expiry_that_go_etcd_applies_and_tells_its_timeline(tmp_path: Path) -> None:
     flags = {"bcrypt_cost": 4, "unsafe_no_fsync": True}
     archive = {"archive": tmp_path / "archive", "archive_interval": "100ms"}
     with ExitStack() as stack:
@@ -182,4 +185,12 @@ def test_our_leader_marks_an_expiry_and_go_etcd_applies_it(tmp_path: Path) -> No
         ends = [
             (each.get("user"), each["how"]) for each in teams.records("archive", "log", "/k", "--deletions")
         ]
+
+        other = Made(open_objects(str(tmp_path / "other"), may_create=True))
+        other.segment([put(b"/k")] * (last - 2))
+        bobs = InternalRaftRequest(header={"username": "bob"}, delete_range={"key": b"/k"})
+        other.segment([bobs.SerializeToString()])
+        source = f"--from={tmp_path / 'other'}", f"--timeline={other.name}"
+        said = teams.ctl("revert", "/k", f"--to-revision={last - 1}", "--by-user=bob", *source, code=1)
+        assert "is not this cluster's history" in said, "only deletions differ, and they leave no trace"
     assert ends == [(None, how) for how in ("lease_revoke", "lease_expiry", "lease_end", "lease_expiry")]

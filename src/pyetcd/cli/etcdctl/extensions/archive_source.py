@@ -93,13 +93,13 @@ def revision_at(call: Invocation, settings: Settings, unix_ms: int) -> tuple[int
     with reading(call, settings) as source:
         revision = find(catalogs_reaching(source, settings, unix_ms=unix_ms), unix_ms=unix_ms).revision
     print(f"That is revision {revision} in timeline {source.timeline}.", file=sys.stderr)
-    return revision, is_continued(source, settings)
+    return revision, continued_timeline(settings) == source.timeline
 
 
-def is_continued(source: Source, settings: Settings) -> bool:
-    """Return whether a member says that it continues the source's timeline."""
+def continued_timeline(settings: Settings) -> str:
+    """Return the timeline that a member says it continues, or "" if none tells."""
     report, _ = _archiving_member(settings)
-    return report.get("timeline") == source.timeline
+    return str(report.get("timeline", ""))
 
 
 def catalogs_reaching(

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.archive_source import is_continued, reading
+from pyetcd.cli.etcdctl.extensions.archive_source import continued_timeline, reading
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
 from pyetcd.explore import Refused, key_text
@@ -42,7 +42,7 @@ class Lookups:
         self._has_unknown = False
         self._found: set[Author] = set()
         with self._noting_trouble(), reading(call, settings, waits=False) as source:
-            if doubts_timeline and not is_continued(source, settings):
+            if doubts_timeline and continued_timeline(settings) != source.timeline:
                 raise Refused(f"no member says that timeline {source.timeline} is this cluster's")
             [catalog] = read_catalogs(open_objects(source.location, source.key_file), source.timeline)
             self._authors = Authors(catalog)

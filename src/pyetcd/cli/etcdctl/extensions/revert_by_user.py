@@ -10,7 +10,12 @@ from itertools import chain
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.archive_source import catalogs_reaching, key_values, reading
+from pyetcd.cli.etcdctl.extensions.archive_source import (
+    catalogs_reaching,
+    continued_timeline,
+    key_values,
+    reading,
+)
 from pyetcd.cli.etcdctl.extensions.authors import author_text, name_text
 from pyetcd.cli.etcdctl.extensions.exploring import with_bar
 from pyetcd.cli.etcdctl.settings import Settings
@@ -53,7 +58,7 @@ def _traces(call: Invocation, settings: Settings, client: Client, prefix: bytes,
     with reading(call, settings) as source, advancing("reading the archive") as advance:
         [catalog] = catalogs_reaching(source, settings, revision=cursor.revision)
         traces = traces_of(user, catalog, prefix, range(revision + 1, cursor.revision + 1), advance)
-    if source.reported not in ("", source.timeline) or traces.mod_revisions != changed:
+    if continued_timeline(settings) not in ("", source.timeline) or traces.mod_revisions != changed:
         raise Refused(f"timeline {source.timeline} is not this cluster's history; nothing was reverted")
     if not traces.touched:
         raise Refused(f'"{name_text(user)}" has changed no key under this prefix after revision {revision}')
