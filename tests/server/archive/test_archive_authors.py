@@ -186,6 +186,19 @@ def test_a_deletion_that_the_store_settles_later_is_listed_whole(tmp_path: Path)
     assert listed(Catalog(made.timeline), b"/")[-1] == (1502, "", "delete_range", [], keys)
 
 
+def test_a_change_that_was_archived_late_is_not_dated_as_if_it_were_new(tmp_path: Path) -> None:
+    made = Made(open_objects(str(tmp_path)), unix=0)
+    made.segment([put(b"k")], seconds=60, doubt_ms=250)
+    made.segment([put(b"k")], seconds=3600, doubt_ms=3_540_000)
+    log = "etcdctl", "archive", "log", f"--from={tmp_path}", f"--timeline={made.name}"
+    assert tool(*log, "k").splitlines()[:2] == [
+        "1970-01-01T00:01:00.000Z  revision 2  put k",
+        "1970-01-01T01:01:00.000Z  (or as early as 1970-01-01T00:02:00.000Z)  revision 3  put k",
+    ]
+    replayed = map(json.loads, tool(*log, "-w", "json").splitlines()[:2])
+    assert [each.get("earliest_time") for each in replayed] == [None, "1970-01-01T00:02:00.000Z"]
+
+
 def test_an_archive_of_the_first_release_has_its_users() -> None:
     [catalog] = read_catalogs(open_objects(str(Path(__file__).parent / "format1" / "plain")))
     assert listed(catalog, b"/app/colour") == [

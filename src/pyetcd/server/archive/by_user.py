@@ -34,8 +34,9 @@ def traces_of(user: str, catalog: Catalog, prefix: bytes, revisions: range, adva
     """Replay the `revisions`. Raise ArchiveError unless the archive has all of them."""
     found = Traces({}, {})
 
-    def note(store: Store, entry: bytes, moment: Moment) -> None:
-        if moment.revision not in revisions or not (changes := changes_made(store, entry, moment, prefix)):
+    def note(store: Store, entry: bytes, moment: Moment, earliest_ms: int) -> None:
+        changes = moment.revision in revisions and changes_made(store, entry, moment, earliest_ms, prefix)
+        if not changes:
             return
         for key in (*changes.deleted, *changes.put):
             if changes.author.user != user:

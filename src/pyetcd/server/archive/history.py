@@ -118,8 +118,10 @@ class History:
         passed = self._shown_until
         return moment.unix_ms >= self._since_ms and (passed is None or moment.revision > passed.revision)
 
-    def _show_entry(self, store: Store, entry: bytes, moment: Moment) -> None:
-        if self._is_wanted(moment) and (changes := changes_made(store, entry, moment, self._prefix)):
+    def _show_entry(self, store: Store, entry: bytes, moment: Moment, earliest_ms: int) -> None:
+        if self._is_wanted(moment) and (
+            changes := changes_made(store, entry, moment, earliest_ms, self._prefix)
+        ):
             self._show_changes(changes)
 
     def _show_changes(self, changes: Changes) -> None:
@@ -127,7 +129,9 @@ class History:
         self._shown_until = changes.moment
 
 
-def changes_made(store: Store, entry: bytes, moment: Moment, prefix: bytes) -> Changes | None:
+def changes_made(
+    store: Store, entry: bytes, moment: Moment, earliest_ms: int, prefix: bytes
+) -> Changes | None:
     """Return what the entry that has made a store's latest revision did under a prefix, if anything."""
     if is_elsewhere(entry, prefix):
         return None
@@ -140,4 +144,4 @@ def changes_made(store: Store, entry: bytes, moment: Moment, prefix: bytes) -> C
             if change.key.startswith(prefix):
                 (deleted if change.deleted else put).append(change.key)
     write = write_in(entry) if put or deleted else None
-    return write and Changes(moment, write.author, put, deleted)
+    return write and Changes(moment, earliest_ms, write.author, put, deleted)

@@ -60,7 +60,8 @@ class Wish(NamedTuple):
     revision: int | None = None
     unix_ms: int | None = None
     compares_hashes: bool = False
-    changed: Callable[[Store, bytes, Moment], None] | None = None  # gets each entry that has made a revision
+    # This gets each entry that has made a revision, with its batch's earliest time.
+    changed: Callable[[Store, bytes, Moment, int], None] | None = None
 
 
 class _Parts(NamedTuple):
@@ -158,7 +159,8 @@ class ArchiveReplay:
                 self._rest = batch, index
                 return False
             if self._wish.changed and self.store.revision > before:
-                self._wish.changed(self.store, data, Moment(index, self.store.revision, batch.unix_ms))
+                moment = Moment(index, self.store.revision, batch.unix_ms)
+                self._wish.changed(self.store, data, moment, batch.earliest_ms)
             if self.store.revision == target.revision:
                 self.reached = batch.end._replace(entry=index, revision=self.store.revision)
         self.reached = batch.end

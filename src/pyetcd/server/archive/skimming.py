@@ -21,9 +21,10 @@ KEYS_MAX: Final = 256  # each deletion of a range and each end of a lease looks 
 
 
 class Changes(NamedTuple):
-    """The keys that one revision has put and deleted."""
+    """The keys that one revision has put and deleted, between `earliest_ms` and the moment's time."""
 
     moment: Moment
+    earliest_ms: int
     author: Author
     put: list[bytes]
     deleted: list[bytes]
@@ -70,7 +71,8 @@ class Skim:
             if put or deleted:
                 if write.has_alternatives or not have_all_run:
                     return None
-                found.append(Changes(batch.end._replace(revision=revision), write.author, put, deleted))
+                moment = batch.end._replace(revision=revision)
+                found.append(Changes(moment, batch.earliest_ms, write.author, put, deleted))
         return found
 
     def _follow(self, write: Write) -> tuple[list[bytes], list[bytes]]:

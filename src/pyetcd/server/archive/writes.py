@@ -135,8 +135,8 @@ class Authors:
         self._segment = lru_cache(1)(catalog.segment)
         self._writes = lru_cache(1)(writes_after)
 
-    def of(self, revision: int, key: bytes, value: bytes | None) -> tuple[Author, int] | None:
-        """Return who put this value or, for None, deleted the key, and the time in Unix milliseconds.
+    def of(self, revision: int, key: bytes, value: bytes | None) -> tuple[Author, AppliedEntries] | None:
+        """Return who put this value or, for None, deleted the key, and the batch, which has the time.
 
         Return None if the archive lacks that change, or if writes of different authors could have made it.
         """
@@ -148,7 +148,7 @@ class Authors:
                 authors = {
                     each.author for each in writes[first : max(last + 1, 0)] if _fits(each, key, value)
                 }
-                return (authors.pop(), batch.unix_ms) if len(authors) == 1 else None
+                return (authors.pop(), batch) if len(authors) == 1 else None
         except Unusable:
             pass  # the catalog has noted it
         return None

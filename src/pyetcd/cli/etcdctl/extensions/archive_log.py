@@ -9,7 +9,13 @@ from typing import Final
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import reading, time_flag
-from pyetcd.cli.etcdctl.extensions.authors import author_fields, name_text, users_note
+from pyetcd.cli.etcdctl.extensions.authors import (
+    author_fields,
+    doubt_text,
+    name_text,
+    time_fields,
+    users_note,
+)
 from pyetcd.cli.etcdctl.extensions.exploring import (
     connected,
     fail_if_restricted,
@@ -136,22 +142,24 @@ class Listing:
         before = self._before_large_deletion(item)
         if not item.deleted and (self._only_deletions or not item.put):
             return
-        author, revision, time = item.author, item.moment.revision, shown(item.moment.unix_ms)
+        author, (_, revision, unix_ms) = item.author, item.moment
+        times = time_fields(item.earliest_ms, unix_ms)
         self.count += 1
         self.authors.add(author)
         if self._json:
             mark = {"large_deletion_after_revision": before} if before else {}
             keys = {"put": item.put, "deleted": item.deleted}
-            self._json.show({"revision": revision, "time": time, **author_fields(author), **keys, **mark})
+            self._json.show({"revision": revision, **times, **author_fields(author), **keys, **mark})
         else:
             kinds = (("put", item.put), ("delete", item.deleted))
             text = ", ".join(f"{verb} {_named(keys)}" for verb, keys in kinds if keys)
             warning = f"  <- LARGE DELETION; the revision before it is {before}" if before else ""
-            who = (
-                f"by {name_text(author.user)}  " if author.user else ""
-            )  # before the keys, which could fake it
+            who = f"by {name_text(author.user)}" if author.user else ""
             how = "" if author.how in ("put", "delete") else f"  ({HOWS[author.how]})"
-            emit(f"{time}  revision {revision}  {who}{text}{how}{warning}\n")
+            head = times["time"], doubt_text(item.earliest_ms, unix_ms), f"revision {revision}", who
+            emit(
+                f"{'  '.join(filter(None, head))}  {text}{how}{warning}\n"
+            )  # keys could fake what follows them
 
     def _show_gap(self, gap: Gap) -> None:
         if self._json:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive_source import continued_timeline, reading
@@ -15,6 +16,8 @@ from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.times import shown
 from pyetcd.server.archive.writes import HOWS, NOBODYS, Author, Authors
+
+DOUBT_MS: Final = 5000
 
 
 def name_text(user: str) -> str:
@@ -68,7 +71,7 @@ class Lookups:
         return users_note(self._found)
 
     def of(self, revision: int, key: bytes, value: bytes | None) -> dict[str, str]:
-        """Return a change's `user`, `time` and `how` as far as they are known, and a `text` for people."""
+        """Return a change's times, `user` and `how` as far as they are known, and a `text` for people."""
         found = None
         with self._noting_trouble():
             found = self._authors and self._authors.of(revision, key, value)
@@ -77,10 +80,23 @@ class Lookups:
         if not found:
             self._has_unknown = True
             return {"text": "author unknown"}
-        author, unix_ms = found
+        author, batch = found
         self._found.add(author)
-        text = f"at {shown(unix_ms)} {author_text(author)}"
-        return {"time": shown(unix_ms), **author_fields(author), "text": text}
+        times = time_fields(batch.earliest_ms, batch.unix_ms)
+        when = " ".join(filter(None, [times["time"], doubt_text(batch.earliest_ms, batch.unix_ms)]))
+        return {**times, **author_fields(author), "text": f"at {when} {author_text(author)}"}
+
+
+def doubt_text(earliest_ms: int, unix_ms: int) -> str:
+    """Say if a change may be much older than its time, as after an outage of the member that archived it."""
+    if unix_ms - earliest_ms <= DOUBT_MS:
+        return ""
+    return f"(or as early as {shown(earliest_ms)})" if earliest_ms else "(or earlier)"
+
+
+def time_fields(earliest_ms: int, unix_ms: int) -> dict[str, str]:
+    earliest = {"earliest_time": shown(earliest_ms)} if doubt_text(earliest_ms, unix_ms) else {}
+    return {"time": shown(unix_ms), **earliest}
 
 
 def author_fields(author: Author) -> dict[str, str]:
