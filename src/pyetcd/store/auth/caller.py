@@ -30,6 +30,6 @@ ANONYMOUS: Final = Caller("", 1)
 """A client while authentication is off, where the leader must tell its command from a member's own."""
 
 LEADERS_OWN: Final = (1 << 63) - 1
-"""The auth revision of what a leader proposes by itself, so that an archive can tell that from root's requests.
+"""The auth revision of a leader's own entries, by which an archive tells them from root's requests.
 
 Archives store it, so it must never change. All members, Go's too, only ask whether a revision is too old."""
