@@ -25,7 +25,7 @@ from pyetcd.server.archive.by_user import traces_of
 from pyetcd.server.archive.catalog import Catalog, read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
-from pyetcd.server.archive.writes import Authors
+from pyetcd.server.archive.writes import Authors, write_in
 from tests.server.archive.archive_tools import tool
 from tests.server.archive.made_timelines import Made, delete, put
 
@@ -35,14 +35,16 @@ Line = tuple[int, str, str, list[bytes], list[bytes]]  # the revision, who, how,
 
 
 class Model:
-    """Makes random requests, many of which change nothing. Only `has_both_branches` makes nested ones."""
+    """Makes random requests, many of which change nothing. Transactions may write in both branches."""
 
-    def __init__(self, seed: int, has_both_branches: bool) -> None:
+    def __init__(self, seed: int, has_both_branches: bool, nests: bool = True) -> None:
+        self.outcomes: list[int] = []  # as the manual defines them, if nothing nests
         self.lines: list[Line] = []
         self.values: dict[int, bytes] = {}
         self._random = Random(seed)
         self._kinds = ["put", "put", "delete", "delete_range", "txn", "grant", "lease_revoke"]
         self._has_both_branches = has_both_branches
+        self._nests = nests
         self._keys: dict[bytes, int] = {}
         self._leases: set[int] = set()
 
@@ -51,6 +53,8 @@ class Model:
         user, how, key, lease = choice(["ann", "bob"]), choice(self._kinds), choice(KEYS), choice(LEASES)
         request = InternalRaftRequest(header=RequestHeader(ID=1, username=user, auth_revision=2))
         value, written, gone = self._random.randbytes(4), [], []
+        branches = 0
+        had_lease = lease in self._leases
         if how == "put":
             lease = choice([0, lease])
             request.put.CopyFrom(PutRequest(key=key, value=value, lease=lease))
@@ -66,12 +70,11 @@ class Model:
             absent = [Compare(key=tested, version=0)]
             request.txn.compare.extend(absent)
             request.txn.success.append(RequestOp(request_put=PutRequest(key=key, value=value)))
-            written = [key] * (tested not in keys)
+            written, branches = [key] * (tested not in keys), 2 + (tested not in keys)
             if self._has_both_branches:
                 deletion = RequestOp(request_delete_range=DeleteRangeRequest(key=other))
-                request.txn.failure.append(
-                    RequestOp(request_txn=TxnRequest(compare=absent, failure=[deletion]))
-                )
+                nested = RequestOp(request_txn=TxnRequest(compare=absent, failure=[deletion]))
+                request.txn.failure.append(nested if self._nests else deletion)
                 gone = [other] * (tested in keys and other in keys)
         elif how == "grant":
             request.lease_grant.CopyFrom(LeaseGrantRequest(ID=lease, TTL=60))
@@ -83,19 +86,23 @@ class Model:
         self._keys = {each: held for each, held in keys.items() if each not in gone} | dict.fromkeys(
             written, lease
         )
+        is_refused = {"put": not written, "grant": had_lease, "lease_revoke": not had_lease}.get(how)
+        changed = len(written + gone)
+        self.outcomes.append(1 if is_refused else 2 | bool(changed) << 2 | changed << 4 | branches << 16)
         if written or gone:
             self.lines.append((len(self.lines) + 2, user, how, written, gone))
             self.values[len(self.lines) + 1] = value
         return request.SerializeToString()
 
-    def archive(self, directory: Path, batch_entries_max: int) -> Catalog:
+    def archive(self, directory: Path, batch_entries_max: int, has_outcomes: bool = False) -> Catalog:
         made = Made(open_objects(str(directory)))
         for _ in range(4):
             batches, end = [], made.end
             for _ in range(30):
                 entries = [self.entry() for _ in range(self._random.randint(1, batch_entries_max))]
                 end = Moment(end.entry + len(entries), len(self.lines) + 1, end.unix_ms + 100)
-                batches.append(batch_of(*end, entries))
+                outcomes = self.outcomes[-len(entries) :] if has_outcomes else []
+                batches.append(batch_of(*end, entries, outcomes=outcomes))
             made.write(batches, end)
         return Catalog(made.timeline)
 
@@ -134,6 +141,20 @@ def test_one_key_needs_no_replay_while_the_batches_are_clear(
     assert listed(catalog, b"/a/1") == model.under(b"/a/1")
 
 
+def test_with_outcomes_failed_writes_and_two_branches_leave_no_doubt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    model = Model(0, has_both_branches=True, nests=False)
+    catalog = model.archive(tmp_path, batch_entries_max=8, has_outcomes=True)
+    assert listed(catalog, b"") == model.lines  # the replay agrees with the model's outcomes
+    monkeypatch.delattr(history, "changes_made")
+    assert listed(catalog, b"/a/") == model.under(b"/a/")
+    authors = Authors(catalog)
+    for revision, user, how, written, gone in model.lines:
+        found = authors.of(revision, (written + gone)[0], model.values[revision] if written else None)
+        assert found[0] == (user, how)
+
+
 @pytest.mark.parametrize(("batch_entries_max", "known_share"), [(1, 1.0), (8, 0.7)])
 def test_a_lookup_names_the_author_or_nobody(
     tmp_path: Path, batch_entries_max: int, known_share: float
@@ -151,11 +172,31 @@ def test_a_lookup_names_the_author_or_nobody(
     assert authors.of(len(model.lines) + 2, KEYS[0], None) is None
 
 
+def test_the_leaders_removal_of_a_lock_key_is_not_roots() -> None:
+    removal = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"lock/1"))])
+    for revision, author in (2**63 - 1, ("", "lock_abandoned")), (5, ("root", "txn")):
+        header = RequestHeader(ID=1, username="root", auth_revision=revision)
+        assert write_in(InternalRaftRequest(header=header, txn=removal).SerializeToString()).author == author
+
+
 def test_a_deletion_that_the_store_settles_later_is_listed_whole(tmp_path: Path) -> None:
     made, keys = Made(open_objects(str(tmp_path))), [b"/%04d" % number for number in range(1500)]
     made.segment(list(map(put, keys)))
     made.segment([delete(b"/", b"0")])
     assert listed(Catalog(made.timeline), b"/")[-1] == (1502, "", "delete_range", [], keys)
+
+
+def test_a_change_that_was_archived_late_is_not_dated_as_if_it_were_new(tmp_path: Path) -> None:
+    made = Made(open_objects(str(tmp_path)), unix=0)
+    made.segment([put(b"k")], seconds=60, doubt_ms=250)
+    made.segment([put(b"k")], seconds=3600, doubt_ms=3_540_000)
+    log = "etcdctl", "archive", "log", f"--from={tmp_path}", f"--timeline={made.name}"
+    assert tool(*log, "k").splitlines()[:2] == [
+        "1970-01-01T00:01:00.000Z  revision 2  put k",
+        "1970-01-01T01:01:00.000Z  (or as early as 1970-01-01T00:02:00.000Z)  revision 3  put k",
+    ]
+    replayed = map(json.loads, tool(*log, "-w", "json").splitlines()[:2])
+    assert [each.get("earliest_time") for each in replayed] == [None, "1970-01-01T00:02:00.000Z"]
 
 
 def test_an_archive_of_the_first_release_has_its_users() -> None:

@@ -1,8 +1,8 @@
 """Lists the changes of a few keys without a replay, which takes several times as long.
 
 It follows only which of those keys exist, and their leases. That tells what a write did to them, provided
-that it made a revision at all. So a batch is clear if each of its writes made one, or none did, or none
-concerns these keys. At any other batch it gives up, and `history` replays the rest.
+that its revision and its branch are known. Outcomes say both, except for a nested transaction. Where a write
+to these keys leaves a doubt, it gives up, and `history` replays the rest.
 """
 
 from __future__ import annotations
@@ -15,15 +15,16 @@ from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest
 from pyetcd.server.archive.batches import AppliedEntries, Moment
 from pyetcd.server.archive.fetching import Segment
 from pyetcd.server.archive.layout import Base
-from pyetcd.server.archive.writes import Author, Write, covers, writes_in
+from pyetcd.server.archive.writes import Author, Write, covers, writes_after
 
 KEYS_MAX: Final = 256  # each deletion of a range and each end of a lease looks at all of them
 
 
 class Changes(NamedTuple):
-    """The keys that one revision has put and deleted."""
+    """The keys that one revision has put and deleted, between `earliest_ms` and the moment's time."""
 
     moment: Moment
+    earliest_ms: int
     author: Author
     put: list[bytes]
     deleted: list[bytes]
@@ -61,7 +62,7 @@ class Skim:
         entries = batch.entries_after(before.entry)
         if batch.revision == before.revision or all(is_elsewhere(each, self._prefix) for each in entries):
             return []
-        writes = writes_in(entries)
+        writes = writes_after(batch, before.entry)
         have_all_run = len(writes) == batch.revision - before.revision
         for revision, write in enumerate(writes, before.revision + 1):
             put, deleted = self._follow(write)
@@ -70,7 +71,8 @@ class Skim:
             if put or deleted:
                 if write.has_alternatives or not have_all_run:
                     return None
-                found.append(Changes(batch.end._replace(revision=revision), write.author, put, deleted))
+                moment = batch.end._replace(revision=revision)
+                found.append(Changes(moment, batch.earliest_ms, write.author, put, deleted))
         return found
 
     def _follow(self, write: Write) -> tuple[list[bytes], list[bytes]]:

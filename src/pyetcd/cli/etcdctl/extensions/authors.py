@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.extensions.archive_source import is_continued, reading
+from pyetcd.cli.etcdctl.extensions.archive_source import continued_timeline, reading
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
 from pyetcd.explore import Refused, key_text
@@ -14,7 +15,9 @@ from pyetcd.server.archive.catalog import read_catalogs
 from pyetcd.server.archive.errors import ArchiveError
 from pyetcd.server.archive.objects import open_objects
 from pyetcd.server.archive.times import shown
-from pyetcd.server.archive.writes import HOWS, Author, Authors
+from pyetcd.server.archive.writes import HOWS, NOBODYS, Author, Authors
+
+DOUBT_MS: Final = 5000
 
 
 def name_text(user: str) -> str:
@@ -26,8 +29,8 @@ def author_text(author: Author) -> str:
 
 
 def users_note(authors: set[Author]) -> str:
-    """Say how to get users, if authentication was off for all. The end of a lease has no user anyway."""
-    if {each.user for each in authors if each.how != "lease_end"} != {""}:
+    """Say how to get users, if authentication was off for all."""
+    if {each.user for each in authors if each.how not in NOBODYS} != {""}:
         return ""
     return "These changes name no user. They do once authentication is on; see `etcdctl auth enable`."
 
@@ -42,7 +45,7 @@ class Lookups:
         self._has_unknown = False
         self._found: set[Author] = set()
         with self._noting_trouble(), reading(call, settings, waits=False) as source:
-            if doubts_timeline and not is_continued(source, settings):
+            if doubts_timeline and continued_timeline(settings) != source.timeline:
                 raise Refused(f"no member says that timeline {source.timeline} is this cluster's")
             [catalog] = read_catalogs(open_objects(source.location, source.key_file), source.timeline)
             self._authors = Authors(catalog)
@@ -68,7 +71,7 @@ class Lookups:
         return users_note(self._found)
 
     def of(self, revision: int, key: bytes, value: bytes | None) -> dict[str, str]:
-        """Return a change's `user`, `time` and `how` as far as they are known, and a `text` for people."""
+        """Return a change's times, `user` and `how` as far as they are known, and a `text` for people."""
         found = None
         with self._noting_trouble():
             found = self._authors and self._authors.of(revision, key, value)
@@ -77,10 +80,23 @@ class Lookups:
         if not found:
             self._has_unknown = True
             return {"text": "author unknown"}
-        author, unix_ms = found
+        author, batch = found
         self._found.add(author)
-        text = f"at {shown(unix_ms)} {author_text(author)}"
-        return {"time": shown(unix_ms), **author_fields(author), "text": text}
+        times = time_fields(batch.earliest_ms, batch.unix_ms)
+        when = " ".join(filter(None, [times["time"], doubt_text(batch.earliest_ms, batch.unix_ms)]))
+        return {**times, **author_fields(author), "text": f"at {when} {author_text(author)}"}
+
+
+def doubt_text(earliest_ms: int, unix_ms: int) -> str:
+    """Say if a change may be much older than its time, as after an outage of the member that archived it."""
+    if unix_ms - earliest_ms <= DOUBT_MS:
+        return ""
+    return f"(or as early as {shown(earliest_ms)})" if earliest_ms else "(or earlier)"
+
+
+def time_fields(earliest_ms: int, unix_ms: int) -> dict[str, str]:
+    earliest = {"earliest_time": shown(earliest_ms)} if doubt_text(earliest_ms, unix_ms) else {}
+    return {"time": shown(unix_ms), **earliest}
 
 
 def author_fields(author: Author) -> dict[str, str]:
