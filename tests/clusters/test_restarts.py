@@ -14,60 +14,18 @@ from pathlib import Path
 import grpc
 import pytest
 
-from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
 from tests.clusters.programs import GO, OURS
-from tests.support import waiting
 from tests.support.clusters.replicas import add_replica
+from tests.support.clusters.restarts import FORCE, PATIENT, discard_puts
 
-FORCE = "force-new-cluster"
-DISCARDED_PUTS = 60
-# A leader takes writes only while it has missed few heartbeats.
-PATIENT = {"snapshot_count": 1, "heartbeat_interval": 400, "election_timeout": 2000}
 # What `discard_puts` and one more start have left with 0.7.0, without the zeros at the end of the log.
 RETURNED_BY_0_7_0 = Path(__file__).with_name("returned_by_0_7_0.tar.xz")
 
 
 def etcdutl(*arguments: object) -> None:
     subprocess.run([Path(sys.executable).with_name("etcdutl"), *map(str, arguments)], check=True)
-
-
-def discard_puts(cluster: Cluster) -> Member:
-    """Force a leader whose last puts never committed. Stop it when it has a marker at its last entry."""
-    survivor = cluster.leader()
-    [segment] = survivor.data.glob("member/wal/*.wal")
-
-    def has_long_tail() -> bool:
-        with segment.open("rb") as file:
-            return file.read(1 << 16).count(b"discarded") >= DISCARDED_PUTS // 4
-
-    for other in cluster.others(survivor):
-        other.freeze()
-    with ThreadPoolExecutor(DISCARDED_PUTS) as pool:
-        for _ in range(DISCARDED_PUTS):
-            pool.submit(survivor.client.put, b"key", b"discarded")
-        until(has_long_tail, "the long tail")
-        for member in cluster.members:
-            member.freeze()
-        for member in cluster.members:
-            member.kill()
-    survivor.flags[FORCE] = "true"
-    cluster.restart(survivor)
-    del survivor.flags[FORCE]
-
-    def has_marker_at_its_end() -> bool:
-        """It takes a snapshot at every second entry, unless it is still saving one."""
-        if any(survivor.data.glob(f"member/snap/*-{survivor.client.status().raftIndex:016x}.snap")):
-            return True
-        survivor.client.put(b"key", b"acknowledged")
-        return False
-
-    survivor.client.put(b"key", b"acknowledged")
-    waiting.until(has_marker_at_its_end, "a snapshot", 60, pause_seconds=1)
-    del survivor.flags["snapshot-count"]
-    survivor.stop()
-    return survivor
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])
