@@ -21,7 +21,7 @@ QUICK = $(patsubst src/pyetcd/%/,tests/%,$(wildcard src/pyetcd/*/)) tests/interf
 BEYOND_QUICK = $(filter-out $(QUICK) $(QUICK:=/%) tests/test_%,$(patsubst $(CURDIR)/%,%,$(abspath $(PART))))
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all test-rest test-clusters test-programs coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof compare etcd-faults crowd soak mutate lint release tarball deb image test-packages test-chart test-kubernetes test-etcd test-kubernetes-storage suites-proof wheel man bench plots proto kubernetes raft-vectors docs clean
 
 help:
 	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-25s%s\n", $$1, $$2}' Makefile
@@ -146,6 +146,9 @@ simulate-proof: simulator  ## check that the simulator finds known defects in a 
 
 compare: setup  ## compare with Go etcd what programs see of each fault (needs Go and root)
 	$(PY) -m tests.comparison $(ARGS)
+
+etcd-faults: setup  ## play each fault of docs/etcd-faults.md with Go etcd and with pyetcd (needs Go)
+	$(PY) -m tests.comparison.cases $(ARGS)
 
 crowd: setup  ## compare with Go etcd under random clients; ARGS="--seeds 1-200" (needs Go)
 	$(PY) -m tests.crowd $(ARGS)

@@ -48,6 +48,7 @@ validation:
   anchors: warn
 nav:
   - Why: index.md
+  - Faults of Go etcd: etcd-faults.md
   - How it works: design.md
   - Installing: install.md
   - Tour: tour.md

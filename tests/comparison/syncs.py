@@ -12,16 +12,28 @@ from bench.slow_syncs import CONTINUE, NOTIF_BYTES, NOTIF_RECV, NOTIF_SEND, inte
 
 
 class Syncs:
-    """Sees the syncs of all processes that this thread starts later. Those of `hung_files` never return."""
+    """Sees the syncs of all processes that this thread starts later. Those of `hung_files` do not return."""
 
     def __init__(self) -> None:
         self.hung_files: set[Path] = set()
-        threading.Thread(target=self._serve, args=(intercept_syncs(),), daemon=True).start()
+        self.hanging: list[int] = []  # the IDs of those syncs
+        self._listener = intercept_syncs()
+        threading.Thread(target=self._serve, daemon=True).start()
 
-    def _serve(self, listener: int) -> None:
+    def release(self) -> None:
+        self.hung_files.clear()
+        while self.hanging:
+            self._continue(self.hanging.pop())
+
+    def _serve(self) -> None:
         while True:
             with suppress(FileNotFoundError):  # the sync was interrupted
-                notice = ioctl(listener, NOTIF_RECV, bytes(NOTIF_BYTES))
+                notice = ioctl(self._listener, NOTIF_RECV, bytes(NOTIF_BYTES))
                 sync, thread, descriptor = struct.unpack_from("QI20xI", notice)  # a struct seccomp_notif
-                if Path(f"/proc/{thread}/fd/{descriptor}").readlink() not in self.hung_files:
-                    ioctl(listener, NOTIF_SEND, struct.pack("QqiI", sync, 0, 0, CONTINUE))
+                if Path(f"/proc/{thread}/fd/{descriptor}").readlink() in self.hung_files:
+                    self.hanging.append(sync)
+                else:
+                    self._continue(sync)
+
+    def _continue(self, sync: int) -> None:
+        ioctl(self._listener, NOTIF_SEND, struct.pack("QqiI", sync, 0, 0, CONTINUE))
