@@ -3,7 +3,7 @@
 With a file, flags and environment variables are ignored. Values are typed as in JSON: a number is not a
 string, a duration is a whole number of nanoseconds, and a list of URLs is one comma-separated string. Keys
 are case-insensitive, and null means unset. Unknown keys are skipped; those at the top level are logged,
-because they may be typos. Unlike in etcd, a protection of TLS is never ignored: the start is refused.
+because they may be typos. A protection of TLS is never ignored: the start is refused.
 
 The settings that etcd lacks also take a string in the form of their flag, such as `256Mi` or `10s`.
 """

@@ -1,4 +1,4 @@
-"""Refuses TLS settings that ask for a protection which the member would not apply. etcd starts without it.
+"""Refuses TLS settings that ask for a protection which the member would not apply.
 
 A side that uses only `http://` and `unix://` URLs has chosen to do without TLS, and is never refused.
 """

@@ -7,7 +7,7 @@ Rules that hold here, all etcd's (client/pkg/transport and server/embed):
 * A generated certificate replaces all other TLS settings of its side, so neither client certificates nor
   revocation lists are checked. A member that dials with it accepts any certificate.
 
-Unlike in etcd, that cancels no protection. `config.protections` refuses such a start if a port uses TLS.
+That cancels no protection. `config.protections` refuses such a start if a port uses TLS.
 Otherwise nothing is generated, and the member verifies the peers that it dials.
 """
 
