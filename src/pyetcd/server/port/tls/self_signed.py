@@ -1,6 +1,6 @@
 """Provides self-signed certificates for `--auto-tls` and `--peer-auto-tls`.
 
-Rules that hold here, all etcd's (client/pkg/transport and server/embed):
+Rules that hold here:
 
 * The files are `<data-dir>/fixtures/{client,peer}/{cert,key}.pem`. If both exist, they are used unchanged.
   Explicitly configured certificates take precedence.
