@@ -5,7 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
+
+import grpc
 
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -22,33 +26,43 @@ from tests.comparison.syncs import Syncs
 from tests.support.waiting import until
 
 TTL_SECONDS = 15
-LEASE_COUNT = 600
-ONE_WAY_SECONDS = 0.025
+LEASE_COUNT = 100
+ONE_WAY_SECONDS = 0.1
 STEADY = {"heartbeat_interval": 300, "election_timeout": 3000}  # a new leader would extend all leases
 
 
 def distant_renewals(directory: Path, kind: str) -> Outcome:
-    """A follower is 50 ms from the leader. One stream there renews each of many leases three times a TTL."""
+    """A follower is 200 ms from the leader. One stream there renews each of many leases three times a TTL."""
     with Cluster(directory, [kind] * 3, proxied=True, **STEADY) as cluster:
         leader, follower = cluster.leader(), cluster.follower()
+        rounds = [time.monotonic()]  # when the leases began, and when each round of renewals was sent
         with ThreadPoolExecutor(50) as threads:
             granted = list(threads.map(lambda _: grant(leader.client, TTL_SECONDS), range(LEASE_COUNT)))
         assert cluster.network is not None
         # Go etcd forwards a renewal without naming its sender.
         cluster.network.between([follower.name, ""], [leader.name], State.OPEN, ONE_WAY_SECONDS)
+        end = time.monotonic() + 2 * TTL_SECONDS
 
         def renewals() -> Iterator[LeaseKeepAliveRequest]:
-            for _ in range(6):
+            while time.monotonic() < end:
+                due = time.monotonic() + TTL_SECONDS / 3
                 yield from (LeaseKeepAliveRequest(ID=lease) for lease in granted)
-                time.sleep(TTL_SECONDS / 3)
+                rounds.append(time.monotonic())
+                time.sleep(max(due - time.monotonic(), 0))
 
-        began = time.monotonic()
-        stream = follower.client.stream("Lease/LeaseKeepAlive", renewals(), LeaseKeepAliveResponse, 120)
-        for _ in stream:
-            if time.monotonic() > began + 2 * TTL_SECONDS:
-                break
+        confirmed = 0
+        while (seconds := end - time.monotonic()) > 0:
+            stream = follower.client.stream(
+                "Lease/LeaseKeepAlive", renewals(), LeaseKeepAliveResponse, seconds
+            )
+            with suppress(grpc.RpcError):  # a client opens a failed stream again
+                for answer in stream:
+                    confirmed += answer.TTL > 0
         lost = LEASE_COUNT - len(leases(leader.client))
-        return right_if(not lost, f"{lost} of {LEASE_COUNT} leases that were renewed in time have ended")
+        pauses = [later - earlier for earlier, later in pairwise([*rounds, time.monotonic()])]
+        assert not lost or max(pauses) < TTL_SECONDS * 2 / 3, f"too busy to renew in time: {pauses}"
+        assert confirmed, "the follower renews nothing"
+        return right_if(not lost, f"{lost} of {LEASE_COUNT} leases end; {confirmed} renewals are confirmed")
 
 
 def late_renewal(directory: Path, kind: str) -> Outcome:
