@@ -39,6 +39,7 @@ markdown_extensions:
   - pymdownx.superfences
 nav:
   - Start: index.md
+  - Faults of Go etcd: etcd-faults.md
   - How it works: design.md
   - Installing: install.md
   - Tour: tour.md

@@ -1,13 +1,13 @@
 """Provides self-signed certificates for `--auto-tls` and `--peer-auto-tls`.
 
-Rules that hold here, all etcd's (client/pkg/transport and server/embed):
+Rules that hold here:
 
 * The files are `<data-dir>/fixtures/{client,peer}/{cert,key}.pem`. If both exist, they are used unchanged.
   Explicitly configured certificates take precedence.
 * A generated certificate replaces all other TLS settings of its side, so neither client certificates nor
   revocation lists are checked. A member that dials with it accepts any certificate.
 
-Unlike in etcd, that cancels no protection. `config.protections` refuses such a start if a port uses TLS.
+That cancels no protection. `config.protections` refuses such a start if a port uses TLS.
 Otherwise nothing is generated, and the member verifies the peers that it dials.
 """
 
