@@ -78,6 +78,14 @@ def test_a_value_that_is_too_large_is_named(client: Client) -> None:
         finish(explore.write(client, compared(client, {b"big": bytes(1_700_000)})))
 
 
+def test_a_value_that_leaves_no_room_for_its_guard_is_refused(client: Client) -> None:
+    key, value = b"k" * 1000, bytes((1536 << 10) - 1500)  # a request has room for the key only once
+    with pytest.raises(Refused, match="--max-request-bytes"):
+        finish(explore.write(client, compared(client, {key: value})))
+    assert contents(client) == {}
+    client.put(key, value)
+
+
 @pytest.mark.parametrize("format", explore.FORMATS)
 def test_an_export_has_one_revision_and_is_read_back_unchanged(client: Client, format: str) -> None:
     texts = ["", "null", "~", "no", "1.10", " a #b ", "a\n\n", "a...\n", "'\"\\n$", "é\x1a\u2028"]

@@ -174,44 +174,22 @@ def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
 
 
 def _commit(client: Client, batch: list[Change]) -> int:
-    """Return the new revision, or 0 if the batch has a conflict or exceeds the server's limits."""
+    """Return the new revision, or 0 if the batch has a conflict or must be split. Raises Refused."""
     guards = [txn.mod_revision(change.key) == change.mod_revision for change in batch]
     try:
         result = client.txn(txn.when(*guards).then(*map(_operation, batch)))
     except LeaseNotFound:
         return 0
     except EtcdError as error:
-        if not _is_too_much(error):
+        if not any(words in error.message for words in _TOO_MUCH):
             raise
         if len(batch) == 1:
-            return _commit_alone(client, batch[0])
+            raise Refused(
+                f"{key_text(batch[0].key)} cannot be written: {error.message}. --max-request-bytes must have "
+                "room for the value, and for the comparison that protects a concurrent write"
+            ) from None
         return 0
     return result.revision if result.succeeded else 0
-
-
-def _commit_alone(client: Client, change: Change) -> int:
-    """Check and write in two requests, for a change that leaves no room for its guard in one.
-
-    Return the new revision, or 0 for a conflict. Raises Refused.
-    """
-    now = client.get(change.key)
-    if (now.mod_revision if now else 0) != change.mod_revision:
-        return 0
-    lease = now.lease if now and change.lease is None else change.lease
-    try:
-        if change.new is None:
-            return client.delete(change.key).revision
-        return client.put(change.key, change.new, lease=lease or None).revision
-    except LeaseNotFound:
-        return 0
-    except EtcdError as error:
-        if not _is_too_much(error):
-            raise
-        raise Refused(f"{key_text(change.key)} cannot be written: {error.message}") from None
-
-
-def _is_too_much(error: EtcdError) -> bool:
-    return any(words in error.message for words in _TOO_MUCH)
 
 
 def _operation(change: Change) -> txn.AnyOperation:
