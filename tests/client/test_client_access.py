@@ -65,6 +65,16 @@ def test_users_and_roles_are_administered(root, other):
     assert b"".join(root.maintenance.snapshot())
 
 
+@only_pyetcd
+def test_a_user_without_a_password_is_refused_one(root, connect, server):
+    root.auth.add_user("certified", None)
+    with pytest.raises(pyetcd.PermissionDenied):
+        connect(server.client_url, user="app:pw").auth.change_password("certified", "new")
+    with pytest.raises(pyetcd.EtcdError, match="password was given for no password user"):
+        root.auth.change_password("certified", "new")
+    root.auth.delete_user("certified")
+
+
 def test_calls_and_watches_renew_their_token(root, connect, relay):
     app = connect(relay.url, user="app", password="pw")
     watch = app.watch("app/k")

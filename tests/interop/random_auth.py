@@ -52,6 +52,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 
 USERS = ("root", "u", "v", "w")
+CERTIFIED = "w"  # only this user may lack a password. It gets no new one, which pyetcd would refuse
 ODD_USERS = ("", "nobody", "ü")
 ROLES = ("root", "r", "s", "t")
 ODD_ROLES = ("", "none", "ß")
@@ -141,11 +142,13 @@ class AuthRequests:
         name = self.user()
         if self._chance.random() < 0.7:
             return AuthUserAddRequest(name=name, password=self.password())
-        options = UserAddOptions(no_password=self._often())
+        options = UserAddOptions(no_password=self._often() and name == CERTIFIED)
         return AuthUserAddRequest(name=name, password=self.password(), options=options)
 
     def _change_password(self) -> Message:
         request = AuthUserChangePasswordRequest(name=self.user(), password=self.password())
+        if request.name == CERTIFIED:
+            return AuthUserChangePasswordRequest(name=CERTIFIED)
         if not request.password and self._often():
             request.hashedPassword = self._chance.choice(("????", "YWJj", "YW\nJj", "YWI", "YWI=", "="))
         return request

@@ -23,7 +23,7 @@ _FIELDS_OF_SCOPES: Final = {  # whether each has a key, and an end
     "key": (True, False),
     "range": (True, True),
 }
-_HAS_NO_PASSWORD: Final = "no password user"  # in the refusal of a login
+_HAS_NO_PASSWORD: Final = "no password user"  # in the refusal of a login or of a new password
 
 
 def rights(context: Context) -> object:
@@ -56,10 +56,19 @@ def delete_user(context: Context, *, user: str) -> None:
 def change_password(context: Context, *, user: str, password: str) -> bool:
     """Set a password, and return whether a login with it could be tried.
 
-    etcd acknowledges and ignores the password of a user that was created without one. Only a login tells.
+    Go etcd acknowledges and ignores the password of a user that was created without one. Only a login tells.
     """
     client = context.client
-    client.auth.change_password(user, password)
+    refusal = explore.Refused(
+        f"{user} cannot log in with this password. etcd gives none to a user that was created without "
+        "one. Delete the user, and create it with a password."
+    )
+    try:
+        client.auth.change_password(user, password)
+    except EtcdError as error:
+        if _HAS_NO_PASSWORD not in error.message:
+            raise
+        raise refusal from None
     try:
         with client.at(client.endpoints, user=user, password=password) as trial:
             return bool(trial.auth.token())
@@ -68,10 +77,7 @@ def change_password(context: Context, *, user: str, password: str) -> bool:
     except EtcdError as error:
         if not isinstance(error, AuthenticationFailed) and _HAS_NO_PASSWORD not in error.message:
             raise
-        raise explore.Refused(
-            f"{user} cannot log in with this password. etcd gives none to a user that was created without "
-            "one. Delete the user, and create it with a password."
-        ) from None
+        raise refusal from None
 
 
 def grant_role(context: Context, *, user: str, role: str) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import count
 from typing import Any
 
@@ -89,7 +90,10 @@ class Rights:
 
     async def _without_password(self, name: str) -> None:
         await self._ask("UserAdd", name=name, options=UserAddOptions(no_password=True))
-        await self._ask("UserChangePassword", name=name, password=PASSWORD)
+        with suppress(CallFailed):  # the refusal has the code Unknown
+            await self._ask("UserChangePassword", name=name, password=PASSWORD)
+            raise Violation(f"{name} was added without a password, and is said to have got one")
+        await self._ask("UserChangePassword", name=name)
         await self._ask("UserDelete", name=name)
 
     async def _with_changes(self, name: str) -> None:

@@ -133,7 +133,18 @@ class Auth:
         if request.password:
             request.hashedPassword = await self._hashed(request.password, meta)
             request.password = ""
+        if request.hashedPassword:
+            await self._check_takes_password(request.name, call, meta)
         return await self._propose(_RAFT.AUTH_USER_CHANGE_PASSWORD_FIELD_NUMBER, request, meta)
+
+    async def _check_takes_password(self, name: str, call: int, meta: Meta) -> None:
+        """Refuse a user that was added without a password. As in Go etcd, a log entry would give it none."""
+        if not self._member.reads_are_current:
+            await self._member.read_barrier(call, meta)
+        user = self._store.user(name)
+        if user is not None and user.options.no_password:
+            self._member.identity.require_admin(meta)
+            raise EtcdError(UNKNOWN, NO_PASSWORD_USER)
 
     async def _role_grant_permission(self, call: int, payload: bytes, meta: Meta) -> Body:
         """Grant a permission, in place of the role's earlier one for that range.

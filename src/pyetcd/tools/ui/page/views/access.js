@@ -203,7 +203,7 @@ const setPassword = (user) =>
       if (await call("change_password", { user, password })) return toast(`${user} can log in with the new password`);
       const why =
         "No login could be tried, which needs authentication to be on. " +
-        "etcd ignores the password of a user that was created without one.";
+        "Go etcd ignores the password of a user that was created without one.";
       dialog({ title: `The password of ${user} is not verified`, content: notice("warn", why) });
     },
   });
