@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import signal
 import ssl
 import threading
@@ -13,6 +14,8 @@ from pathlib import Path
 import grpc
 import pytest
 
+from pyetcd import connect
+from pyetcd.client.errors import FutureRevision
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from tests.cli.etcdctl.ctl_runner import Etcdctl
 from tests.clusters.programs import GO, OURS, executable
@@ -79,6 +82,27 @@ def test_a_watch_goes_on_when_its_member_was_away(tmp_path: Path) -> None:
             assert [watch.stdout.readline() for _ in range(3)] == [b"PUT\n", b"k\n", b"2\n"]
             watch.kill()
             watch.communicate()
+    finally:
+        server.close()
+
+
+def test_watchers_learn_that_the_cluster_has_gone_back(tmp_path: Path) -> None:
+    server = Etcd(tmp_path / "member")
+    try:
+        with (
+            proxy("grpc-proxy", tmp_path, f"--endpoints={server.client_url}") as started,
+            connect(started.address, timeout=SECONDS) as one,
+            connect(started.address, timeout=SECONDS) as other,
+        ):
+            watches = [client.watch("k") for client in (one, other)]
+            server.put(b"k", b"lost")
+            assert [next(watch).value for watch in watches] == [b"lost", b"lost"]
+            server.stop(signal.SIGKILL)
+            shutil.rmtree(server.directory / "data")
+            server.start()
+            for watch in watches:
+                with pytest.raises(FutureRevision):
+                    watch.next(SECONDS)
     finally:
         server.close()
 

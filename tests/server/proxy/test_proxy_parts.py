@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.proto.errors import COMPACTED
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.namespace import prefixed_span, remove_prefix
-from pyetcd.proto.rpc_pb2 import RangeRequest, TxnResponse, WatchCreateRequest, WatchResponse
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, TxnResponse, WatchCreateRequest, WatchResponse
+from pyetcd.server.proxy.broadcasts import BroadcastsByRange
 from pyetcd.server.proxy.cache import ENTRIES_MAX, RangeCache
 from pyetcd.server.proxy.kv import RANGE, TXN
 from pyetcd.server.proxy.namespace import NamespaceKv
@@ -80,14 +80,13 @@ def test_an_answer_older_than_a_write_is_not_kept() -> None:
     assert cache.get(RangeRequest(key=b"k", serializable=True), "") == b"new"
 
 
-def test_a_compacted_revision_is_reported_as_compacted() -> None:
+def test_a_compacted_revision_is_left_to_the_cluster() -> None:
     cache = RangeCache(float)
     old = RangeRequest(key=b"k", revision=3)
     cache.add(old, "", b"x", 9, 0.0)
     assert cache.get(old, "") == b"x"
     cache.compact(5)
-    with pytest.raises(COMPACTED):
-        cache.get(old, "")
+    assert cache.get(old, "") is None
 
 
 def test_endpoints_of_the_best_priority_are_chosen_by_weight() -> None:
@@ -175,3 +174,27 @@ def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:
     event = WatchResponse(watch_id=0, events=[{"kv": {"key": b"k"}}])
     line.on_message(event.SerializeToString())
     received.assert_called_with(event)
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "of_member", "of_cluster", "ends"),
+    [(1, 9, 9, False), (1, 5, 9, False), (1, 5, 5, True), (2, 20, 20, True)],
+    ids=["the same", "a member that lags", "an earlier revision", "another cluster"],
+)
+def test_a_reopened_watch_ends_only_after_a_restore(
+    cluster_id: int, of_member: int, of_cluster: int, ends: bool
+) -> None:
+    line, kv, receiver = Mock(), Mock(), Mock(next_revision=0)
+
+    def read(method: str, request: bytes, caller: object, done: Mock) -> None:
+        revision = of_member if RangeRequest.FromString(request).serializable else of_cluster
+        done(RangeResponse(header={"revision": revision}).SerializeToString(), 0, "")
+
+    kv.begin = read
+    BroadcastsByRange(lambda _: line, kv, b"", Mock()).add(receiver, (b"k", b""), "")
+    [broadcast] = line.add.call_args.args
+    broadcast.on_response(WatchResponse(created=True, header={"cluster_id": 1, "revision": 9}))
+    broadcast.on_response(
+        WatchResponse(created=True, header={"cluster_id": cluster_id, "revision": of_member})
+    )
+    assert [call.args[0].canceled for call in receiver.tell.call_args_list] == [False] + [True] * ends

@@ -128,7 +128,7 @@ def test_the_longest_unread_of_too_many_passed_streams_is_ended() -> None:
 
 def test_no_watcher_waits_for_the_history_of_a_slow_one() -> None:
     line = Mock()
-    ranges = BroadcastsByRange(lambda token: line, b"", lambda news: None)
+    ranges = BroadcastsByRange(lambda token: line, Mock(), b"", lambda news: None)
     ranges.add(Mock(next_revision=2), (b"k", b""), "", is_slow=True)
     ranges.add(Mock(next_revision=101), (b"k", b""), "")
     (slow,), (live,) = line.separate().add.call_args.args, line.add.call_args.args
@@ -142,7 +142,7 @@ def test_no_watcher_waits_for_the_history_of_a_slow_one() -> None:
 @pytest.mark.parametrize("token", ["", "may expire"])
 def test_a_replay_joins_the_shared_stream_once_it_is_live_and_cannot_be_refused(token: str) -> None:
     line = Mock()
-    ranges = BroadcastsByRange(lambda token: line, b"", lambda news: None)
+    ranges = BroadcastsByRange(lambda token: line, Mock(), b"", lambda news: None)
     ranges.add(Mock(next_revision=2), (b"k", b""), token, is_behind=True)
     (replay,) = line.separate().add.call_args.args
     replay.on_response(WatchResponse(header={"revision": 100}, created=True))

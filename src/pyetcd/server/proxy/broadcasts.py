@@ -14,6 +14,9 @@ These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with three 
 
 A replay has an upstream stream of its own. On a shared one, other events would wait behind the history, even
 after the watch is cancelled.
+
+Receivers do not notice that a watch is reopened, unless the cluster has been restored or replaced meanwhile.
+Then the broadcast ends, and each client learns of that when it resumes, as it would without the proxy.
 """
 
 from __future__ import annotations
@@ -22,14 +25,23 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from pyetcd.proto.namespace import prefixed_span
-from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
+from pyetcd.proto.rpc_pb2 import (
+    RangeRequest,
+    RangeResponse,
+    ResponseHeader,
+    WatchCreateRequest,
+    WatchResponse,
+)
 from pyetcd.server.proxy.cache import Span
+from pyetcd.server.proxy.calls import CallContext, Kv
+from pyetcd.server.proxy.kv import RANGE
 from pyetcd.server.proxy.watch_line import WatchLine
 from pyetcd.server.proxy.watch_news import News
 
 POPULAR: Final = 5  # a broadcast with at least this many receivers does not hand them over
 # Further replays share a stream, because a member may limit their number. Half are reserved for slow clients.
 _SEPARATE_MAX: Final = 16
+_RESTORED: Final = "the cluster may have been restored or replaced"
 
 
 class Receiver(Protocol):
@@ -62,6 +74,8 @@ class Broadcast:
         self.number = 0
         self.is_slow = False  # it was opened for a receiver that had fallen behind
         self._created_at = 0  # the cluster's revision
+        self._cluster_id = 0
+        self._highest_revision = 0  # in any header
 
     def creation(self) -> WatchCreateRequest:
         key, end = self._ranges.within(self.span)
@@ -75,9 +89,12 @@ class Broadcast:
 
     def on_response(self, response: WatchResponse) -> None:
         if response.created and self.responses and not response.canceled:
-            return  # the watch was reopened, which the receivers must not notice
+            self._end_if_restored(response.header)
+            return
         news = News(response, self._ranges.hidden)
+        self._highest_revision = max(self._highest_revision, news.revision)
         if news.created:
+            self._cluster_id = response.header.cluster_id
             self._created_at = news.revision
         if news.last_revision:
             self.next_revision = news.last_revision + 1
@@ -96,6 +113,26 @@ class Broadcast:
             self._ranges.coalesce(self)
             if self._is_live:
                 self._ranges.share_line(self)
+
+    def _end_if_restored(self, reopened: ResponseHeader) -> None:
+        """End a reopened watch if its cluster is another one, or has gone back to an earlier revision."""
+        seen = self._highest_revision
+
+        def answered(answer: bytes | None, code: int, text: str) -> None:
+            if answer is None or RangeResponse.FromString(answer).header.revision < seen:
+                self._cancel(_RESTORED)
+
+        if self._cluster_id and reopened.cluster_id not in (0, self._cluster_id):  # another proxy may send 0
+            self._cancel(_RESTORED)
+        elif reopened.revision < seen:  # only a linearizable read tells this from a member that lags
+            token, (key, _) = self.topic
+            count = RangeRequest(key=key or b"\0", count_only=True)
+            self._ranges.kv.begin(RANGE, count.SerializeToString(), CallContext(token), answered)
+
+    def _cancel(self, reason: str) -> None:
+        """Act as if the cluster had refused to reopen the watch."""
+        if self.receivers:
+            self.on_response(WatchResponse(created=True, canceled=True, cancel_reason=reason))
 
     def lost(self, reason: str) -> None:
         for receiver in list(self.receivers):
@@ -126,8 +163,9 @@ class BroadcastsByRange:
     """All broadcasts, by token and range. `seen` is called for each response that has events."""
 
     def __init__(
-        self, open_line: Callable[[str], WatchLine], namespace: bytes, seen: Callable[[News], None]
+        self, open_line: Callable[[str], WatchLine], kv: Kv, namespace: bytes, seen: Callable[[News], None]
     ) -> None:
+        self.kv = kv
         self._open_line = open_line
         self._namespace = namespace
         self.hidden = len(namespace)

@@ -14,7 +14,6 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.proto.errors import COMPACTED
 from pyetcd.proto.rpc_pb2 import RangeRequest
 
 ENTRIES_MAX: Final = 2048
@@ -44,12 +43,10 @@ class RangeCache:
         return len(self._answers)
 
     def get(self, request: RangeRequest, token: str) -> bytes | None:
-        """Return the cached response, or None. Raise COMPACTED if the requested revision is compacted."""
+        """Return the cached response, or None."""
         key = _key(request, token)
         if 0 < request.revision < self._compacted:
-            self._remove(key)
-            self.hits += 1
-            raise COMPACTED
+            self._remove(key)  # the cluster must answer, because a restore can bring the revision back
         known = self._answers.get(key)
         if known is None or known[2] <= self.clock():
             self._remove(key)

@@ -107,7 +107,7 @@ class GrpcProxy:
         self._kv = kv
         self._cache = RangeCache(loop.time)
         self._lines: dict[str, WatchLine] = {}
-        self._ranges = BroadcastsByRange(self._line, config.namespace, self._seen)
+        self._ranges = BroadcastsByRange(self._line, kv, config.namespace, self._seen)
         self._leasing: LeasingKv | None = None
         if config.leasing_prefix:
             self._leasing = LeasingKv(self._upstream, kv, self._ranges, config.leasing_prefix)

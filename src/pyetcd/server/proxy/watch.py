@@ -19,14 +19,14 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.base import logs
 from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, UNAVAILABLE, EtcdError
-from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, ResponseHeader, WatchCreateRequest, WatchRequest
 from pyetcd.server.port.dispatch import Outbox
 from pyetcd.server.proxy.broadcasts import BroadcastsByRange
 from pyetcd.server.proxy.calls import CallContext, Handle, Kv
 from pyetcd.server.proxy.kv import RANGE
 from pyetcd.server.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.server.proxy.upstream import status_text
-from pyetcd.server.proxy.watch_news import NO_WATCH_ID, News, filters_of, header_at, message
+from pyetcd.server.proxy.watch_news import NO_WATCH_ID, News, encoded_header, filters_of, message
 
 UNSENT_BYTES_MAX: Final = 16 << 20  # a stream with more is full, until its client has read nearly all
 WAITING_MAX: Final = 10_000  # queued requests per stream
@@ -40,8 +40,12 @@ _log = logs.get("proxy")
 class ProxyWatcher:
     """One watcher of a client."""
 
-    def __init__(self, stream: WatchStream, number: int, request: WatchCreateRequest) -> None:
+    def __init__(
+        self, stream: WatchStream, number: int, request: WatchCreateRequest, header: ResponseHeader
+    ) -> None:
+        """`header` is the cluster's at the time of the request. It shows a resuming client a restore."""
         self._stream = stream
+        self._first_header = header
         self.number = number
         self.span = (request.key, request.range_end)
         self.next_revision = request.start_revision
@@ -53,7 +57,7 @@ class ProxyWatcher:
 
     def tell(self, news: News) -> None:
         if news.created and news.canceled and self._is_created:
-            # The token may have expired or ended since the watch began. Only the client can get a new one.
+            # The token has ended, or the cluster was restored. Only the client can deal with either.
             self._stream.end(UNAVAILABLE, f"grpc-proxy: the watch must be opened again: {news.reason}")
             return
         if news.is_progress:
@@ -99,7 +103,7 @@ class ProxyWatcher:
         if self._is_created:
             return
         self._is_created = True
-        self._stream.send(message(header_at(self.next_revision), self.number, created=True))
+        self._stream.send(message(encoded_header(self._first_header), self.number, created=True))
 
     def end(self, reason: str) -> None:
         created = not self._is_created
@@ -224,7 +228,7 @@ class WatchStream:
             if answer is None:
                 self._refuse(status_text(code, text))
             else:
-                self._begin(request, RangeResponse.FromString(answer).header.revision)
+                self._begin(request, RangeResponse.FromString(answer).header)
             if not ended_at_once:
                 self._go_on()
 
@@ -240,14 +244,14 @@ class WatchStream:
         while self._waiting and self._asking is None:
             self._take(self._waiting.popleft())
 
-    def _begin(self, request: WatchCreateRequest, revision: int) -> None:
+    def _begin(self, request: WatchCreateRequest, header: ResponseHeader) -> None:
         key, end = request.key, request.range_end
         if end and end != b"\0" and end <= key:
             self._refuse("")
             return
-        watcher = self._watchers[self._next] = ProxyWatcher(self, self._next, request)
+        watcher = self._watchers[self._next] = ProxyWatcher(self, self._next, request, header)
         self._next += 1
-        is_behind = 0 < request.start_revision <= revision
+        is_behind = 0 < request.start_revision <= header.revision
         self._service.ranges.add(watcher, watcher.span, self._token, is_behind=is_behind)
         _log.debug("create watcher", {"key": key, "end": end, "watcherId": self._next})
 

@@ -10,8 +10,8 @@ from typing import Final
 
 from pyetcd._native import delimited, delimited_without
 from pyetcd.proto.kv_pb2 import Event
-from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
-from pyetcd.proto.splice import field_bytes, field_varint, varint
+from pyetcd.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest, WatchResponse
+from pyetcd.proto.splice import field_bytes, field_varint
 
 NO_PUTS: Final = 1
 NO_DELETES: Final = 2
@@ -50,7 +50,7 @@ class News:
 
     def __init__(self, response: WatchResponse, hidden: int) -> None:
         """`hidden` is the length of the namespace prefix, which is removed from every key."""
-        self.header = field_bytes(1, response.header.SerializeToString())
+        self.header = encoded_header(response.header)
         self.revision = response.header.revision
         self.created = response.created
         self.canceled = response.canceled
@@ -106,10 +106,9 @@ def message(
     return [header + said, events] if events else [header + said]
 
 
-def header_at(revision: int) -> bytes:
-    """Encode a header that contains only a revision."""
-    inner = field_varint(3, revision)
-    return b"\x0a" + varint(len(inner)) + inner
+def encoded_header(header: ResponseHeader) -> bytes:
+    """Encode a response's header with its field tag."""
+    return field_bytes(1, header.SerializeToString())
 
 
 def _is_filtered(event: Event, filters: int) -> bool:
