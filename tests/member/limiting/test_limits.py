@@ -137,19 +137,25 @@ def test_a_measurement_takes_slices_and_counts_a_write_between_them_once() -> No
     assert quota.held_bytes == 998 * 4 + 2 * 50
 
 
-@with_teams()
-async def test_growth_under_a_prefix_waits_until_that_is_measured_and_nothing_else_does(t: Teams) -> None:
-    for key in (b"/a/1", b"/a/2", b"/a/3"):
-        assert not await t.put("a", key, 450)
-    start, due = t.member.jobs.start, asyncio.get_running_loop().time() + PROMISED_SECONDS + 1
+async def limit_measured_late(t: Teams, seconds: float, *limits: Limit) -> None:
+    """Set limits, whose measurement begins so many seconds after they hold."""
+    loop = asyncio.get_running_loop()
+    start, due = t.member.jobs.start, loop.time() + PROMISED_SECONDS + seconds
 
     def start_late(job: Job[object], *callbacks: Callable[..., None], goes_first: bool = False) -> object:
         if goes_first:
             return start(job, *callbacks, goes_first=True)
-        return asyncio.get_running_loop().call_at(due, start, job, *callbacks)
+        return loop.call_at(due, start, job, *callbacks)
 
     with mock.patch.object(t.member.jobs, "start", start_late):
-        await t.limit(QUOTA, Limit(Kind.LIVE_BYTES, b"/b/", 1, count_only=True))
+        await t.limit(*limits)
+
+
+@with_teams()
+async def test_growth_under_a_prefix_waits_until_that_is_measured_and_nothing_else_does(t: Teams) -> None:
+    for key in (b"/a/1", b"/a/2", b"/a/3"):
+        assert not await t.put("a", key, 450)
+    await limit_measured_late(t, 1, QUOTA, Limit(Kind.LIVE_BYTES, b"/b/", 1, count_only=True))
     puts = [sized(b"/a/1", 450), sized(b"/a/4", 101), sized(b"/a/5", 100), sized(b"/a/6", 100)]
     waiting = asyncio.ensure_future(t.at_once("a", puts))
     await asyncio.sleep(0.2)
@@ -158,6 +164,26 @@ async def test_growth_under_a_prefix_waits_until_that_is_measured_and_nothing_el
     assert not await t.ask("a", rpc.DeleteRangeRequest(key=b"/a/3"))
     assert not waiting.done()
     assert await waiting == ["", FULL, "", FULL]
+
+
+@with_teams()
+async def test_writes_that_have_waited_for_a_measurement_are_no_burst(t: Teams) -> None:
+    await limit_measured_late(t, 3, QUOTA._replace(maximum=10**6), WRITES)
+    puts = []
+    for number in range(15):  # 820 of 1,000 bytes a second
+        puts.append(asyncio.ensure_future(t.put("a", b"/a/%d" % number, 100)))
+        await asyncio.sleep(0.2)
+    assert not any(await asyncio.gather(*puts))
+
+
+@with_teams(quota_backend_bytes=1_000_000)
+async def test_a_team_raises_no_alarm_while_its_prefix_is_measured(t: Teams) -> None:
+    for number in range(3):
+        assert not await t.put("a", b"/a/%d" % number, 200_000)
+    await limit_measured_late(t, 3, QUOTA._replace(maximum=650_000))
+    assert await t.put("a", b"/a/large", 500_000) == FULL
+    await asyncio.sleep(1)
+    assert not t.member.alarms.active()
 
 
 # Rates

@@ -36,7 +36,8 @@ from pyetcd.member.client_requests.outdated_writes import OutdatedWrites
 from pyetcd.member.client_requests.rights import APPLIED_FOR_ANYONE, Rights
 from pyetcd.member.flow.background import Background
 from pyetcd.member.flow.memory_shares import MemoryShares
-from pyetcd.member.limiting.write_limits import Costs, WriteLimits
+from pyetcd.member.limiting.meters import PrefixQuota, Rate
+from pyetcd.member.limiting.write_limits import Costs, WriteLimits, costs_of
 from pyetcd.member.peer.activity import connected_since
 from pyetcd.member.peer.transport import Transport
 from pyetcd.member.replication.consensus import Consensus
@@ -201,11 +202,12 @@ class Writes:
             raise self._too_many("too many pending writes", meta)
         now = self._clock()
         costs = self._limits.costs(request, payload, caller)
-        waits = costs is not None and self._limits.must_wait(costs)
-        if waits:
+        awaited: Costs | None = None
+        if costs is not None and self._limits.must_wait(costs):
             if 2 * self._waiters.bytes > self._pending_bytes_max or 2 * len(self._waiters) > MAX_WAITING:
                 raise self._too_many("too many pending writes", meta)  # the rest is for those that go on
-        elif costs is not None:
+            awaited, costs = costs, costs_of(Rate, costs)  # a rate would take the release for a burst
+        if costs is not None:
             self._limits.check(costs, meta, now)
         if self._quota.admit is not None:  # `server/autopilot/gate.py`, with --autopilot
             try:
@@ -213,7 +215,7 @@ class Writes:
             except EtcdError:
                 self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
                 raise
-        if costs is not None and not waits:
+        if costs is not None:
             done = self._limits.charge(costs, request, payload, done)
         tag = self._tags.get(kind)
         if tag is None:
@@ -221,9 +223,9 @@ class Writes:
         data = self._waiters.add(
             kind, tag, payload, request, done, call, now, caller, call, meta, sender, left_out
         )
-        if costs is not None and waits:
+        if awaited is not None:
             self._reasons.waits.note("the measurement of a prefix", meta)
-            self._unjudged[data] = costs
+            self._unjudged[data] = awaited
         elif caller is None or meta is None or not self._outdated.holds(data, meta):
             self._queue(data, call, meta, sender)
         return data
@@ -234,6 +236,8 @@ class Writes:
         costs = self._limits.costs(request, payload, caller)
         if costs is not None:
             self._limits.check(costs, meta, self._clock())
+            if self._limits.must_wait(costs):  # its quota may yet refuse it
+                raise errors.NO_SPACE
         if self._auth.enabled:
             if isinstance(request, (PlainPut, PutRequest)):
                 self._checks.put(caller or NOBODY, request)
@@ -253,6 +257,7 @@ class Writes:
         try:
             costs = self._limits.costs(waiter.request, waiter.data, waiter.caller)
             if costs is not None:
+                costs = costs_of(PrefixQuota, costs)  # it has paid the rates
                 self._limits.check(costs, waiter.meta, self._clock())
                 waiter.done = self._limits.charge(costs, waiter.request, waiter.data, waiter.done)
         except EtcdError as error:

@@ -153,6 +153,11 @@ class WriteLimits:
         return done
 
 
+def costs_of(kind: type[Meter], costs: Costs) -> Costs:
+    """Return the costs for one kind of limit."""
+    return {meter: cost for meter, cost in costs.items() if isinstance(meter, kind)}
+
+
 def puts_of(request: Request) -> list[PutRequest | PlainPut]:
     """Return the puts in a request, from both branches of transactions."""
     puts: list[PutRequest | PlainPut] = []
