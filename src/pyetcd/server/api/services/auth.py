@@ -139,9 +139,10 @@ class Auth:
 
     async def _check_takes_password(self, name: str, call: int, meta: Meta) -> None:
         """Refuse a user that was added without a password. As in Go etcd, a log entry would give it none."""
-        if not self._member.reads_are_current:
-            await self._member.read_barrier(call, meta)
         user = self._store.user(name)
+        if (user is None or user.options.no_password) and not self._member.reads_are_current:
+            await self._member.read_barrier(call, meta)  # this member may lack the user's addition
+            user = self._store.user(name)
         if user is not None and user.options.no_password:
             self._member.identity.require_admin(meta)
             raise EtcdError(UNKNOWN, NO_PASSWORD_USER)
