@@ -174,7 +174,7 @@ def test_a_bad_flag_is_named_and_followed_by_the_usage(
     ran = ctl(*arguments)
     assert (ran.code, ran.out) == (1, b"")
     assert ran.err.decode().startswith(f"Error: {error}\nUsage:\n  etcdctl get ")
-    assert ran.err.endswith(b"(RangeStream)\n\n")
+    assert ran.err.endswith(b"if it is ambiguous\n\n")
 
 
 def test_an_unknown_help_topic_is_reported(ctl: Etcdctl) -> None:
