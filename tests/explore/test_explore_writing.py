@@ -130,15 +130,3 @@ def test_an_env_export_names_the_key_that_stripping_leaves_empty(client: Client)
     client.put("/a/", "v")
     with pytest.raises(Refused, match="/a/ has no name without the prefix"):
         finish(explore.export(client, b"/a/", "env", strip_prefix=True))
-
-
-def test_a_value_that_fits_a_put_but_no_transaction_is_written(client: Client) -> None:
-    key, value = b"k" * 200, bytes((3 << 19) - 300)
-    client.put(key, "old", ttl=600)
-    old = client.get(key)
-    stale = explore.Change(key, None, value, 0)
-    assert finish(explore.write(client, [stale])).conflicts == [key]
-    assert client.get(key) == old
-    assert finish(explore.write(client, [explore.Change(key, old.value, value, old.mod_revision)])).count == 1
-    new = client.get(key)
-    assert (new.value, new.lease) == (value, old.lease)

@@ -83,7 +83,7 @@ class SameAs:
             raise errors.LEASE_NOT_FOUND
         return TTL
 
-    async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
+    async def time_to_live(self, lease_id: int, keys: bool, witness: object) -> LeaseLife:
         if lease_id != LEASE:
             raise errors.LEASE_NOT_FOUND
         return LeaseLife(TTL - 1, TTL, [b"with a lease"] if keys else ())
