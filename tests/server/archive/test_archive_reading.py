@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from contextlib import closing
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -151,9 +153,11 @@ def test_the_log_shows_where_damage_ends_it(made: Made, tmp_path: Path) -> None:
 def test_the_log_fails_if_it_is_asked_for_more_than_the_archive_has(tmp_path: Path) -> None:
     kept = Path(__file__).with_name("format1")
     tool("etcdutl", "snapshot", "restore", kept / "plain", "--to-revision=2", "--data-dir", tmp_path / "data")
+    began = datetime.now(UTC).replace(microsecond=0)
     with closing(Etcd(tmp_path, archive=tmp_path / "archive", archive_interval="100ms")) as etcd:
         timeline = archived(etcd.client_url)["timeline"]
     command = "etcdctl", "archive", "log", "--from", tmp_path / "archive", "--timeline", timeline
-    assert "no such changes" in tool(*command)
+    since = re.search(r"no such changes since (\S+)\.", tool(*command))[1]
+    assert datetime.fromisoformat(since) >= began, "it vouches for a time before the archive's start"
     said = tool(*command, "--since=@1000", code=1)
     assert ("can begin only after revision" in said, "no such changes" in said) == (True, False)

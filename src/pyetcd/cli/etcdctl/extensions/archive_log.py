@@ -66,7 +66,7 @@ def log(call: Invocation) -> None:
     lacks_start = is_cut and (call.flags["since"].changed or bool(catalog.problems))
     if not (listing.count or listing.has_gap or lacks_start) and form == "simple":
         searched = f"Timeline {catalog.timeline.name}" if others else "The archive"
-        emit(f"{searched} has no such changes since {shown(since_ms)}.\n")
+        emit(f"{searched} has no such changes since {shown(start.unix_ms if is_cut else since_ms)}.\n")
         flush()
     end = described(catalog.windows()[-1].end)
     print(f"This holds up to {end}. Later changes may not be archived yet.", file=sys.stderr)
