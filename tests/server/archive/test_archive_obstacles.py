@@ -150,8 +150,9 @@ def test_a_revert_waits_for_a_time_while_only_expiry_fails(
         return {"state": "failing", "healthy": False, "timeline": made.name}, ""
 
     monkeypatch.setattr(archive_source, "_archiving_member", archive_and_report)
-    unix_ms, source = made.end.unix_ms + 1, archive_source.Source(location, "", made.name)
-    assert find(archive_source._catalogs_reaching(unix_ms, source, None), unix_ms=unix_ms).revision == 1
+    unix_ms, source = made.end.unix_ms + 1, archive_source.Source(location, "", made.name, made.name)
+    catalogs = archive_source.catalogs_reaching(source, None, unix_ms=unix_ms)
+    assert find(catalogs, unix_ms=unix_ms).revision == 1
 
 
 def test_expire_says_what_it_has_removed_beside_a_protected_object(
