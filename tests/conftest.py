@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from pyetcd.base.logs import lines
+from pyetcd.base.logs.sinks import DescriptorSink
 
 settings.register_profile(
     "pyetcd", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
@@ -50,8 +51,9 @@ def _short_collections():
 
 
 @pytest.fixture(autouse=True)
-def _unsampled_log():
-    """The log drops a message that is frequent within a second, also if an earlier test has logged it."""
+def _fresh_log():
+    """The process has one log. Tools and embedded members set its outputs, and it drops frequent messages."""
+    lines.setup("info", "json", [DescriptorSink(2)])
     lines._output._seen.clear()
 
 

@@ -9,8 +9,6 @@ from types import ModuleType
 
 import pytest
 
-from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.cli.etcd import main
 from pyetcd.config.assemble import with_fields
 from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, ValueKind
@@ -57,17 +55,13 @@ class Etcd:
 
 
 @pytest.fixture
-def etcd(
-    capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> Iterator[Etcd]:
+def etcd(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Etcd:
     monkeypatch.chdir(tmp_path)
     runner = Etcd(capfd)
     module = ModuleType("pyetcd.server.run")
     module.run = runner.run
     monkeypatch.setitem(sys.modules, "pyetcd.server.run", module)
-    logs.setup("info", "json", [DescriptorSink(2)])
-    yield runner
-    logs.setup("info", "json", [DescriptorSink(2)])
+    return runner
 
 
 @pytest.mark.parametrize(

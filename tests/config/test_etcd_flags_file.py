@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.config.checks import ConfigError, compaction_retention_ns, validate
 from pyetcd.config.config_file import UrlKeyError, parse_file
 from pyetcd.config.server_config import ServerConfig
@@ -217,7 +216,6 @@ def test_what_others_take_for_times_and_dates_is_text() -> None:
 def test_what_an_editor_left_in_the_file_is_reported_with_its_line(
     data: bytes, expected: list[tuple[int, str]], capfd: pytest.CaptureFixture[str]
 ) -> None:
-    logs.setup("info", "json", [DescriptorSink(2)])
     with suppress(ConfigError):
         parse_file(data)
     logs.flush()

@@ -10,7 +10,6 @@ import resource
 import socket
 import threading
 import urllib.request
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,19 +17,10 @@ import grpc
 import pytest
 
 from pyetcd import OutcomeUnknown, embed, testing
-from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 from tests.support.ports import free_port
 
 SECONDS = 60
-
-
-@pytest.fixture(autouse=True)
-def logs_of_others() -> Iterator[None]:
-    """Outputs belong to the process, and the tests of other files have theirs."""
-    yield
-    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def put(member: embed.Member, key: bytes, value: bytes) -> int:

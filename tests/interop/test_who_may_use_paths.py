@@ -13,8 +13,6 @@ from typing import NamedTuple
 import pytest
 
 from pyetcd import embed
-from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest
 from pyetcd.server.api.interceptors import permissions
 from pyetcd.server.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
@@ -100,7 +98,6 @@ def locked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Locked]:
             client.auth.enable()
         urls = {Port.CLIENT: member.client_url, Port.METRICS: metrics, Port.PEER: member.peer_url}
         yield Locked(urls, tokens_of(member.client_url))
-    logs.setup("info", "json", [DescriptorSink(2)])  # an embedded member sets up the log of the whole process
 
 
 @pytest.mark.parametrize(("port", "row"), ROWS, ids=str)

@@ -7,26 +7,16 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.server.systemd import notify_ready
 from tests.interop.servers import ETCD, Etcd, free_port
 
 
-@pytest.fixture
-def said(capfd: pytest.CaptureFixture[str]) -> Iterator[pytest.CaptureFixture[str]]:
-    logs.setup("info", "json", [DescriptorSink(2)])
-    yield capfd
-    logs.setup("info", "json", [DescriptorSink(2)])
-
-
-def lines(said: pytest.CaptureFixture[str]) -> list[dict[str, object]]:
-    return [json.loads(line) for line in said.readouterr().err.splitlines()]
+def lines(capfd: pytest.CaptureFixture[str]) -> list[dict[str, object]]:
+    return [json.loads(line) for line in capfd.readouterr().err.splitlines()]
 
 
 def manager(address: str) -> socket.socket:
@@ -38,24 +28,24 @@ def manager(address: str) -> socket.socket:
 
 @pytest.mark.parametrize("is_abstract", [False, True])
 def test_one_message_is_sent_to_the_socket_that_is_named(
-    said: pytest.CaptureFixture[str], tmp_path: Path, is_abstract: bool
+    capfd: pytest.CaptureFixture[str], tmp_path: Path, is_abstract: bool
 ) -> None:
     name = f"pyetcd-notify-{os.getpid()}" if is_abstract else str(tmp_path / "notify")
     with manager(f"\0{name}" if is_abstract else name) as channel:
         notify_ready({"NOTIFY_SOCKET": f"@{name}" if is_abstract else name})
         assert channel.recv(100) == b"READY=1"
-    assert [line["msg"] for line in lines(said)] == [
+    assert [line["msg"] for line in lines(capfd)] == [
         "notifying init daemon",
         "successfully notified init daemon",
     ]
 
 
 def test_a_socket_that_is_not_there_is_an_error_in_the_log_and_no_more(
-    said: pytest.CaptureFixture[str], tmp_path: Path
+    capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     path = tmp_path / "nobody"
     notify_ready({"NOTIFY_SOCKET": str(path)})
-    last = lines(said)[-1]
+    last = lines(capfd)[-1]
     assert (last["level"], last["msg"]) == ("error", "failed to notify systemd for readiness")
     assert last["error"] == f"dial unixgram {path}: connect: no such file or directory"
 

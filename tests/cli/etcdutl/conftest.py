@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from tests.cli.etcdutl.utl_runner import Made, Utl, make_snapshot
 from tests.go_programs import go_program
 
@@ -41,7 +38,6 @@ def goetcd() -> Path:
 
 
 @pytest.fixture
-def utl(capfd: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Utl]:
+def utl(capfd: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Utl:
     monkeypatch.chdir(tmp_path)
-    yield Utl(capfd)
-    logs.setup("info", "json", [DescriptorSink(2)])
+    return Utl(capfd)

@@ -27,14 +27,12 @@ def test_a_size_above_the_recommendation_logs_a_warning(
 ) -> None:
     logs.setup("warn", "json", [DescriptorSink(2)])
     log_start(config, member_initialized=True, initial=None, local_address=None)
-    logs.setup("info", "json", [DescriptorSink(2)])
     lines = [json.loads(line) for line in capfd.readouterr().err.splitlines()]
     told = {line["msg"]: line.get("recommended-request-size") or line["quota-maximum-size"] for line in lines}
     assert told == warnings
 
 
 def test_prefix_quotas_are_logged_as_they_were_understood(capfd: pytest.CaptureFixture[str]) -> None:
-    logs.setup("info", "json", [DescriptorSink(2)])
     log_start(
         ServerConfig(prefix_quota=("/a/ = 1Ki", r'"/b \xff"=50%')),
         member_initialized=True,

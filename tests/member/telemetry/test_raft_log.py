@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
 from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.raft_log import RaftLogger, leader_line
 
 
@@ -28,11 +26,10 @@ class Kept:
 
 
 @pytest.fixture
-def kept() -> Iterator[Kept]:
+def kept() -> Kept:
     kept = Kept()
     logs.setup("info", "json", [kept])
-    yield kept
-    logs.setup("info", "json", [DescriptorSink(2)])
+    return kept
 
 
 def test_each_move_of_the_leadership_is_one_line(kept: Kept) -> None:

@@ -7,7 +7,6 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.store.auth.signed_tokens import BadTokenOptions, signed_tokens
 from pyetcd.store.auth.signing import signer
 from pyetcd.store.auth.token_form import decoded
@@ -36,7 +35,6 @@ def test_keys_are_read_whatever_an_editor_put_around_them(encoding: str, line_en
 def test_a_shared_secret_is_used_unchanged_and_marks_of_an_editor_are_reported(
     secret: bytes, warned: bool, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    logs.setup("info", "json", [DescriptorSink(2)])
     tokens = signed_tokens({"sign-method": "HS256", "priv-key": "file"}, lambda path: secret, lambda: 0.0)
     token = tokens.assign("alice", 1, "", 1, True)
     assert decoded(token, "HS256", signer("HS256", secret, b""), 0.0).fields["username"] == "alice"
@@ -45,7 +43,6 @@ def test_a_shared_secret_is_used_unchanged_and_marks_of_an_editor_are_reported(
 
 
 def test_a_missing_key_file_is_named_as_go_names_it(capfd: pytest.CaptureFixture[str]) -> None:
-    logs.setup("info", "json", [DescriptorSink(2)])
     with pytest.raises(BadTokenOptions):
         signed_tokens({"sign-method": "RS256", "pub-key": "/missing"}, OsFiles().read, lambda: 0.0)
     logs.flush()

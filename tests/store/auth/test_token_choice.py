@@ -7,7 +7,6 @@ import random
 import pytest
 
 from pyetcd.base import logs
-from pyetcd.base.logs.sinks import DescriptorSink
 from pyetcd.proto import errors
 from pyetcd.store.auth.provider import make_tokens
 from pyetcd.store.auth.signing import signer
@@ -52,7 +51,6 @@ def test_an_unknown_kind_a_malformed_option_or_no_signature_is_refused(text: str
 
 
 def test_only_the_options_that_are_unknown_draw_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
-    logs.setup("info", "json", [DescriptorSink(2)])
     made(f"{SIGNED},tll=5m")
     logs.flush()
     assert '"keys":["tll"]' in capfd.readouterr().err
