@@ -4,8 +4,8 @@
 //! * Allowed names are checked during the handshake. Revocation and, if configured, the client's address are checked
 //!   right after it. No request is read before all checks pass.
 //! * Sessions are not resumed if client certificates are required, because resumption would skip verification.
-//! * `replace` applies to new connections. Unlike etcd, it also closes open connections whose certificate the new list
-//!   revokes, or the new authorities do not vouch for. An unreadable list closes none.
+//! * `replace` applies to new connections. It also closes open connections whose certificate the new list revokes,
+//!   or the new authorities do not vouch for. An unreadable list closes none.
 
 mod address;
 pub mod hello;
